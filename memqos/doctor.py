@@ -19,9 +19,8 @@ from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expan
 from memqos.formats.timestamps import parse_log_time
 from memqos.kubelet.distribution_table import TALOS, Distribution
 from memqos.kubelet.reservation_advice import setup_of
-from memqos.memory_manager.validate import resolve
 from memqos.memory_qos.audit.headroom import NodeMemory, missing_threshold
-from memqos.memory_qos.hierarchy import CgroupNames, identities_of, name_cgroups, node_of
+from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
@@ -229,7 +228,7 @@ def reboot_area(
 ) -> Area:
     """Say whether anything keeps the drift of a reboot from stopping kubelet."""
     name, inputs, report = AreaName.REBOOT, validation.inputs, validation.report
-    is_static = inputs is not None and resolve(inputs).settings.policy_name == "Static"
+    is_static = inputs is not None and inputs.resolved.settings.policy_name == "Static"
     if not is_static and not validation.result.is_undecodable:
         summary = "The Memory Manager policy is not Static."
         return Area(name, summary, omission=Omission.NOT_APPLICABLE)
@@ -371,7 +370,7 @@ def analyze_kills(
     """
     gaps, node, own = records.gaps, None, []
     if pods is not None:
-        node = records.node_name or node_of(pods, identities_of(names) if names else {})
+        node = records.node_name or node_of(pods, names.identities if names else {})
         own = [pod for pod in pods if pod.node == node]
     if not own:
         gaps += Report(skipped=[NO_PODS if pods is None else NO_PODS_OF_NODE])
@@ -392,9 +391,7 @@ def analyze_kills(
     known = KnownNode(
         pod_names=logged.pods,
         container_names=logged.containers,
-        running_pods={item.uid for item in identities_of(names).values() if item.uid}
-        if names
-        else (),
+        running_pods={item.uid for item in names.identities.values() if item.uid} if names else (),
         capacity_bytes=audit.memory.capacity_bytes if audit else None,
         allocatable_bytes=audit.memory.allocatable_bytes if audit else None,
         above_request=audit.memory.above_request if audit else (),

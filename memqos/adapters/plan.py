@@ -27,7 +27,7 @@ from memqos.kubelet.feature_gates import unchecked_upgrade
 from memqos.kubelet.validation.cpu_manager import infer_reserved_cpu
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
-from memqos.memory_qos.model import Plan, amounts_of
+from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.targets import (
     ProposedChange,
@@ -118,7 +118,7 @@ class PlanInput:
         targets = self.scan.targets.values()
         return SourceMap(
             workloads={path: item for each in targets for path, item in each.definitions.items()},
-            amounts={item.subject: item for item in amounts_of(plan)},
+            amounts={item.subject: item for item in plan.amounts},
             config=read_config_texts(self.proposed_files) if self.proposed_files else current,
             current_config=current,
             patches=self.scan.patches,

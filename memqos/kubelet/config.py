@@ -309,12 +309,12 @@ class KubeletConfig:
         default=None, metadata=_from("failCgroupV1", fields.boolean)
     )
     root_dir: str | None = None
-    _source: ConfigSource = field(factory=ConfigSource, alias="_source", repr=False)
+    source: ConfigSource = field(factory=ConfigSource, repr=False)
 
     @property
     def notes(self) -> tuple[str, ...]:
         """Assumptions made and input skipped during parsing."""
-        return self._source.notes
+        return self.source.notes
 
     @property
     def memory_available(self) -> str | None:
@@ -342,7 +342,7 @@ class KubeletConfig:
         parsed = parse_kubelet_config(dict(fields))
         changed = [_ATTRIBUTES[name].name for name in fields if name in _ATTRIBUTES]
         values = {name: getattr(parsed, name) for name in changed}
-        old, new = self._source, source_of(parsed)
+        old, new = self.source, parsed.source
         kept = {path for path in old.stated if path.partition(".")[0] not in fields}
         removed = {name for name, value in fields.items() if value is None}
         return with_source(
@@ -365,27 +365,22 @@ FIELDS: tuple[str, ...] = ("apiVersion", "kind", *_ATTRIBUTES)
 _SETTINGS: tuple[str, ...] = (*_ATTRIBUTES, "numaNode", "limits", "swapBehavior")
 
 
-def source_of(config: KubeletConfig) -> ConfigSource:
-    """Return what is known about the input of a configuration."""
-    return config._source  # noqa: SLF001 - hidden only from the library's users
-
-
 def config_notes(config: KubeletConfig) -> list[Note]:
     """Return the notes of a configuration, for a report."""
     notes = [Note(text) for text in config.notes]
-    if path := source_of(config).found_at:
+    if path := config.source.found_at:
         notes.insert(0, Note(f"kubelet's configuration was read from /{path}", is_detail=True))
     return notes
 
 
 def with_source(config: KubeletConfig, **changes: Any) -> KubeletConfig:
     """Return a copy with new values for attributes of its `ConfigSource`."""
-    return evolve(config, _source=evolve(source_of(config), **changes))
+    return evolve(config, source=evolve(config.source, **changes))
 
 
 def same_settings(first: KubeletConfig, second: KubeletConfig) -> bool:
     """Return whether two configurations are equal, apart from where they came from."""
-    return evolve(first, _source=source_of(second)) == second
+    return evolve(first, source=second.source) == second
 
 
 def require_settings(config: KubeletConfig | None, minor_version: int | None) -> None:
@@ -394,17 +389,17 @@ def require_settings(config: KubeletConfig | None, minor_version: int | None) ->
     Such a setting has its default value in `config`, so nothing may be calculated from it.
     """
     minor = minor_version or NEWEST_KUBELET
-    for fault in source_of(config).faults if config else ():
+    for fault in config.source.faults if config else ():
         if fault.hides_settings and (fault.first_minor <= minor or fault.is_uncertain(minor)):
             raise fault.to_error()
-    for flag_fault in source_of(config).flag_faults if config else ():
+    for flag_fault in config.source.flag_faults if config else ():
         if flag_fault.setting:
             raise flag_fault.to_error()
 
 
 def unknown_reservations(config: KubeletConfig) -> tuple[str, ...]:
     """Return the fields whose amount of memory comes from a tool or a missing file."""
-    source = source_of(config)
+    source = config.source
     amounts = {
         "systemReserved": config.system_reserved.get("memory"),
         "kubeReserved": config.kube_reserved.get("memory"),
@@ -448,7 +443,7 @@ def parse_kubelet_config(
     others = [error for error in unknown if error.similar not in _SETTINGS]
     return KubeletConfig(
         **_read_settings(config),
-        _source=ConfigSource(
+        source=ConfigSource(
             notes=(*notes, *(str(error.locate(source=_KIND)) for error in others)),
             misspelled_fields=find_misspelled_fields(config) if unknown else {},
             stated=frozenset(_stated_paths(config)),

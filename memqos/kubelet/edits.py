@@ -11,7 +11,7 @@ from attrs import evolve
 from memqos._util import join_words
 from memqos.advice import KUBELET_CONFIGURATION, Advice, Edit, Step
 from memqos.findings import Finding, Report
-from memqos.kubelet.config import FIELDS, KubeletConfig, source_of
+from memqos.kubelet.config import FIELDS, KubeletConfig
 from memqos.kubelet.distribution_table import (
     TALOS,
     UPSTREAM,
@@ -103,7 +103,7 @@ def fields_to_set_as_flags(config: KubeletConfig | None) -> frozenset[str]:
     """
     if config is None:
         return frozenset()
-    source = source_of(config)
+    source = config.source
     if source.distribution.generates_config and not source.distribution.accepts_flags:
         return frozenset()
     return frozenset(filter(flag_name, FIELDS)) if source.is_flags_only else source.flag_fields
@@ -202,24 +202,24 @@ def place_advice(
             steps += [evolve(step, edit=edit) for edit in edits]
     explanation = " ".join((advice.explanation, *_describe_unavailable(fields, distribution)))
     advice = evolve(advice, explanation=explanation, steps=tuple(steps))
-    if distribution == UPSTREAM and config and fields.keys() & source_of(config).main_file_fields:
+    if distribution == UPSTREAM and config and fields.keys() & config.source.main_file_fields:
         advice = evolve(advice, side_effects=(*advice.side_effects, INSTALLER_CAUTION))
     is_possible = any(map(distribution.can_change, fields))
     return with_rollout_caution(advice, distribution) if is_possible else advice
 
 
 def _distribution_of(config: KubeletConfig | None, of_node: Distribution) -> Distribution:
-    return first_recognized(source_of(config).distribution, of_node) if config else of_node
+    return first_recognized(config.source.distribution, of_node) if config else of_node
 
 
 def _is_generated(config: KubeletConfig | None, distribution: Distribution) -> bool:
     """Return whether settings are a platform's output, and not its input, such as a NodeConfig."""
-    source = source_of(config or KubeletConfig())
+    source = (config or KubeletConfig()).source
     return distribution.generates_config and not source.is_pool and source.talos_settings is None
 
 
 def _file_and_flag_edits(fields: Mapping[str, object], config: KubeletConfig | None) -> list[Edit]:
-    merged = source_of(config).merged_fields if config else ()
+    merged = config.source.merged_fields if config else ()
     return _split(fields, fields_to_set_as_flags(config), KUBELET_CONFIGURATION, _FLAGS, merged)
 
 

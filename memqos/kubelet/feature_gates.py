@@ -13,7 +13,7 @@ from attrs import field, frozen
 from memqos._util import format_names, nearest
 from memqos.findings import Note
 from memqos.kubelet._gate_table import KNOWN_GATES
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig
 from memqos.versions import LAST_WITHOUT_KEP_6232, OTHER_KUBELETS, may_have_kep_6232
 
 
@@ -80,7 +80,7 @@ def _resolve_gates(
 def effective_gates(config: KubeletConfig, minor_version: int) -> Mapping[str, bool]:
     """Return ``featureGates`` without the entries that the distribution's kubelet ignores."""
     gates = config.feature_gates
-    if not source_of(config).distribution.ignores_unknown_gates:
+    if not config.source.distribution.ignores_unknown_gates:
         return gates
     known = set(_gates(minor_version))
     if may_have_kep_6232(minor_version):
@@ -95,9 +95,9 @@ def versions_to_try(config: KubeletConfig) -> tuple[int, ...]:
     running kubelet has accepted the gates on its command line, but its files may have changed.
     """
     earlier = _OLDEST - 1
-    if source_of(config).distribution.ignores_unknown_gates and unverified_gates(config, earlier):
+    if config.source.distribution.ignores_unknown_gates and unverified_gates(config, earlier):
         return (*OTHER_KUBELETS, earlier)
-    running = source_of(config).running_gates or {}
+    running = config.source.running_gates or {}
     others = {name: on for name, on in config.feature_gates.items() if running.get(name) != on}
     if not _suits_known_version(running) and _suits_known_version(others):
         return (*OTHER_KUBELETS, earlier)

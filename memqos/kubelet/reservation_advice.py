@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from attrs import evolve, frozen
 
 from memqos.advice import KUBELET_CONFIGURATION, Advice, Command, Edit, Step
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM, Distribution, first_recognized
 from memqos.kubelet.edits import current_reservation, fields_to_set_as_flags
 from memqos.kubelet.sources.flags import flag_name, format_flag
@@ -48,7 +48,7 @@ def setup_of(config: KubeletConfig | None, distribution: Distribution = UPSTREAM
     """Combine a configuration, which is None if unknown, with what else shows the distribution."""
     if config is None:
         return KubeletSetup(distribution)
-    source = source_of(config)
+    source = config.source
     return KubeletSetup(
         first_recognized(source.distribution, distribution),
         may_be_static=source.is_partial or config.memory_manager_policy == "Static",

@@ -19,7 +19,6 @@ from memqos.kubelet.config import (
     KubeletConfig,
     eviction_threshold_bytes,
     reservation_bytes,
-    source_of,
     unknown_reservations,
 )
 from memqos.quantity import (
@@ -198,7 +197,7 @@ def matching_reservations(
 
 def _states_reservation(config: KubeletConfig) -> bool:
     """Return whether memory is reserved, other than by the default of Talos."""
-    is_default = source_of(config).is_talos and any(
+    is_default = config.source.is_talos and any(
         config.system_reserved == {**TALOS_RESERVED, "memory": amount}
         for amount in TALOS_MEMORY.values()
     )

@@ -117,7 +117,7 @@ class Pod:
         owner_kind: The kind of that workload, such as ``Deployment``.
         node: ``spec.nodeName``, None before it is scheduled.
         node_selector: The (label, value) pairs of ``spec.nodeSelector``.
-        _node_affinity: The required node affinity. It is read only for DaemonSets.
+        node_affinity: The required node affinity. It is read only for DaemonSets.
         uid: The UID in the pod's cgroup name; None before the pod is created. For a static pod,
             this is kubelet's hash and not the UID of the mirror pod.
         mirror_uid: If `uid` is such a hash, the UID of the mirror pod, which may be empty.
@@ -135,7 +135,7 @@ class Pod:
         is_being_deleted: Whether it has a ``deletionTimestamp``, so that its cgroups may be gone.
         critical: Whether the pod is static or has system priority. Such pods never swap.
         priority: ``spec.priority``, which the API server sets from the priority class.
-        _resize: An unfinished in-place resize, or None. During a resize, the requests and limits
+        resize: An unfinished in-place resize, or None. During a resize, the requests and limits
             of this object come from the pod's status instead of its spec.
         runtime: The prefix of the container IDs, such as ``containerd``; None if unknown.
         container_ids: (name, ID) pairs of running containers, without the runtime prefix.
@@ -155,7 +155,7 @@ class Pod:
     owner_kind: str | None = None
     node: str | None = None
     node_selector: tuple[tuple[str, str], ...] = ()
-    _node_affinity: NodeTerms = ANY_NODE
+    node_affinity: NodeTerms = ANY_NODE
     uid: str | None = None
     mirror_uid: str | None = None
     is_from_talos: bool = False
@@ -172,7 +172,7 @@ class Pod:
     is_being_deleted: bool = False
     critical: bool = False
     priority: int = 0
-    _resize: Resize | None = None
+    resize: Resize | None = None
     runtime: str | None = None
     container_ids: tuple[tuple[str, str], ...] = ()
     ended_ids: tuple[tuple[str, str], ...] = ()
@@ -354,19 +354,9 @@ def largest_phase(containers: Iterable[Container], *, requests: bool) -> int:
     return max(peak, running + sidecars)
 
 
-def node_affinity_of(pod: Pod) -> NodeTerms:
-    """Return the required node affinity of a pod. It is read only for DaemonSets."""
-    return pod._node_affinity  # noqa: SLF001 - hidden only from the library's users
-
-
-def resize_of(pod: Pod) -> Resize | None:
-    """Return the unfinished in-place resize of a pod, if it has one."""
-    return pod._resize  # noqa: SLF001 - hidden only from the library's users
-
-
 def is_resizing(pod: Pod) -> bool:
     """Return whether kubelet is applying an in-place resize to a pod."""
-    resize = resize_of(pod)
+    resize = pod.resize
     return resize is not None and resize.in_progress
 
 

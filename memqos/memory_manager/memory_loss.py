@@ -11,7 +11,7 @@ from attrs import evolve
 
 from memqos.core.iomem import KernelImage
 from memqos.memory_manager.state import memory_totals
-from memqos.memory_manager.validate import ValidationInput, resolve
+from memqos.memory_manager.validate import ValidationInput
 from memqos.quantity import format_bytes
 
 
@@ -33,8 +33,8 @@ def memory_loss_warnings(inputs: ValidationInput, backups: Sequence[bytes]) -> t
     Returns:
         One warning if the total loss exceeds the automatic tolerance, otherwise none.
     """
-    states = [resolve(evolve(inputs, checkpoint=backup)).stored_state for backup in backups]
-    states.append(resolve(inputs).stored_state)
+    states = [evolve(inputs, checkpoint=backup).resolved.stored_state for backup in backups]
+    states.append(inputs.resolved.stored_state)
     totals = [sum(memory_totals(state).values()) for state in states if state]
     current = sum(node.memory_bytes for node in inputs.machine.nodes)
     loss = cumulative_loss([*totals, current], inputs.kernel_image)

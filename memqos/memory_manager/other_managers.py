@@ -15,7 +15,7 @@ from memqos.advice import MissingInput, SkippedCheck, fix
 from memqos.errors import InputError
 from memqos.findings import Finding, Report
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
-from memqos.kubelet.config import KubeletConfig, source_of, with_source
+from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_errors,
     has_cpu_option,
@@ -45,9 +45,7 @@ FIRST_FORMAT: Final = (
 
 def check_numa_limit(config: KubeletConfig | None, node_count: int, minor_version: int) -> Report:
     """Check the number of NUMA nodes against the Topology Manager's limit."""
-    if config is None or (
-        source_of(config).is_partial and config.topology_manager_policy == "none"
-    ):
+    if config is None or (config.source.is_partial and config.topology_manager_policy == "none"):
         skipped = SkippedCheck(NUMA_NODE_LIMIT.code, _needed_config(config))
         return Report(skipped=[skipped] if node_count > DEFAULT_NUMA_LIMIT else [])
     error = numa_limit_error(config, minor_version, node_count)
@@ -84,7 +82,7 @@ def check_cgroup_version(
         return SkippedCheck(check, MissingInput.CGROUP_VERSION)
     if error is not None:
         return error
-    if settings.fail_cgroup_v1 is None and source_of(settings).is_partial:
+    if settings.fail_cgroup_v1 is None and settings.source.is_partial:
         return SkippedCheck(check, _needed_config(config))
     if settings.fail_cgroup_v1 is None and version_assumed:
         return SkippedCheck(check, MissingInput.KUBELET_VERSION)
@@ -142,7 +140,7 @@ def check_cpu_state(
         return _stale("is corrupted")
     if pod_level_gate and state.shared:
         state = evolve(state, assigned=state.assigned | (state.pod_assigned - state.shared))
-    if config is None or (source_of(config).is_partial and config.cpu_manager_policy == "none"):
+    if config is None or (config.source.is_partial and config.cpu_manager_policy == "none"):
         outcome = _check_without_config(state, config, online_cpus)
     else:
         outcome = _check_with_config(state, config, online_cpus)

@@ -11,7 +11,7 @@ from attrs import evolve
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import require_booleans, require_type
 from memqos.findings import Note
-from memqos.kubelet.config import KubeletConfig, require_settings, source_of, unknown_reservations
+from memqos.kubelet.config import KubeletConfig, require_settings, unknown_reservations
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation.choices import require_known_policy
 from memqos.kubelet.validation.decoding import decode_errors
@@ -19,15 +19,9 @@ from memqos.kubelet.validation.rejections import doubtful_refusal
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import ToleranceSource, reservation_doubt
 from memqos.memory_manager.reasons import ConfigRejection, Reason, UnknownReason
-from memqos.memory_manager.result import STARTING, ValidationResult, trace_of
+from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import memory_map
-from memqos.memory_manager.validate import (
-    ValidationInput,
-    coverage_of,
-    evaluate,
-    resolve,
-    with_coverage,
-)
+from memqos.memory_manager.validate import ValidationInput, evaluate, with_coverage
 from memqos.quantity import is_hugepages
 from memqos.versions import DEFAULT_KUBELET, OLDER_KUBELETS, OTHER_KUBELETS
 
@@ -78,7 +72,7 @@ def predict_startup(inputs: ValidationInput, *, first_start: bool = False) -> Va
             MissingInput.KUBELET_CONFIG,
             "memqos found no checkpoint and no kubelet configuration, so all checks were skipped",
         )
-    if trace_of(result).expected is not None and result.verdict not in STARTING:
+    if result.expected is not None and result.verdict not in STARTING:
         _require_hugepages(inputs, result)
         _require_kernel_image(inputs, result)
     return result
@@ -94,16 +88,16 @@ def choose_version(inputs: ValidationInput) -> ValidationInput:
 
     A refusal that remains is one that every version makes. See `startup_doubt` for the others.
     """
-    if not (coverage_of(inputs).is_node and inputs.version_assumed) or evaluate(inputs).starts:
+    if not (inputs.coverage.is_node and inputs.version_assumed) or evaluate(inputs).starts:
         return inputs
-    versions = versions_to_try(resolve(inputs).config)
+    versions = versions_to_try(inputs.resolved.config)
     candidates = [inputs, *(with_coverage(inputs, assumed_version=minor) for minor in versions)]
     return min(candidates, key=_objections)
 
 
 def _objections(inputs: ValidationInput) -> tuple[bool, bool, bool, int]:
     result = evaluate(inputs)
-    loaded = resolve(inputs).loaded
+    loaded = inputs.resolved.loaded
     return (
         not result.starts,
         isinstance(loaded, LoadFailure),  # such a version did not write the checkpoint
@@ -114,8 +108,8 @@ def _objections(inputs: ValidationInput) -> tuple[bool, bool, bool, int]:
 
 def startup_doubt(inputs: ValidationInput) -> Note | None:
     """Say why kubelet may exit even if all checks pass, such as what `choose_version` ignored."""
-    if coverage_of(inputs).config_gap:
-        return coverage_of(inputs).config_gap
+    if inputs.coverage.config_gap:
+        return inputs.coverage.config_gap
     if doubt := upgrade_doubt(inputs):
         return doubt
     if not inputs.version_assumed or inputs.minor_version == DEFAULT_KUBELET:
@@ -131,11 +125,11 @@ def upgrade_doubt(inputs: ValidationInput) -> Note | None:
     A configuration without a node or a checkpoint counts as an upgrade, because nothing shows that
     the version has ever accepted it.
     """
-    stated = source_of(inputs.config).minor_version if inputs.config else None
-    current = coverage_of(inputs).installed_version or stated
-    if current is None and not coverage_of(inputs).is_node and inputs.checkpoint is None:
+    stated = inputs.config.source.minor_version if inputs.config else None
+    current = inputs.coverage.installed_version or stated
+    if current is None and not inputs.coverage.is_node and inputs.checkpoint is None:
         current = DEFAULT_KUBELET
-    doubts = unchecked_upgrade(resolve(inputs).config, current, inputs.minor_version)
+    doubts = unchecked_upgrade(inputs.resolved.config, current, inputs.minor_version)
     return next(iter(doubts), None)
 
 
@@ -146,7 +140,7 @@ def depends_on_version(inputs: ValidationInput, result: ValidationResult) -> boo
     feature gates that were since removed.
     """
     # `startup_doubt` covers a node that passes, and a simulation of KEP-6232 is not a release.
-    if (coverage_of(inputs).is_node and result.starts) or result.assumption:
+    if (inputs.coverage.is_node and result.starts) or result.assumption:
         return False
     versions = OTHER_KUBELETS if result.starts else (*OTHER_KUBELETS, *OLDER_KUBELETS)
     others = (with_coverage(inputs, assumed_version=minor) for minor in versions)
@@ -170,7 +164,7 @@ def hidden_excess(inputs: ValidationInput, result: ValidationResult) -> Validati
 def _require_complete_config(inputs: ValidationInput) -> None:
     """Raise MissingInputError if the verdict depends on fields that the configuration omits."""
     config = inputs.config
-    if config is None and isinstance(recorded := resolve(inputs).loaded, LoadedCheckpoint):
+    if config is None and isinstance(recorded := inputs.resolved.loaded, LoadedCheckpoint):
         implied = KubeletConfig(memory_manager_policy=recorded.policy_name)
         require_known_policy(implied, inputs.minor_version)
     if config is None or decode_errors(config, inputs.minor_version).findings:
@@ -179,17 +173,15 @@ def _require_complete_config(inputs: ValidationInput) -> None:
     require_known_policy(config, inputs.minor_version)
     if doubt := _reservation_doubt(inputs, config):
         raise doubt
-    source = source_of(config)
+    source = config.source
     if "memoryManagerPolicy" in source.stated or not (source.is_partial or source.is_pool):
         return
     needs = MissingInput.COMPLETE_KUBELET_CONFIG
     prefix = "the kubelet configuration does not specify memoryManagerPolicy"
-    loaded = resolve(inputs).loaded
+    loaded = inputs.resolved.loaded
     # A whole pool has the policy None, but an existing node may have been given another file.
     is_open = (
-        source.is_piece
-        or source.missing_files
-        or (source.is_partial and coverage_of(inputs).is_node)
+        source.is_piece or source.missing_files or (source.is_partial and inputs.coverage.is_node)
     )
     if loaded is None and is_open and not _objects_under_any_policy(inputs):
         raise MissingInputError(needs, f"{prefix}, and there is no checkpoint")
@@ -201,13 +193,13 @@ def _objects_under_any_policy(inputs: ValidationInput) -> bool:
     """Return whether a check that does not need the policy fails, or has a doubt of its own."""
     result = evaluate(inputs)
     return bool(
-        resolve(inputs).settings.config_rejection or result.other_failures or result.unchecked
+        inputs.resolved.settings.config_rejection or result.other_failures or result.unchecked
     )
 
 
 def _reservation_doubt(inputs: ValidationInput, config: KubeletConfig) -> MissingInputError | None:
     """Return the `reservation_doubt`, unless kubelet fails before it compares the totals."""
-    settings = resolve(inputs).settings
+    settings = inputs.resolved.settings
     reserved = settings.system_reserved
     if settings.config_rejection or (
         isinstance(reserved, ConfigRejection)
@@ -215,9 +207,7 @@ def _reservation_doubt(inputs: ValidationInput, config: KubeletConfig) -> Missin
         and not unknown_reservations(config)
     ):
         return None
-    return reservation_doubt(
-        config, inputs.machine, machine_known=coverage_of(inputs).machine_known
-    )
+    return reservation_doubt(config, inputs.machine, machine_known=inputs.coverage.machine_known)
 
 
 def fails_on_any_machine(checkpoint: bytes | None, config: KubeletConfig | None) -> bool:
@@ -242,9 +232,7 @@ def require_matching_machine(inputs: ValidationInput) -> None:
 def depends_on_machine(result: ValidationResult) -> bool:
     """Return whether a result could be different on a machine with other NUMA nodes."""
     return bool(
-        trace_of(result).expected
-        or result.excess
-        or result.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
+        result.expected or result.excess or result.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
     )
 
 
@@ -253,7 +241,7 @@ def _require_hugepages(inputs: ValidationInput, result: ValidationResult) -> Non
     if result.reason not in (Reason.RESOURCE_SET_DIFFERS, Reason.ASSIGNMENT_RESOURCE_MISSING):
         return
     for node in inputs.machine.nodes:
-        recorded = memory_map(resolve(inputs).stored_state.get(node.id))
+        recorded = memory_map(inputs.resolved.stored_state.get(node.id))
         names = sorted(filter(is_hugepages, recorded))
         if node.hugepages is None and names:
             raise UnknownVerdictError(
@@ -272,7 +260,7 @@ def _require_kernel_image(inputs: ValidationInput, result: ValidationResult) -> 
     if result.tolerance is None or result.tolerance.source is not ToleranceSource.UNDERIVABLE:
         return
     sufficient_bytes = max(abs(result.largest_drift_bytes), 1)
-    tolerant = evaluate(inputs, resolve(inputs).settings.with_tolerance(str(sufficient_bytes)))
+    tolerant = evaluate(inputs, inputs.resolved.settings.with_tolerance(str(sufficient_bytes)))
     if tolerant.verdict not in STARTING:
         return
     message = (

@@ -12,7 +12,7 @@ from memqos.findings import Note
 from memqos.memory_manager.config import recorded_machine
 from memqos.memory_manager.memory_loss import memory_loss_warnings
 from memqos.memory_manager.prediction import choose_version, require_matching_machine
-from memqos.memory_manager.validate import ValidationInput, coverage_of, resolve, with_coverage
+from memqos.memory_manager.validate import ValidationInput, with_coverage
 
 
 _LOCAL_MACHINE = Note(
@@ -72,9 +72,9 @@ def assess(reading: NodeReading) -> tuple[ValidationInput, tuple[Note, ...]]:
 def assess_reservation(inputs: ValidationInput) -> ValidationInput:
     """Return the inputs of `plan_reservation`. An unknown machine is taken from the checkpoint."""
     inputs = choose_version(inputs)
-    if coverage_of(inputs).machine_known or not resolve(inputs).stored_state:
+    if inputs.coverage.machine_known or not inputs.resolved.stored_state:
         return inputs
-    return evolve(inputs, machine=recorded_machine(resolve(inputs).stored_state))
+    return evolve(inputs, machine=recorded_machine(inputs.resolved.stored_state))
 
 
 def _missing_inputs(reading: NodeReading) -> Iterator[MissingInput]:
@@ -89,12 +89,12 @@ def _missing_inputs(reading: NodeReading) -> Iterator[MissingInput]:
 
 
 def _notes(reading: NodeReading, inputs: ValidationInput) -> Iterator[Note]:
-    has_machine = coverage_of(inputs).machine_known
+    has_machine = inputs.coverage.machine_known
     if has_machine:
         yield from reading.checkpoint_notes
     yield from reading.machine_notes
     yield from map(Note, memory_loss_warnings(inputs, reading.backups))
     if reading.uses_local_machine:
         yield _LOCAL_MACHINE
-    if reading.image_note and has_machine and resolve(inputs).settings.policy_name == "Static":
+    if reading.image_note and has_machine and inputs.resolved.settings.policy_name == "Static":
         yield reading.image_note

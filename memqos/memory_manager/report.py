@@ -14,7 +14,7 @@ from memqos._util import sentence
 from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.core.iomem import KernelImage
 from memqos.findings import Finding, Location, Note, Report
-from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes, source_of
+from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes
 from memqos.kubelet.edits import place_fix, place_fixes
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates
 from memqos.kubelet.sources.command_line import EditedFlag
@@ -52,15 +52,9 @@ from memqos.memory_manager.remediation.steps import (
     plan_steps,
     reboot_advice,
 )
-from memqos.memory_manager.result import ValidationResult, trace_of
+from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.state_comparison import Difference
-from memqos.memory_manager.validate import (
-    RESERVATION_FITS,
-    ValidationInput,
-    coverage_of,
-    resolve,
-    seen_state_files,
-)
+from memqos.memory_manager.validate import RESERVATION_FITS, ValidationInput, seen_state_files
 from memqos.quantity import bytes_quantity
 from memqos.rules import memory_manager as rules
 from memqos.rules.kubelet import CONFIG_DIR_MISSING, FLAG_INVALID, GATE_INVALID
@@ -158,7 +152,7 @@ def scope_of(validation: CheckpointValidation) -> Scope:
     """Return whether a validation that passes covers the node, or only one of its files."""
     if validation.inputs is not None and validation.inputs.config is None:
         return Scope.CHECKPOINT
-    return Scope.CONFIG if trace_of(validation.result).state_after is None else Scope.NODE
+    return Scope.CONFIG if validation.result.state_after is None else Scope.NODE
 
 
 def allocation_of(validation: CheckpointValidation) -> Allocation:
@@ -169,7 +163,7 @@ def allocation_of(validation: CheckpointValidation) -> Allocation:
     if validation.inputs is None:
         return allocation.Allocation()
     return allocation.summarize_allocation(
-        resolve(validation.inputs).content, validation.pod_names
+        validation.inputs.resolved.content, validation.pod_names
     )
 
 
@@ -187,8 +181,8 @@ class CheckpointContents(NamedTuple):
     @classmethod
     def from_error(cls, error: OtherMachineError) -> CheckpointContents | None:
         """Return the contents of another machine's checkpoint, or None if it records no state."""
-        loaded = resolve(error.inputs).loaded
-        if not isinstance(loaded, LoadedCheckpoint) or not resolve(error.inputs).stored_state:
+        loaded = error.inputs.resolved.loaded
+        if not isinstance(loaded, LoadedCheckpoint) or not error.inputs.resolved.stored_state:
             return None
         return cls(loaded, Report(unchecked=[Note.from_error(error)]))
 
@@ -296,7 +290,7 @@ def report_validation(
         findings = list(_with_gate_repairs(findings, inputs))
     findings += _other_findings(inputs, result, node)
     if inputs.config is not None:
-        is_node = coverage_of(inputs).is_node or inputs.checkpoint is not None
+        is_node = inputs.coverage.is_node or inputs.checkpoint is not None
         findings += misspellings(inputs.config, inputs.minor_version, is_node=is_node)
     findings += node.access.talos.flag_warnings(node.simulated)
     threshold_risk = _threshold_risk(inputs, result, risk if result.starts else None)
@@ -326,7 +320,7 @@ def report_validation(
 
 def _with_gate_repairs(findings: Iterable[Finding], inputs: ValidationInput) -> Iterator[Finding]:
     """Add the entry to correct to each finding about the feature gates."""
-    gates = effective_gates(resolve(inputs).config, inputs.minor_version)
+    gates = effective_gates(inputs.resolved.config, inputs.minor_version)
     whole, parts = describe_gate_repairs(gates, inputs.minor_version)
     for finding in findings:
         if finding.rule is GATE_INVALID:
@@ -358,14 +352,14 @@ def _with_pool_assumption(
     finding: Finding, inputs: ValidationInput, result: ValidationResult
 ) -> Finding:
     """Add the assumption on which a wrong total rests."""
-    if inputs.config and source_of(inputs.config).is_pool and result.reason in WRONG_TOTAL:
+    if inputs.config and inputs.config.source.is_pool and result.reason in WRONG_TOTAL:
         return evolve(finding, message=f"{finding.message}. {sentence(POOL_ASSUMPTION)}")
     return finding
 
 
 def state_notes(inputs: ValidationInput | None) -> list[Note]:
     """Return the `state_caution` for a configuration that is checked off its node."""
-    if inputs is None or inputs.config is None or coverage_of(inputs).is_node:
+    if inputs is None or inputs.config is None or inputs.coverage.is_node:
         return []
     return list(map(Note, state_caution(inputs.config, seen_state_files(inputs))))
 
@@ -391,7 +385,7 @@ def _threshold_risk(
     config = inputs.config
     if not (config and config.has_relative_threshold and config.memory_manager_policy == "Static"):
         return None
-    is_deleted = source_of(config).distribution.deletes_checkpoints_at_boot
+    is_deleted = config.source.distribution.deletes_checkpoints_at_boot
     measure = "without a checkpoint" if is_deleted else "with memqos-rebaseline.service"
     message = (
         f"memory.available in evictionHard is {config.memory_available} of the node's memory, "
@@ -402,11 +396,11 @@ def _threshold_risk(
         "Before the next reboot, replace the percentage with the size that it equals now."
     )
     steps = []
-    if result.memory_checks_pass and coverage_of(inputs).machine_known:
+    if result.memory_checks_pass and inputs.coverage.machine_known:
         size = eviction_threshold_bytes(config.memory_available, inputs.machine.capacity_bytes)
         thresholds = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(bytes_quantity(size))}
         steps.append(Step(edit=Edit(KUBELET_CONFIGURATION, {"evictionHard": thresholds})))
-    elif coverage_of(inputs).machine_known:
+    elif inputs.coverage.machine_known:
         explanation += " To get that size, fix the errors and run this check again."
     else:
         explanation += " To get that size, run memqos validate-checkpoint on the node."
@@ -426,7 +420,7 @@ def _drift_risk(
     inputs: ValidationInput, result: ValidationResult, node: NodeContext
 ) -> Finding | None:
     """Warn about a Static node on which nothing tolerates or repairs the drift of a reboot."""
-    if resolve(inputs).settings.policy_name != "Static":
+    if inputs.resolved.settings.policy_name != "Static":
         return None
     if node.access.distribution.deletes_checkpoints_at_boot:
         return None
@@ -443,7 +437,7 @@ def _drift_risk(
             advice=fix("Upgrade memqos to a version that knows every field of this checkpoint."),
             location=node.state_location(),
         )
-    if coverage_of(inputs).is_rebaselined:
+    if inputs.coverage.is_rebaselined:
         return None
     return Finding(
         rule=rules.STAYS_DOWN,
@@ -490,11 +484,7 @@ def edited_flag_warnings(
 def _unchecked(inputs: ValidationInput) -> Iterator[Note]:
     if doubt := startup_doubt(inputs):
         yield doubt
-    if (
-        coverage_of(inputs).is_node
-        and inputs.config is None
-        and not coverage_of(inputs).config_gap
-    ):
+    if inputs.coverage.is_node and inputs.config is None and not inputs.coverage.config_gap:
         yield Note(
             "the node's kubelet configuration was not found, so a changed policy or reservation "
             "would go unnoticed",
@@ -559,7 +549,7 @@ def _memory_findings(
 
 def _full_message(message: str, result: ValidationResult) -> str:
     """Introduce kubelet's own error text, or make memqos's description a sentence."""
-    cause = trace_of(result).cause
+    cause = result.cause
     if result.reason is Reason.TOTAL_DIFFERS:
         message += ", and kubelet with the Static policy starts only if the sizes match exactly"
     if result.memory_checks_pass or isinstance(cause, (Difference, LoadFailure)):
@@ -585,7 +575,7 @@ def validation_fields(validation: CheckpointValidation) -> dict[str, Any]:
     """Return the JSON fields of a validation, besides those of its report."""
     result, inputs = validation.result, validation.inputs
     tolerance, other = result.tolerance, result.other_order
-    difference = trace_of(result).difference
+    difference = result.difference
     is_unknown = result.starts and not validation.report.is_conclusive
     return {
         **pick(result, "verdict reason message"),
@@ -598,7 +588,7 @@ def validation_fields(validation: CheckpointValidation) -> dict[str, Any]:
         "difference": difference and pick(difference, "field recorded expected"),
         "orderDependent": result.order_dependent,
         "otherOrder": None if other is None else {"verdict": other[0], "reason": other[1]},
-        "checkpoint": _checkpoint_fields(resolve(inputs).loaded if inputs else None),
+        "checkpoint": _checkpoint_fields(inputs.resolved.loaded if inputs else None),
         "fileRewritten": result.file_rewritten,
         "stateAfter": result.state_document,
         "whatIf": [pick(item, "option verdict reason") for item in validation.remedy.what_if],

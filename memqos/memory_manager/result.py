@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, Union
+from typing import Union
 
 from attrs import field, frozen
 
@@ -69,31 +69,6 @@ class NodeDrift:
         return self.recorded_bytes + self.drift_bytes
 
 
-class Trace(NamedTuple):
-    """How the Memory Manager reached a `ValidationResult`. This is not public API.
-
-    Attributes:
-        cause: The details of a failure.
-        expected: The state calculated for this machine, or None if kubelet does not calculate it.
-            It has no assignments if they cannot be applied.
-        state_after: The machine state after startup, or None if validation fails.
-    """
-
-    cause: _Cause | None
-    expected: MachineState | None
-    state_after: MachineState | None
-
-    @property
-    def difference(self) -> Difference | None:
-        """The first mismatch between the recorded and the expected state, if that is the cause."""
-        return self.cause if isinstance(self.cause, Difference) else None
-
-    @property
-    def hugepages_differ(self) -> bool:
-        """Whether that mismatch is in a pool of hugepages."""
-        return self.difference is not None and is_hugepages(self.difference.resource or "")
-
-
 @frozen
 class ValidationResult:
     """The result of kubelet's startup checks. Use `starts` for the overall outcome.
@@ -101,9 +76,13 @@ class ValidationResult:
     Attributes:
         verdict: The result of the Memory Manager's checks.
         reason: The reason code.
+        cause: The details of a failure.
         tolerance: The effective tolerance, or None if kubelet fails before resolving it.
         drifts: The drift of each NUMA node. Empty if no state was compared.
         file_rewritten: Whether kubelet writes the checkpoint during startup.
+        state_after: The machine state after startup, or None if validation fails.
+        expected: The state calculated for this machine, or None if kubelet does not calculate it.
+            It has no assignments if they cannot be applied.
         order_dependent: Whether the result may depend on kubelet's random pod order.
         other_order: A different result, with its reason, that kubelet reaches if it processes the
             pods in another order. None if no such order was found.
@@ -117,12 +96,12 @@ class ValidationResult:
 
     verdict: Verdict
     reason: Reason
-    _cause: _Cause | None = field(default=None, repr=False)
+    cause: _Cause | None = field(default=None, repr=False)
     tolerance: Tolerance | None = None
     drifts: tuple[NodeDrift, ...] = ()
     file_rewritten: bool = False
-    _state_after: MachineState | None = field(default=None, repr=False)
-    _expected: MachineState | None = field(default=None, repr=False)
+    state_after: MachineState | None = field(default=None, repr=False)
+    expected: MachineState | None = field(default=None, repr=False)
     order_dependent: bool = False
     other_order: tuple[Verdict, Reason] | None = None
     excess: str | None = None
@@ -148,22 +127,22 @@ class ValidationResult:
     @property
     def rejects_config(self) -> bool:
         """Whether the Memory Manager's checks fail because of a kubelet setting."""
-        return self.excess is not None or isinstance(self._cause, ConfigRejection)
+        return self.excess is not None or isinstance(self.cause, ConfigRejection)
 
     @property
     def memory_failures(self) -> tuple[Finding, ...]:
         """Why `memory_checks_pass` is false. The report has them with their advice."""
         if self.memory_checks_pass:
             return ()
-        if isinstance(self._cause, ConfigRejection) and self._cause.findings:
-            return self._cause.findings
+        if isinstance(self.cause, ConfigRejection) and self.cause.findings:
+            return self.cause.findings
         rule = kubelet_rules.RESERVATION_EXCEEDS_CAPACITY if self.excess else _RULES[self.reason]
         return (Finding(rule=rule, message=self.detail, setting=_SETTINGS.get(self.reason)),)
 
     @property
     def is_undecodable(self) -> bool:
         """Whether kubelet cannot decode its files or flags, so that nothing else was checked."""
-        findings = self._cause.findings if isinstance(self._cause, ConfigRejection) else ()
+        findings = self.cause.findings if isinstance(self.cause, ConfigRejection) else ()
         return any(finding.rule in kubelet_rules.DECODING_ERRORS for finding in findings)
 
     @property
@@ -188,7 +167,7 @@ class ValidationResult:
     @property
     def state_document(self) -> dict[str, dict[str, object] | None] | None:
         """`state_after` as plain data with the checkpoint's field names."""
-        return machine_state_document(self._state_after)
+        return machine_state_document(self.state_after)
 
     @property
     def message(self) -> str:
@@ -204,7 +183,7 @@ class ValidationResult:
     @property
     def where(self) -> dict[str, int | str] | None:
         """The NUMA node, resource, pod and container that caused the failure, if any."""
-        cause = self._cause
+        cause = self.cause
         location: dict[str, int | str | None] = {}
         if isinstance(cause, AssignmentFailure):
             location = {
@@ -218,8 +197,14 @@ class ValidationResult:
         return {key: value for key, value in location.items() if value is not None} or None
 
     @property
-    def _trace(self) -> Trace:
-        return Trace(self._cause, self._expected, self._state_after)
+    def difference(self) -> Difference | None:
+        """The first mismatch between the recorded and the expected state, if that is the cause."""
+        return self.cause if isinstance(self.cause, Difference) else None
+
+    @property
+    def hugepages_differ(self) -> bool:
+        """Whether `difference` is in a pool of hugepages."""
+        return self.difference is not None and is_hugepages(self.difference.resource or "")
 
     @property
     def notes(self) -> tuple[Note, ...]:
@@ -230,7 +215,7 @@ class ValidationResult:
                 "memory-drift-tolerance exceeds 2^63-1, which is undefined in kubelet, so memqos "
                 "assumes 2^63-1"
             )
-        for node_id, node in sorted((self._expected or {}).items()):
+        for node_id, node in sorted((self.expected or {}).items()):
             for resource, table in sorted(memory_map(node).items()):
                 if table is not None and table.allocatable > table.total:
                     warnings.append(
@@ -246,22 +231,17 @@ class ValidationResult:
 
         The values are 0 on the first start. The mapping is empty if validation fails.
         """
-        if self._state_after is None or self._expected is None:
+        if self.state_after is None or self.expected is None:
             return {}
-        first_start = dict.fromkeys(sorted(self._expected), 0)
+        first_start = dict.fromkeys(sorted(self.expected), 0)
         return first_start | {drift.numa_node: abs(drift.drift_bytes) for drift in self.drifts}
-
-
-def trace_of(result: ValidationResult) -> Trace:
-    """Return the cause of a result, and the machine states that were compared."""
-    return result._trace  # noqa: SLF001 - hidden only from the library's users
 
 
 def first_failure(result: ValidationResult) -> Finding:
     """Return the main reason why kubelet does not start. The result must have a failure."""
     failure, *_ = (*result.memory_failures, *result.other_failures)
     # kubelet reports a resized pool of hugepages in the same way as the drift of a reboot.
-    if result.reason in SIZE_DIFFERS and trace_of(result).hugepages_differ:
+    if result.reason in SIZE_DIFFERS and result.hugepages_differ:
         return Finding(rule=rules.HUGEPAGES_DIFFER, message=failure.message)
     return failure
 
@@ -269,7 +249,7 @@ def first_failure(result: ValidationResult) -> Finding:
 def _message(decision: ValidationResult) -> str:
     if decision.excess is not None:
         return f"the Memory Manager starts, but kubelet does not: {decision.detail}"
-    if decision.reason is Reason.INITIALIZED and trace_of(decision).state_after is None:
+    if decision.reason is Reason.INITIALIZED and decision.state_after is None:
         return "the configuration checks pass"
     prefix = {Verdict.EXACT: f"{_PASSES}:", Verdict.TOLERATED: f"{_PASSES}, and"}
     return f"{prefix.get(decision.verdict, 'kubelet cannot start:')} {decision.detail}"
@@ -278,7 +258,7 @@ def _message(decision: ValidationResult) -> str:
 def _describe(decision: ValidationResult) -> str:
     if decision.excess is not None:
         return decision.excess
-    if decision.reason is Reason.INITIALIZED and trace_of(decision).state_after is None:
+    if decision.reason is Reason.INITIALIZED and decision.state_after is None:
         return "only the configuration was checked"
     if decision.verdict is Verdict.EXACT:
         return {
@@ -303,7 +283,7 @@ def _describe(decision: ValidationResult) -> str:
 
 
 def _describe_cause(decision: ValidationResult, tolerance: int) -> str:
-    cause = trace_of(decision).cause
+    cause = decision.cause
     if isinstance(cause, ConfigRejection):
         return cause.message
     if isinstance(cause, LoadFailure):

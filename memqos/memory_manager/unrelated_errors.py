@@ -6,7 +6,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from memqos.findings import Finding
-from memqos.kubelet.config import KubeletConfig, source_of, with_source
+from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, effective_gates, resolve_gates
 from memqos.kubelet.validation import validate_config
@@ -35,7 +35,7 @@ def correct_unrelated(config: KubeletConfig, minor_version: int, *, kep_6232: bo
     original = errors_of(config)
     if not original:
         return Correction(config)
-    faults = (fault for fault in source_of(config).flag_faults if fault.affects_checkpoint)
+    faults = (fault for fault in config.source.flag_faults if fault.affects_checkpoint)
     config = with_source(config, flag_faults=tuple(faults))
     settings = _checkpoint_settings(config, minor_version)
     for _ in range(VALIDATION_STAGES):

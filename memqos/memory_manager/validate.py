@@ -25,7 +25,7 @@ from memqos.errors import (
     require_type,
 )
 from memqos.findings import Finding, Note
-from memqos.kubelet.config import KubeletConfig, config_notes, source_of
+from memqos.kubelet.config import KubeletConfig, config_notes
 from memqos.kubelet.feature_gates import (
     DRIFT_TOLERANCE_GATE,
     effective_gates,
@@ -61,7 +61,7 @@ from memqos.memory_manager.other_managers import (
     check_reserved_cgroups,
     check_swap,
 )
-from memqos.memory_manager.result import STARTING, ValidationResult, trace_of
+from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import CheckpointContent, MachineState
 from memqos.memory_manager.static_policy import check_memory_manager
 from memqos.memory_manager.unrelated_errors import Correction, correct_unrelated
@@ -160,6 +160,7 @@ class ValidationInput:
         online_cpus: The IDs of the online CPUs, or None if unknown.
         has_swap: Whether the node has active swap. If None, the swap check is reported as skipped.
         cgroup_version: 1 or 2. If None, the cgroup version check is reported as skipped.
+        coverage: How much of a node these inputs show.
     """
 
     machine: Machine
@@ -173,7 +174,7 @@ class ValidationInput:
     online_cpus: frozenset[int] | None = field(default=None, converter=_plain_cpus)
     has_swap: bool | None = field(default=None, converter=plain_scalar)
     cgroup_version: int | None = field(default=None, converter=plain_optional_int)
-    _coverage: Coverage = field(factory=Coverage, alias="_coverage", repr=False)
+    coverage: Coverage = field(factory=Coverage, repr=False)
 
     def __attrs_post_init__(self) -> None:
         require_type(self.machine, Machine, "machine")
@@ -184,7 +185,7 @@ class ValidationInput:
         require_items(tuple(self.online_cpus or ()), int, "online_cpus")
         require_optional(self.has_swap, bool, "has_swap")
         require_optional(self.cgroup_version, int, "cgroup_version")
-        require_type(self._coverage, Coverage, "_coverage")
+        require_type(self.coverage, Coverage, "coverage")
         for name, enabled in self.feature_gates.items():
             require_type(name, str, "a key of feature_gates")
             require_type(enabled, bool, f"feature_gates[{name!r}]")
@@ -192,13 +193,14 @@ class ValidationInput:
             raise InputError(problem)
 
     @cached_property
-    def _resolved(self) -> ResolvedNode:
+    def resolved(self) -> ResolvedNode:
+        """The decoded checkpoint and the effective settings."""
         return ResolvedNode(self)
 
     @property
     def minor_version(self) -> int:
         """The minor version whose rules apply."""
-        return self._resolved.minor_version
+        return self.resolved.minor_version
 
     @property
     def version_assumed(self) -> bool:
@@ -265,7 +267,7 @@ class ResolvedNode:
         """The minor version whose rules apply."""
         return (
             _known_version(self._inputs)
-            or coverage_of(self._inputs).assumed_version
+            or self._inputs.coverage.assumed_version
             or assume_version(self.config)
         )
 
@@ -295,7 +297,7 @@ class ResolvedNode:
     @cached_property
     def correction(self) -> Correction:
         """The configuration that `settings` come from; see `Coverage.is_repair`."""
-        if not coverage_of(self._inputs).is_repair:
+        if not self._inputs.coverage.is_repair:
             return Correction(self.config)
         kep_6232 = self._inputs.drift_assumption is not None
         return correct_unrelated(self.config, self.minor_version, kep_6232=kep_6232)
@@ -310,7 +312,7 @@ class ResolvedNode:
             minor_version=self.minor_version,
             drift_tolerance=inputs.drift_tolerance,
             kep_6232=inputs.drift_assumption is not None,
-            machine_known=coverage_of(inputs).machine_known,
+            machine_known=inputs.coverage.machine_known,
         )
         if inputs.config is not None:
             return settings
@@ -320,19 +322,9 @@ class ResolvedNode:
         return evolve(settings, policy_name=policy, system_reserved=recorded_reservations(loaded))
 
 
-def resolve(inputs: ValidationInput) -> ResolvedNode:
-    """Return the decoded checkpoint and the effective settings, which the inputs cache."""
-    return inputs._resolved  # noqa: SLF001 - hidden only from the library's users
-
-
-def coverage_of(inputs: ValidationInput) -> Coverage:
-    """Return how much of a node the inputs show."""
-    return inputs._coverage  # noqa: SLF001 - hidden only from the library's users
-
-
 def with_coverage(inputs: ValidationInput, **changes: Any) -> ValidationInput:
     """Return a copy with new values for attributes of its `Coverage`."""
-    return evolve(inputs, _coverage=evolve(coverage_of(inputs), **changes))
+    return evolve(inputs, coverage=evolve(inputs.coverage, **changes))
 
 
 def uses_kep_6232(inputs: ValidationInput) -> bool:
@@ -344,7 +336,7 @@ def uses_kep_6232(inputs: ValidationInput) -> bool:
 
 def is_draft(inputs: ValidationInput) -> bool:
     """Return whether the node's own configuration has other policies or reservations."""
-    own, config = coverage_of(inputs).own_config, inputs.config
+    own, config = inputs.coverage.own_config, inputs.config
     return own is not None and config is not None and _RECORDED(own) != _RECORDED(config)
 
 
@@ -370,10 +362,10 @@ def evaluate(
         The verdict, its reason and any skipped checks.
     """
     assumption = inputs.drift_assumption if settings is None else None
-    settings = settings or resolve(inputs).settings
+    settings = settings or inputs.resolved.settings
     machine = machine or inputs.machine
-    result = check_memory_manager(settings, machine, resolve(inputs).loaded, inputs.kernel_image)
-    unrelated = resolve(inputs).correction.errors
+    result = check_memory_manager(settings, machine, inputs.resolved.loaded, inputs.kernel_image)
+    unrelated = inputs.resolved.correction.errors
     if result.is_undecodable:  # The other checks would judge settings that were not read.
         return evolve(result, other_failures=unrelated)
     cpu = check_cpu_settings(inputs.config, inputs.online_cpus, inputs.minor_version)
@@ -412,7 +404,7 @@ def evaluate(
         unchecked=undecided.unchecked,
         assumption=assumption,
     )
-    if not coverage_of(inputs).machine_known:
+    if not inputs.coverage.machine_known:
         return evolve(result, state_after=None, expected=None, file_rewritten=False)
     if inputs.config is None or result.verdict not in STARTING:
         return result
@@ -427,11 +419,11 @@ def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterat
     is_relative = inputs.config is not None and inputs.config.has_relative_threshold
     if (
         is_relative
-        and resolve(inputs).settings.policy_name == "Static"
-        and not coverage_of(inputs).machine_known
+        and inputs.resolved.settings.policy_name == "Static"
+        and not inputs.coverage.machine_known
     ):
         yield SkippedCheck("reserved-memory-total", MissingInput.NUMA_TOPOLOGY)
-    if not coverage_of(inputs).machine_known:
+    if not inputs.coverage.machine_known:
         for check in (RESERVATION_FITS, NUMA_NODE_LIMIT.code):
             yield SkippedCheck(check, MissingInput.NUMA_TOPOLOGY)
     image_bytes = inputs.kernel_image.size_bytes if inputs.kernel_image else None
@@ -440,23 +432,23 @@ def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterat
 
 
 def _known_version(inputs: ValidationInput) -> int | None:
-    stated = source_of(inputs.config).minor_version if inputs.config else None
+    stated = inputs.config.source.minor_version if inputs.config else None
     return inputs.kubelet_version or stated
 
 
 def _first_checkpoint(inputs: ValidationInput) -> bytes | None:
     fresh = evolve(inputs, checkpoint=None)
-    state = trace_of(evaluate(fresh)).state_after
+    state = evaluate(fresh).state_after
     if state is None:
         return None
-    policy = resolve(fresh).settings.policy_name
+    policy = fresh.resolved.settings.policy_name
     return encode_v1(
         CheckpointContent(policy_name=policy, machine_state=state, entries={})
     ).encode()
 
 
 def _input_notes(inputs: ValidationInput) -> tuple[Note, ...]:
-    gate_notes = unverified_gates(resolve(inputs).config, inputs.minor_version)
+    gate_notes = unverified_gates(inputs.resolved.config, inputs.minor_version)
     parsing = () if inputs.config is None else config_notes(inputs.config)
     return (*_assumptions(inputs), *parsing, *map(Note, _warnings(inputs)), *gate_notes)
 
@@ -464,15 +456,15 @@ def _input_notes(inputs: ValidationInput) -> tuple[Note, ...]:
 def _assumptions(inputs: ValidationInput) -> Iterator[Note]:
     if inputs.config is None:
         assumption = "this result assumes the Static policy without reservations"
-        if isinstance(resolve(inputs).loaded, LoadedCheckpoint):
+        if isinstance(inputs.resolved.loaded, LoadedCheckpoint):
             assumption = "the Memory Manager policy and reservations are taken from the checkpoint"
-        if coverage_of(inputs).config_gap:  # which says what to pass, if anything helps
+        if inputs.coverage.config_gap:  # which says what to pass, if anything helps
             yield Note(assumption)
             return
         yield Note(
             f"no kubelet configuration was found, so {assumption}", MissingInput.KUBELET_CONFIG
         )
-    for name in coverage_of(inputs).missing_inputs:
+    for name in inputs.coverage.missing_inputs:
         yield Note(
             "some node files are missing, so this result is based on assumptions",
             name,
@@ -481,7 +473,7 @@ def _assumptions(inputs: ValidationInput) -> Iterator[Note]:
 
 
 def _warnings(inputs: ValidationInput) -> Iterator[str]:
-    loaded = resolve(inputs).loaded
+    loaded = inputs.resolved.loaded
     if isinstance(loaded, LoadedCheckpoint) and loaded.dropped_pod_entries:
         yield "kubelet drops the podEntries of the checkpoint because it loads the file as v1"
     is_rejected = kubelet_has(inputs.minor_version, Feature.NO_CPU_CHECKPOINT_V1)
@@ -497,7 +489,7 @@ def _warnings(inputs: ValidationInput) -> Iterator[str]:
         return
     if inputs.config is not None and receives_options(inputs.config):
         yield f"kubelet 1.{inputs.minor_version} ignores memoryManagerPolicyOptions"
-    gates = effective_gates(resolve(inputs).config, inputs.minor_version)
+    gates = effective_gates(inputs.resolved.config, inputs.minor_version)
     if DRIFT_TOLERANCE_GATE in gates and inputs.drift_tolerance is not None:
         yield (
             f"kubelet 1.{inputs.minor_version} does not start with the feature gate "

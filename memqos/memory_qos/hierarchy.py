@@ -160,13 +160,13 @@ class CgroupNames:
     """The known names of the pods and containers in a cgroup tree.
 
     Attributes:
-        _identities: The identity of each cgroup, by path.
+        identities: The identity of each cgroup, by path.
         pods: ``namespace/name`` by pod UID.
         containers: Container names by container ID.
         node: The node's name, or None if it is unknown.
     """
 
-    _identities: Mapping[str, Identity]
+    identities: Mapping[str, Identity]
     pods: Mapping[str, str]
     containers: Mapping[str, str]
     node: str | None = None
@@ -176,7 +176,7 @@ class CgroupNames:
         """Display names by cgroup path: ``namespace/pod`` or ``namespace/pod container``."""
         if not self.pods:
             return {}
-        labels = {path: self._label(item) for path, item in self._identities.items()}
+        labels = {path: self._label(item) for path, item in self.identities.items()}
         return {path: label for path, label in labels.items() if label}
 
     def _label(self, identity: Identity) -> str:
@@ -189,9 +189,9 @@ class CgroupNames:
     def add_subject(self, finding: Finding) -> Finding:
         """Name the pod and container of a finding's cgroup, and those of its symptoms."""
         path = finding.path or ""
-        while path and path not in self._identities:  # A killed container's cgroup is gone.
+        while path and path not in self.identities:  # A killed container's cgroup is gone.
             path = parent_of(path)
-        identity = self._identities.get(path, _OTHER)
+        identity = self.identities.get(path, _OTHER)
         pod = self.pods.get(identity.uid or "")
         return evolve(
             finding,
@@ -213,7 +213,7 @@ class CgroupNames:
         uids = {uid for uid, name in self.pods.items() if name == pod} or {pod}
         container_ids = {
             path: identity.container_id
-            for path, identity in self._identities.items()
+            for path, identity in self.identities.items()
             if identity.uid in uids and identity.role
         }
         if not container_ids:
@@ -239,7 +239,7 @@ class CgroupNames:
         """Return a suggestion to append to the error for an unknown pod."""
         if not self.pods:
             return "; pod names are unknown, so pass its UID or a pod list"
-        present = {item.uid for item in self._identities.values()}
+        present = {item.uid for item in self.identities.values()}
         names = [name for uid, name in self.pods.items() if uid in present]
         in_any_namespace = (name for name in names if name.endswith(f"/{pod}"))
         suggestion = next(in_any_namespace, None) or nearest(pod, names)
@@ -248,11 +248,6 @@ class CgroupNames:
         if not names:
             return "; none of the known pods is on this node"
         return f", which has {format_names(names)}"
-
-
-def identities_of(names: CgroupNames) -> Mapping[str, Identity]:
-    """Return the identity of each cgroup, by path."""
-    return names._identities  # noqa: SLF001 - hidden only from the library's users
 
 
 def name_cgroups(

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from memqos.findings import Report
 from memqos.formats.client_objects import ManifestInput, is_object
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.manifest_set import ManifestSet
@@ -76,9 +76,9 @@ def pods_to_plan(
 
 def with_stated_version(node: NodeFacts, config: KubeletConfig | None) -> NodeFacts:
     """Return the node with the version that a configuration states, unless it has its own."""
-    if node.minor_version or config is None or source_of(config).minor_version is None:
+    if node.minor_version or config is None or config.source.minor_version is None:
         return node
-    return evolve(node, kubelet_version=f"v1.{source_of(config).minor_version}")
+    return evolve(node, kubelet_version=f"v1.{config.source.minor_version}")
 
 
 def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:

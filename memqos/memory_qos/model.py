@@ -315,7 +315,7 @@ class Plan:
         guaranteed_bytes: The total memory request of Guaranteed pods.
         burstable_bytes: The total memory request of Burstable pods.
         pods: The planned pods, with the API server's defaults applied.
-        _amounts: The requests and limits that are stated outside of `pods`, such as Helm values.
+        amounts: The requests and limits that are stated outside of `pods`, such as Helm values.
         report: The findings of the node, then those of each pod, and what was not checked.
         changes: The differences from an earlier plan. Only `compare_plans` sets them.
         behavior: The change of throttling and protection. Only `compare_plans` sets it.
@@ -335,7 +335,7 @@ class Plan:
     guaranteed_bytes: int
     burstable_bytes: int
     pods: tuple[Pod, ...] = field(default=(), repr=False)
-    _amounts: tuple[StatedResources, ...] = field(default=(), repr=False)
+    amounts: tuple[StatedResources, ...] = field(default=(), repr=False)
     report: Report = field(factory=Report)
     changes: tuple[PlanChange, ...] | None = None
     behavior: BehaviorChange | None = None
@@ -426,13 +426,13 @@ class Plan:
     @property
     def mapping_count(self) -> int:
         """The number of ``resources`` blocks that were checked besides the pods."""
-        stated = [item for item in self._amounts if not (item.is_rendered or item.error)]
+        stated = [item for item in self.amounts if not (item.is_rendered or item.error)]
         return sum(not item.is_workload for item in stated) if self.pods else len(stated)
 
     @property
     def objects(self) -> tuple[Pod, ...]:
         """The pods, and the other checked objects whose annotation can accept a finding."""
-        owners = {item.subject: item.owner for item in self._amounts if item.owner}
+        owners = {item.subject: item.owner for item in self.amounts if item.owner}
         for pod in self.pods:
             owners.pop(pod.path, None)
         return (*self.pods, *owners.values())
@@ -466,11 +466,6 @@ class Plan:
             "kubelet_memory_qos_node_memory_min_bytes": hard,
             "kubelet_memory_qos_node_memory_low_bytes": soft,
         }
-
-
-def amounts_of(plan: Plan) -> tuple[StatedResources, ...]:
-    """Return the requests and limits that are stated outside of the pods of a plan."""
-    return plan._amounts  # noqa: SLF001 - hidden only from the library's users
 
 
 def with_stall_severity(plan: Plan, severity: Severity) -> Plan:

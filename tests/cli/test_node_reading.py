@@ -12,7 +12,7 @@ from memqos import node_audit
 from memqos.adapters import plan
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node import audit, kubelet_config
-from memqos.kubelet.config import KubeletConfig, same_settings, source_of
+from memqos.kubelet.config import KubeletConfig, same_settings
 from memqos.memory_manager import reading
 from memqos.rules.kubelet import CONFIG_DIR_MISSING
 from tests.support.cases import CASES
@@ -103,7 +103,7 @@ def test_commands_get_the_same_configuration_and_version(
     own = None if name == "flags only" else "1Gi"
     assert config.system_reserved.get("memory") == ("2Gi" if replaces_file else own)
     assert config.fail_swap_on is (name != "k3s")
-    assert source_of(config).flag_fields == (set() if name == "drop-ins" else {"kubeReserved"})
+    assert config.source.flag_fields == (set() if name == "drop-ins" else {"kubeReserved"})
 
 
 def test_doctor_reads_the_configuration_and_the_version_once() -> None:

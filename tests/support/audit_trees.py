@@ -40,7 +40,7 @@ def audit(
     **options: Any,
 ) -> Audit:
     """Audit a node with 10000Mi of memory. Missing ancestors are added."""
-    paths = name_cgroups(["/kubepods", *cgroups])._identities
+    paths = name_cgroups(["/kubepods", *cgroups]).identities
     items = [
         CgroupFiles(path, 0, {name: f"{text}\n".replace("\n\n", "\n") for name, text in files})
         for path in paths

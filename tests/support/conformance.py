@@ -20,7 +20,6 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailur
 from memqos.memory_manager.config import MemoryManagerConfig, check_reserved_memory
 from memqos.memory_manager.machine import Machine, NUMANode
 from memqos.memory_manager.prediction import predict_startup
-from memqos.memory_manager.result import trace_of
 from memqos.memory_manager.static_policy import check_memory_manager
 from memqos.memory_manager.validate import ValidationInput
 from memqos.memory_qos.config import resolve_config
@@ -160,7 +159,7 @@ def _start(query: Query, minor: int) -> Response | None:
         return None
     if not decision.starts:
         return {"starts": False}
-    return {"starts": True, "state": machine_state_document(trace_of(decision).state_after) or {}}
+    return {"starts": True, "state": machine_state_document(decision.state_after) or {}}
 
 
 def _managers(query: Query, minor: int) -> Response:

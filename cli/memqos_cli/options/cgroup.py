@@ -15,7 +15,7 @@ from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.pod import Pod
 from memqos.manifests.reader import ReadOptions
-from memqos.memory_qos.hierarchy import CgroupNames, identities_of
+from memqos.memory_qos.hierarchy import CgroupNames
 from memqos_cli.options.common import filenames_option, option_group
 from memqos_cli.options.named_files import config_files
 from memqos_cli.options.pod_names import PodList
@@ -43,7 +43,7 @@ class SelectorOptions:
         if pid is None:
             return None
         path = cgroup_of(host, pid)
-        if path not in identities_of(names):
+        if path not in names.identities:
             raise InputError(f"cgroup {path} is not in the tree", source=f"--pid {pid}")
         return (path,)
 

@@ -33,7 +33,7 @@ from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.memory_qos.audit.auditor import Audit, shown_distribution
 from memqos.memory_qos.config import known_minor_version
-from memqos.memory_qos.hierarchy import identities_of, name_cgroups
+from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS
 from memqos.node_audit import AuditInput
@@ -127,9 +127,7 @@ def require_node(host: Host, inputs: AuditInput) -> None:
     Raises:
         MissingInputError: No kubelet has run on the local machine.
     """
-    if inputs.is_copy or any(
-        item.role == KUBEPODS for item in identities_of(inputs.names).values()
-    ):
+    if inputs.is_copy or any(item.role == KUBEPODS for item in inputs.names.identities.values()):
         return
     root_dir = find_root_dir(host, inputs.config.root_dir if inputs.config else None)
     if not host.exists(root_dir.lstrip("/")):

@@ -60,13 +60,7 @@ from memqos.memory_manager.machine import Machine, find_logged_machine, parse_ma
 from memqos.memory_manager.prediction import fails_on_any_machine
 from memqos.memory_manager.reading import NodeReading, assess, assess_reservation
 from memqos.memory_manager.remediation.steps import InputNames
-from memqos.memory_manager.validate import (
-    Coverage,
-    ValidationInput,
-    coverage_of,
-    resolve,
-    with_coverage,
-)
+from memqos.memory_manager.validate import Coverage, ValidationInput, with_coverage
 from memqos.versions import NEWEST_KUBELET
 
 
@@ -241,7 +235,7 @@ def read_node_inputs(
         validation, notes = assess(_read_node(host, kubelet, options, source, image, image_note))
     elif options.iomem and image_note:
         notes = (image_note,)
-    has_machine = validation is not None and coverage_of(validation).machine_known
+    has_machine = validation is not None and validation.coverage.machine_known
     # Rewriting a checkpoint that was extracted from other text would discard that text.
     is_extracted = validation is not None and validation.checkpoint != source.data
     return NodeInputs(
@@ -328,7 +322,7 @@ def _read_node(
         kubelet_version=kubelet.version,
         drift_tolerance=options.drift_tolerance,
         cpu_checkpoint=_read_cpu_checkpoint(host, source.root_dir, options.checkpoint),
-        _coverage=Coverage(machine_known=machine is not None, config_gap=config_gap),
+        coverage=Coverage(machine_known=machine is not None, config_gap=config_gap),
     )
     if origin.describes_node and origin.has_kubelet:
         validation = _add_node_state(validation, host, kubelet)
@@ -534,7 +528,7 @@ def read_reservation_input(
         kernel_image=_read_image(host, None, is_remote=not is_node)[0],
         config=config,
         kubelet_version=kubelet.version,
-        _coverage=Coverage(machine_known=machine is not None),
+        coverage=Coverage(machine_known=machine is not None),
     )
     if is_node:
         inputs = _add_node_state(inputs, host, kubelet)
@@ -544,7 +538,7 @@ def read_reservation_input(
     inputs = assess_reservation(inputs)
     if machine is not None:
         return inputs, _machine_source(host, machine_info)
-    if resolve(inputs).stored_state:
+    if inputs.resolved.stored_state:
         name = checkpoint or host.display(locate_checkpoint(root_dir))
         return inputs, _machine_source(host, name)
     return inputs, ""

@@ -16,7 +16,6 @@ from memqos.adapters.node.kubelet_flags import read_edited_flags
 from memqos.adapters.program import find_program
 from memqos.errors import InputError, MemqosError, require_optional
 from memqos.findings import Note, Report
-from memqos.kubelet.config import source_of
 from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.remediation.talos import TalosNode
@@ -28,7 +27,7 @@ from memqos.memory_manager.report import (
     report_validation,
 )
 from memqos.memory_manager.result import ValidationResult
-from memqos.memory_manager.validate import coverage_of, is_draft, resolve
+from memqos.memory_manager.validate import is_draft
 from memqos.versions import parse_version_argument
 
 
@@ -44,7 +43,7 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         checkpoint=inputs.node_checkpoint,
         unit=inputs.unit,
         distribution=inputs.distribution,
-        shows_flags=config is not None and source_of(config).shows_flags,
+        shows_flags=config is not None and config.source.shows_flags,
         is_draft=inputs.validation is not None and is_draft(inputs.validation),
         edits_copy=includes_copy(inputs.names.config_files, inputs.host),
         talos=TalosNode(read_talos_version(inputs.host, config), inputs.validation),
@@ -115,7 +114,7 @@ def report_node(
 def _report_edited_flags(inputs: NodeInputs, access: NodeAccess) -> Report:
     """Report the flags that were edited, if those of the running kubelet were validated."""
     validation = inputs.require_validation()
-    coverage, source = coverage_of(validation), source_of(resolve(validation).config)
+    coverage, source = validation.coverage, validation.resolved.config.source
     is_running = source.running_gates is not None or source.shows_defaults
     if not (is_running and coverage.is_node) or coverage.is_repair:
         return Report()

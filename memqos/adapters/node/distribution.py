@@ -6,7 +6,7 @@ import re
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import read_kernel
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distribution_table import (
     DISTRIBUTIONS,
     MARKERS,
@@ -33,7 +33,7 @@ def read_distribution(host: Host, config: KubeletConfig | None = None) -> Distri
         paths=list(filter(host.exists, MARKERS)),
         config_text=host.find_text("etc/kubernetes/kubelet.conf"),
     )
-    return first_recognized(source_of(config).distribution if config else UPSTREAM, on_node)
+    return first_recognized(config.source.distribution if config else UPSTREAM, on_node)
 
 
 def read_talos_version(host: Host, config: KubeletConfig | None) -> TalosVersion | None:
@@ -41,4 +41,4 @@ def read_talos_version(host: Host, config: KubeletConfig | None) -> TalosVersion
     name = re.search(r'(?m)^PRETTY_NAME="Talos \((.*)\)"', host.find_text("etc/os-release"))
     if name:
         return match_talos_version(name[1])
-    return source_of(config).talos_version if config else None
+    return config.source.talos_version if config else None

@@ -25,7 +25,7 @@ from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, MemqosError, UnreadSettingError
 from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.config import KubeletConfig, require_settings, source_of, with_source
+from memqos.kubelet.config import KubeletConfig, require_settings, with_source
 from memqos.kubelet.distribution_table import EKS, TALOS, first_recognized
 from memqos.kubelet.edits import main_file_fields
 from memqos.kubelet.sources.command_line import for_version
@@ -76,9 +76,9 @@ class KubeletReader:
     def config(self) -> KubeletConfig | None:
         """The effective configuration on the node; see `read_kubelet_config`."""
         config = self._node_config
-        if config is None or not source_of(config).flag_faults:
+        if config is None or not config.source.flag_faults:
             return config
-        faults = for_version(source_of(config).flag_faults, self.version, self._detected[0])
+        faults = for_version(config.source.flag_faults, self.version, self._detected[0])
         return with_source(config, flag_faults=tuple(faults))
 
     @cached_property
@@ -102,7 +102,7 @@ class KubeletReader:
         return parsed and with_source(
             parsed,
             distribution=read_distribution(self.host, parsed),
-            may_hide_reserved_cpu=not source_of(parsed).shows_flags,
+            may_hide_reserved_cpu=not parsed.source.shows_flags,
             main_file_fields=in_main_file,
         )
 
@@ -174,10 +174,10 @@ class KubeletReader:
             require_settings(config, None)
         except MemqosError:  # This can be the reason that the user passed files.
             return None
-        if config is None or source_of(config).is_partial:
+        if config is None or config.source.is_partial:
             return None
         has_flags = self.flags or (self._given and self._given[1].flags)
-        return None if has_flags and not source_of(config).shows_flags else config
+        return None if has_flags and not config.source.shows_flags else config
 
     @property
     def given_root_dir(self) -> str | None:

@@ -13,7 +13,7 @@ from memqos.adapters.node.checkpoint_reader import read_reservation_input
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.distribution import read_distribution, read_talos_version
 from memqos.adapters.node.kubelet_config import includes_copy
-from memqos.kubelet.config import source_of, with_source
+from memqos.kubelet.config import with_source
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.talos import TalosNode
@@ -72,7 +72,7 @@ def _place_advice(
             edits_copy=includes_copy(names, host),
             distribution=distribution,
             talos=TalosNode(read_talos_version(host, config), inputs),
-            shows_flags=config is not None and source_of(config).shows_flags,
+            shows_flags=config is not None and config.source.shows_flags,
         )
         advice = plan_steps(plan.rollout, access)
     files = ConfigFiles(host, names, config, distribution)

@@ -82,7 +82,6 @@ from memqos.adapters.node.swap import SWAPS
 from memqos.core import parse_iomem
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
-from memqos.kubelet.config import source_of
 from memqos.kubelet.distribution_table import OPENSHIFT, UPSTREAM, first_recognized
 from memqos.kubelet.faults import DecodeFault, FlagFault, encode_faults
 from memqos.kubelet.sources.command_line import EditedFlag
@@ -302,7 +301,7 @@ def _add_config(
 ) -> None:
     """Add the reduced configuration, unless that would hide why memqos cannot read it."""
     try:
-        faults = source_of(config.parse(source)).faults
+        faults = config.parse(source).source.faults
     except InputError as error:
         snapshot.missing.append(str(error))
         if config.unread:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from attrs import evolve
 
 from memqos.findings import Finding, Report, Severity
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import (
     DRIFT_TOLERANCE_GATE,
     effective_gates,
@@ -97,7 +97,7 @@ def assume_version(config: KubeletConfig) -> int:
 
 
 def _config_dir_errors(config: KubeletConfig) -> Iterator[Finding]:
-    if (directory := source_of(config).missing_config_dir) is not None:
+    if (directory := config.source.missing_config_dir) is not None:
         message = f"The directory {directory} in kubelet's --config-dir does not exist."
         yield Finding(rule=CONFIG_DIR_MISSING, message=message)
 
@@ -113,7 +113,7 @@ def misspellings(
     yield from talos_warnings(config, minor_version)
     is_newer = minor_version is not None and minor_version > NEWEST_KUBELET
     severity = Severity.WARNING if is_node or is_newer else Severity.ERROR
-    for name, similar in source_of(config).misspelled_fields.items():
+    for name, similar in config.source.misspelled_fields.items():
         summary = f"kubelet ignores the unknown field {name}"
         message = f"{summary}, so the setting has no effect. Did you mean {similar}?"
         yield Finding(

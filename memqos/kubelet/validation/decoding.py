@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from memqos.advice import MissingInput, SkippedCheck, fix
 from memqos.findings import Finding, Location, Note, Report
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault, FlagFault, FlagProblem
 from memqos.kubelet.sources.flags import flag_form
 from memqos.kubelet.validation.talos import talos_errors
@@ -29,7 +29,7 @@ def decode_errors(config: KubeletConfig | None, minor_version: int) -> Report:
     """
     if config is None:
         return Report()
-    faults = dict.fromkeys(source_of(config).faults)
+    faults = dict.fromkeys(config.source.faults)
     earlier = talos_errors(config, minor_version) + _flag_errors(config, minor_version)
     return earlier + Report(
         findings=[_error(fault) for fault in faults if fault.first_minor <= minor_version],
@@ -58,7 +58,7 @@ def _doubt(fault: DecodeFault) -> Note:
 
 def _flag_errors(config: KubeletConfig, minor_version: int) -> Report:
     errors, skipped = [], []
-    for fault in source_of(config).flag_faults:
+    for fault in config.source.flag_faults:
         if fault.needs_version:
             skipped = [SkippedCheck(FLAG_INVALID.code, MissingInput.KUBELET_VERSION)]
         elif (

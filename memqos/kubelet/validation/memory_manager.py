@@ -13,7 +13,6 @@ from memqos.kubelet.config import (
     KubeletConfig,
     MemoryReservation,
     eviction_threshold_bytes,
-    source_of,
 )
 from memqos.kubelet.reservations import (
     allocatable_reservation,
@@ -132,12 +131,12 @@ def static_policy_doubt(
         return None
     if error := unknown_total(config):
         return error
-    if files := source_of(config).missing_files:
+    if files := config.source.missing_files:
         return MissingInputError(
             MissingInput.COMPLETE_KUBELET_CONFIG,
             f"reservedMemory cannot be checked without {' and '.join(files)}",
         )
-    if not source_of(config).is_piece:
+    if not config.source.is_piece:
         return None
     if capacity_bytes is None and config.has_relative_threshold:
         problem = "the total of its reservedMemory depends on the node's memory"
@@ -204,7 +203,7 @@ def memory_manager_errors(
     yield reject(
         rules.RESERVED_MEMORY_INVALID,
         f"{REPORTS}{error.message}"
-        + (f". {sentence(POOL_ASSUMPTION)}" if source_of(config).is_pool else ""),
+        + (f". {sentence(POOL_ASSUMPTION)}" if config.source.is_pool else ""),
         fields,
         "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard.",
         map(sentence, state_caution(config)),
@@ -228,7 +227,7 @@ def reserved_memory_errors(config: KubeletConfig) -> Iterator[Finding]:
                 problems.append(f"{entry} is zero, which kubelet does not allow")
             elif resource in valid.get(item.numa_node, {}):
                 problems.append(f"{entry} is specified twice")
-                if source_of(config).is_talos:  # A patch probably meant to replace the first one.
+                if config.source.is_talos:  # A patch probably meant to replace the first one.
                     valid[item.numa_node][resource] = str(quantity)
             else:
                 valid.setdefault(item.numa_node, {})[resource] = str(quantity)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from memqos.findings import Finding
-from memqos.kubelet.config import KubeletConfig, smaller_reservations, source_of
+from memqos.kubelet.config import KubeletConfig, smaller_reservations
 from memqos.kubelet.reservations import (
     allocatable_reservation,
     reserved_hugepages,
@@ -56,7 +56,7 @@ def active_swap_error(config: KubeletConfig) -> Finding | None:
     Return None if only part of the configuration is known, because ``failSwapOn`` may be set
     elsewhere.
     """
-    if not config.fail_swap_on or source_of(config).is_partial:
+    if not config.fail_swap_on or config.source.is_partial:
         return None
     return reject(
         rules.SWAP_REFUSED,

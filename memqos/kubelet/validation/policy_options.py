@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from memqos._util import nearest, parse_int
 from memqos.errors import QuantityError
 from memqos.findings import Finding
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.validation.rejections import ManagerError, reject
 from memqos.quantity import parse_quantity
@@ -64,7 +64,7 @@ def _cures(config: KubeletConfig, *, gate: bool) -> list[str]:
     lacking = [] if config.memory_manager_policy == "Static" else ["memoryManagerPolicy"]
     lacking += [] if gate else [f"featureGates.{DRIFT_TOLERANCE_GATE}"]
     is_valid = option_error("Static", config.memory_manager_policy_options, gate=True) is None
-    return lacking[:1] if is_valid and all(map(source_of(config).is_unset, lacking)) else []
+    return lacking[:1] if is_valid and all(map(config.source.is_unset, lacking)) else []
 
 
 def repair_options(config: KubeletConfig, minor_version: int) -> dict[str, object]:

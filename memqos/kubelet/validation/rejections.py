@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 from memqos._util import join_words, sentence
 from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.findings import Finding, Note, Report, Rule
-from memqos.kubelet.config import ConfigSource, KubeletConfig, source_of
+from memqos.kubelet.config import ConfigSource, KubeletConfig
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation.choices import new_values
 from memqos.versions import DEFAULT_KUBELET
@@ -109,7 +109,7 @@ def decide(
     If a setting has one of the `new_values` of `minor_version`, its rejections and those of its
     options are left out. `validate_config` reports that value as unchecked.
     """
-    source, needs = source_of(config), MissingInput.COMPLETE_KUBELET_CONFIG
+    source, needs = config.source, MissingInput.COMPLETE_KUBELET_CONFIG
     errors, skipped, doubts = [], [], []
     unknown_settings = tuple(new_values(config, minor_version))
     for error in rejections:
@@ -188,10 +188,10 @@ def state_caution(config: KubeletConfig, handled: Container[str] = ()) -> tuple[
     files = [
         name for name in policies if policies[name].lower() == "static" and name not in handled
     ]
-    if not files or source_of(config).distribution.rollout_resets_checkpoints:
+    if not files or config.source.distribution.rollout_resets_checkpoints:
         return ()
     steps = "run 'memqos validate-checkpoint' on the node before you restart kubelet"
-    if source_of(config).is_talos:
+    if config.source.is_talos:
         steps = "read memqos' guide docs/any-node.md before you apply the change"
     clause = (
         "if a node has run with another policy or reservation, you will need to drain it and "

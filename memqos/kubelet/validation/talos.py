@@ -13,7 +13,7 @@ from memqos._util import join_words, nearest
 from memqos.advice import fix
 from memqos.findings import Finding, Note, Report, Severity
 from memqos.formats.fields import is_field_name
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import OLDEST_DECODER
 from memqos.kubelet.sources._type_table import KUBELET_TYPES
 from memqos.kubelet.sources.field_types import LIST, struct_fields
@@ -52,7 +52,7 @@ class _NewField(NamedTuple):
 
 def talos_errors(config: KubeletConfig, minor_version: int) -> Report:
     """Return an error for each refused field, or a doubt if that depends on the Talos release."""
-    source = source_of(config)
+    source = config.source
     settings = source.talos_settings or {}
     protected = [name for name in PROTECTED_FIELDS if settings.get(name, DELETE) != DELETE]
     errors = [_protected_error(protected)] if protected else []
@@ -77,7 +77,7 @@ def talos_warnings(config: KubeletConfig, minor_version: int | None) -> Iterator
 
     This is not an error, because ``talosctl upgrade`` does not update that image.
     """
-    source = source_of(config)
+    source = config.source
     kubelet = max(minor_version or 0, source.minor_version or 0)
     for field in _fields_beyond_release(config):
         if source.talos_version and field.first_minor <= kubelet:
@@ -102,7 +102,7 @@ def receives_options(config: KubeletConfig) -> bool:
 
 def _fields_beyond_release(config: KubeletConfig) -> Iterator[_NewField]:
     """Yield the fields that the Talos release lacks, or that some release lacks if unknown."""
-    source = source_of(config)
+    source = config.source
     built_with = talos_kubernetes(source.talos_version) if source.talos_version else 0
     for field in dict.fromkeys(_new_fields(source.talos_settings, KIND)):
         if field.first_minor > built_with:

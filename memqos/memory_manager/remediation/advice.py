@@ -12,7 +12,6 @@ from memqos.advice import AdviceType, MissingInputError
 from memqos.core.iomem import ImageStatus, KernelImage
 from memqos.errors import require_type
 from memqos.findings import Finding
-from memqos.kubelet.config import source_of
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.kubelet.validation.rejections import (
@@ -46,10 +45,10 @@ from memqos.memory_manager.remediation.config_fixes import (
     restorable_total,
 )
 from memqos.memory_manager.remediation.rebaseline import try_rebaseline, unknown_field_refusal
-from memqos.memory_manager.result import STARTING, ValidationResult, trace_of
+from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MEMORY, memory_map
 from memqos.memory_manager.state_comparison import Difference
-from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, resolve
+from memqos.memory_manager.validate import ValidationInput, evaluate
 from memqos.quantity import (
     bytes_quantity,
     format_bytes,
@@ -278,7 +277,7 @@ def later_failures(
         # New reservations can invalidate a checkpoint that has no error of its own.
         is_side_effect = not _RESERVATIONS.isdisjoint(applied) and (
             result.reason in (Reason.SYSTEM_RESERVED_DIFFERS, *_ASSIGNMENTS)
-            or isinstance(trace_of(result).cause, AssignmentFailure)
+            or isinstance(result.cause, AssignmentFailure)
         )
         if result.memory_checks_pass or is_side_effect:
             return
@@ -311,7 +310,7 @@ def _remaining_remedies(inputs: ValidationInput) -> list[Remedy]:
         decision.reason in WRONG_TOTAL
         and inputs.config is not None
         and reservation_doubt(
-            inputs.config, inputs.machine, machine_known=coverage_of(inputs).machine_known
+            inputs.config, inputs.machine, machine_known=inputs.coverage.machine_known
         )
     )
     remedies = [] if is_doubtful else [_choose_remedy(inputs, decision)]
@@ -338,7 +337,7 @@ def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
 
 def _resolve_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
     fields, effects = edited_fields(failure.advice), failure.advice.side_effects
-    if not fields and failure.rule is not FLAG_INVALID and not coverage_of(inputs).missing_inputs:
+    if not fields and failure.rule is not FLAG_INVALID and not inputs.coverage.missing_inputs:
         return Remedy(
             action=Action.RESET,
             explanation=failure.message,
@@ -369,9 +368,9 @@ def reset_needs_drain(inputs: ValidationInput, state_file: str | None = None) ->
         state_file: ``cpu_manager_state``, or None for ``memory_manager_state``.
     """
     config = inputs.config
-    if not coverage_of(inputs).may_run_guaranteed_pods:
+    if not inputs.coverage.may_run_guaranteed_pods:
         return False
-    if config is None or source_of(config).is_partial:
+    if config is None or config.source.is_partial:
         return True
     if state_file == CPU_CHECKPOINT:
         policy, state = config.cpu_manager_policy, inputs.cpu_checkpoint
@@ -389,7 +388,7 @@ def with_unseen_cpu_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     """
     config = _with_fields(inputs, remedy.fields).config
     is_static = config is not None and config.cpu_manager_policy == "static"
-    is_unseen = inputs.cpu_checkpoint is None and not coverage_of(inputs).is_node
+    is_unseen = inputs.cpu_checkpoint is None and not inputs.coverage.is_node
     if remedy.action is Action.RESET and remedy.needs_drain and is_static and is_unseen:
         return evolve(remedy, state_files=(*remedy.state_files, CPU_CHECKPOINT))
     return remedy
@@ -419,7 +418,7 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
     if reason in _UNREADABLE:
         return _unreadable(inputs)
     if reason is Reason.POLICY_MISMATCH:
-        policy = resolve(inputs).content.policy_name
+        policy = inputs.resolved.content.policy_name
         if not policy:
             return _unreadable(inputs)
         return _reset(
@@ -453,7 +452,7 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
             cause += ". This is more than memqos repairs by default, so the fix raises that limit"
             return Remedy(action=Action.REBASELINE, explanation=cause, tolerance=tolerance)
     auto = _with_tolerance(inputs, "auto")
-    has_gate = resolve(configured).settings.drift_tolerance_gate
+    has_gate = configured.resolved.settings.drift_tolerance_gate
     if inputs.config is not None and has_gate and auto.verdict in STARTING:
         options = {**inputs.config.memory_manager_policy_options, DRIFT_TOLERANCE: "auto"}
         return Remedy(
@@ -477,7 +476,7 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
 
 
 def _with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
-    return evaluate(inputs, resolve(inputs).settings.with_tolerance(option))
+    return evaluate(inputs, inputs.resolved.settings.with_tolerance(option))
 
 
 def _with_fields(inputs: ValidationInput, fields: Mapping[str, object]) -> ValidationInput:
@@ -497,10 +496,10 @@ def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
 
     If inputs are missing, recommend confirming kubelet's configuration and version instead.
     """
-    if coverage_of(inputs).missing_inputs:
+    if inputs.coverage.missing_inputs:
         caution = "Confirm kubelet's configuration and version before you change the node"
         return Remedy(action=Action.INVESTIGATE, explanation=f"{explanation}. {caution}")
-    effects = (UNPINNED,) if loses_pinning(inputs, resolve(inputs).settings.policy_name) else ()
+    effects = (UNPINNED,) if loses_pinning(inputs, inputs.resolved.settings.policy_name) else ()
     return Remedy(
         action=Action.RESET,
         explanation=explanation,
@@ -513,7 +512,7 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     fields = repair_config(inputs)
     explanation = "kubelet rejects its configuration before it reads the checkpoint"
     policy = fields.get("memoryManagerPolicy")
-    is_sum_known = coverage_of(inputs).machine_known or not (
+    is_sum_known = inputs.coverage.machine_known or not (
         inputs.config and inputs.config.has_relative_threshold
     )
     if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and inputs.config and is_sum_known:
@@ -552,7 +551,7 @@ def _unreadable(inputs: ValidationInput) -> Remedy:
                 "you change the node"
             ),
         )
-    loaded = resolve(inputs).loaded
+    loaded = inputs.resolved.loaded
     hint = loaded.hint if isinstance(loaded, LoadFailure) else None
     explanation = hint or "the checkpoint is damaged"
     return _reset(
@@ -566,7 +565,7 @@ def _unreadable(inputs: ValidationInput) -> Remedy:
 
 def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     """Choose a remedy for a change that a re-baseline cannot repair."""
-    cause = trace_of(decision).cause
+    cause = decision.cause
     if not isinstance(cause, Difference):
         return _reset(inputs, _lost_assignment(cause))
     drift_bytes = decision.largest_drift_bytes
@@ -597,7 +596,7 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
         )
     if cause.resource == MEMORY and not too_large:
         # The exact comparison stops at the drift, before it finds that a pod no longer fits.
-        later = trace_of(_with_tolerance(inputs, "auto")).cause
+        later = _with_tolerance(inputs, "auto").cause
         if isinstance(later, AssignmentFailure):
             return _reset(inputs, _lost_assignment(later))
     return _reset(inputs, _describe_difference(inputs, cause, too_large))
@@ -641,11 +640,11 @@ def _assignments_differ(inputs: ValidationInput) -> Remedy:
     Recommend toggling the PodLevelResourceManagers feature gate if that makes the memory checks
     pass. Otherwise, recommend resetting the checkpoint, as `_reset` does.
     """
-    enabled = resolve(inputs).settings.pod_level_gate
+    enabled = inputs.resolved.settings.pod_level_gate
     explanation = (
         "the assignments of the pods do not add up to the totals that the checkpoint records"
     )
-    if resolve(inputs).content.pod_entries:
+    if inputs.resolved.content.pod_entries:
         explanation += (
             f". {POD_LEVEL_GATE} is {'enabled' if enabled else 'off'}, so the checkpoint's "
             "pod-level assignments (podEntries) are "
@@ -662,7 +661,7 @@ def _assignments_differ(inputs: ValidationInput) -> Remedy:
 
 def _hugepage_writes(inputs: ValidationInput) -> list[str]:
     """Return ``COUNT to PATH`` for each hugepage pool that differs from the checkpoint."""
-    state = resolve(inputs).stored_state
+    state = inputs.resolved.stored_state
     shrinking: list[str] = []
     growing: list[str] = []
     for node in inputs.machine.nodes:
@@ -707,7 +706,7 @@ def _describe_difference(inputs: ValidationInput, cause: Difference, too_large: 
 
 def _try_tolerances(inputs: ValidationInput) -> tuple[WhatIf, ...]:
     """Return the verdicts for the tolerances ``off``, ``auto`` and the exact size of the drift."""
-    if resolve(inputs).settings.policy_name != "Static":
+    if inputs.resolved.settings.policy_name != "Static":
         return ()
     results = {"off": _with_tolerance(inputs, "off")}
     image = inputs.kernel_image

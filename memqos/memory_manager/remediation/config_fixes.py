@@ -34,15 +34,8 @@ from memqos.memory_manager.config import (
 from memqos.memory_manager.machine import Machine, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
-from memqos.memory_manager.result import trace_of
 from memqos.memory_manager.state import MEMORY
-from memqos.memory_manager.validate import (
-    ValidationInput,
-    coverage_of,
-    evaluate,
-    resolve,
-    uses_kep_6232,
-)
+from memqos.memory_manager.validate import ValidationInput, evaluate, uses_kep_6232
 from memqos.quantity import bytes_quantity
 from memqos.versions import Feature, kubelet_has
 
@@ -53,7 +46,7 @@ _DEFAULT_RESERVATION = "100Mi"
 
 def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
     """Return whether switching to `policy` disables NUMA pinning."""
-    return resolve(inputs).content.policy_name == "Static" and policy != "Static"
+    return inputs.resolved.content.policy_name == "Static" and policy != "Static"
 
 
 def repair_config(inputs: ValidationInput) -> dict[str, object]:
@@ -61,7 +54,7 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
     config = inputs.config
     if config is None:
         return {}
-    recorded = recorded_reservations(resolve(inputs).loaded).values()
+    recorded = recorded_reservations(inputs.resolved.loaded).values()
     has_hugepages = any(size for node in recorded for name, size in node.items() if name != MEMORY)
     if has_hugepages and inputs.version_assumed:
         # A fix for the assumed version would remove them, and invalidate the checkpoint.
@@ -73,9 +66,9 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
         for error in validate_config(fixed, inputs.minor_version, kep_6232=has_kep).findings:
             corrections.update(edited_fields(error.advice))
         fixed = fixed.with_fields(corrections)
-    rejection = resolve(inputs).settings.config_rejection
+    rejection = inputs.resolved.settings.config_rejection
     if rejection and reservation_doubt(
-        fixed, inputs.machine, machine_known=coverage_of(inputs).machine_known
+        fixed, inputs.machine, machine_known=inputs.coverage.machine_known
     ):
         # A reservedMemory for the amounts in this input could replace a correct one.
         for error in cpu_and_topology_errors(fixed, inputs.minor_version).findings:
@@ -101,7 +94,7 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
 def _is_rejected(inputs: ValidationInput, config: KubeletConfig) -> bool:
     """Return whether kubelet rejects a configuration on this node, whatever its checkpoint is."""
     result = evaluate(evolve(inputs, config=config, feature_gates={}, drift_tolerance=None))
-    cause = trace_of(result).cause
+    cause = result.cause
     return isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
 
 
@@ -124,7 +117,7 @@ def _fix_policy(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig
     use the policy named ``None``.
     """
     names = {"static": "Static", "none": "None"}
-    recorded = names.get(resolve(inputs).content.policy_name.lower(), "None")
+    recorded = names.get(inputs.resolved.content.policy_name.lower(), "None")
     policy = names.get(config.memory_manager_policy.lower(), recorded)
     return evolve(config, memory_manager_policy=policy)
 
@@ -147,7 +140,7 @@ def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> Kubelet
             config = without_reservation(config, resource)
     if excess_reservation(config, inputs.machine):
         # The recorded total keeps the checkpoint valid, which avoids a drain.
-        recorded = recorded_reservations(resolve(inputs).loaded).values()
+        recorded = recorded_reservations(inputs.resolved.loaded).values()
         total = sum(amounts.get(MEMORY, 0) for amounts in recorded)
         is_static = config.memory_manager_policy == "Static"
         fields = smaller_reservations(
@@ -162,10 +155,10 @@ def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> Kubelet
     if config.memory_manager_policy == "Static":
         config = config.with_fields(whole_reservations(config))
         # Without the node's memory, `_fix_reserved_memory` first replaces a percentage.
-        if coverage_of(inputs).machine_known or not config.has_relative_threshold:
+        if inputs.coverage.machine_known or not config.has_relative_threshold:
             config = config.with_fields(
                 keep_reserved_memory(
-                    config, inputs.machine, recorded_reservations(resolve(inputs).loaded)
+                    config, inputs.machine, recorded_reservations(inputs.resolved.loaded)
                 )
             )
     reserves_memory = MEMORY in node_reservation(config, inputs.machine)
@@ -193,7 +186,7 @@ def keep_reserved_memory(
 def restorable_total(inputs: ValidationInput) -> int | None:
     """Return the reserved bytes in the checkpoint, if that total alone makes kubelet start."""
     config = inputs.config
-    recorded = recorded_reservations(resolve(inputs).loaded).values()
+    recorded = recorded_reservations(inputs.resolved.loaded).values()
     total = sum(amounts.get(MEMORY, 0) for amounts in recorded)
     if config is None or not total:
         return None
@@ -212,7 +205,7 @@ def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletCon
     is_static = config.memory_manager_policy == "Static"
     if not is_static or not kubelet_has(inputs.minor_version, Feature.RESERVED_HUGEPAGES):
         return config
-    recorded = recorded_reservations(resolve(inputs).loaded).values()
+    recorded = recorded_reservations(inputs.resolved.loaded).values()
     for resource, capacity in (inputs.machine.hugepages_bytes or {}).items():
         total = sum(amounts.get(resource, 0) for amounts in recorded)
         if 0 < total <= capacity and total != reserved_hugepages(config).get(resource):
@@ -231,10 +224,10 @@ def _fix_reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> Kube
             config, inputs.machine, minor_version=inputs.minor_version, kep_6232=True
         )
         return config if settings.config_rejection is None else evolve(config, reserved_memory=())
-    if config.has_relative_threshold and not coverage_of(inputs).machine_known:
+    if config.has_relative_threshold and not inputs.coverage.machine_known:
         error = next(memory_manager_errors(config, None), None)
         return config.with_fields(edited_fields(error.advice)) if error else config
-    recorded = recorded_reservations(resolve(inputs).loaded)
+    recorded = recorded_reservations(inputs.resolved.loaded)
     return split_reservation(config, inputs.machine, recorded, image_headroom(inputs.kernel_image))
 
 

@@ -20,10 +20,10 @@ from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, lo
 from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.prediction import require_verdict
 from memqos.memory_manager.reasons import SIZE_DIFFERS, Reason, Verdict
-from memqos.memory_manager.result import STARTING, ValidationResult, trace_of
+from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MachineState
 from memqos.memory_manager.static_policy import check_memory_manager
-from memqos.memory_manager.validate import ValidationInput, evaluate, resolve, with_coverage
+from memqos.memory_manager.validate import ValidationInput, evaluate, with_coverage
 from memqos.quantity import format_bytes
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 
@@ -89,10 +89,10 @@ def for_repair(inputs: ValidationInput) -> ValidationInput:
 
 def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     """Build a new checkpoint as `rebaseline` does, but without checking for missing inputs."""
-    is_static = resolve(inputs).settings.policy_name == "Static"
+    is_static = inputs.resolved.settings.policy_name == "Static"
     if not is_static:  # other policies reject a tolerance
         inputs = evolve(inputs, drift_tolerance=None)
-    settings = resolve(inputs).settings
+    settings = inputs.resolved.settings
     # Here `drift_tolerance` limits the update; it does not simulate KEP-6232.
     decision = evolve(evaluate(inputs), assumption=inputs.configured_assumption)
     is_unset = (
@@ -107,8 +107,8 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     def refuse(message: str) -> RebaselineResult:
         return RebaselineResult(decision=decision, refusal=message)
 
-    loaded = resolve(inputs).loaded
-    state = trace_of(decision).state_after
+    loaded = inputs.resolved.loaded
+    state = decision.state_after
     if (
         decision.verdict is not Verdict.TOLERATED
         or state is None

@@ -20,7 +20,7 @@ from memqos.advice import (
 )
 from memqos.errors import InputError, require_type
 from memqos.findings import Finding, Note, Report
-from memqos.kubelet.config import KubeletConfig, config_notes, require_settings, source_of
+from memqos.kubelet.config import KubeletConfig, config_notes, require_settings
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates, unverified_gates
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.validation import manager_errors, misspellings, validate_config
@@ -43,13 +43,7 @@ from memqos.memory_manager.remediation.reserved_memory import (
     reserve_memory,
 )
 from memqos.memory_manager.remediation.steps import default_access, plan_steps
-from memqos.memory_manager.validate import (
-    ValidationInput,
-    coverage_of,
-    evaluate,
-    resolve,
-    seen_state_files,
-)
+from memqos.memory_manager.validate import ValidationInput, evaluate, seen_state_files
 from memqos.quantity import format_bytes
 from memqos.rules import memory_manager as rules
 from memqos.rules.kubelet import GATE_INVALID
@@ -163,7 +157,7 @@ def plan_reservation(
     if error := unknown_total(proposed):
         raise error
     doubts = _version_doubts(inputs, proposed)
-    has_sizes = coverage_of(inputs).machine_known or bool(resolve(inputs).stored_state)
+    has_sizes = inputs.coverage.machine_known or bool(inputs.resolved.stored_state)
     if not has_sizes:
         inputs = _without_sizes(inputs, reservations or {}, numa_nodes, has_pod=bool(requests))
     reservation = None
@@ -174,7 +168,7 @@ def plan_reservation(
             config,
             inputs.machine,
             reservations=reservations or {},
-            recorded=recorded_reservations(resolve(inputs).loaded),
+            recorded=recorded_reservations(inputs.resolved.loaded),
             image_bytes=image_headroom(inputs.kernel_image),
             numa_nodes=numa_nodes,
             minor_version=NEWEST_KUBELET if doubts else inputs.minor_version,
@@ -211,7 +205,7 @@ def plan_reservation(
 def _version_doubts(inputs: ValidationInput, config: KubeletConfig) -> tuple[Note, ...]:
     """Return a note if the assumed version rejects reservations that the newest one accepts."""
     # A node's own files can show that it runs the newest version.
-    assumed = inputs.minor_version if coverage_of(inputs).is_node else DEFAULT_KUBELET
+    assumed = inputs.minor_version if inputs.coverage.is_node else DEFAULT_KUBELET
     errors = list(reservation_errors(config, assumed)) if inputs.version_assumed else []
     if not errors or any(reservation_errors(config, NEWEST_KUBELET)):
         return ()
@@ -226,7 +220,7 @@ def _without_sizes(
     has_pod: bool,
 ) -> ValidationInput:
     """Return the inputs with the NUMA nodes that the caller named, if their IDs are enough."""
-    if isinstance(resolve(inputs).loaded, LoadFailure):
+    if isinstance(inputs.resolved.loaded, LoadFailure):
         raise InputError("the checkpoint is unreadable; run memqos validate-checkpoint")
     config = inputs.config or KubeletConfig()
     eviction = reservations.get("evictionHard", config.eviction_hard)
@@ -280,7 +274,7 @@ def _notes(
         yield from (Note(finding.message) for finding in misspellings(config))
     if warning := kubelet_warning(inputs.minor_version):
         yield Note(warning)
-    yield from unverified_gates(resolve(inputs).config, inputs.minor_version)
+    yield from unverified_gates(inputs.resolved.config, inputs.minor_version)
     if (doubt := startup_doubt(inputs)) and not _version_doubts(inputs, reservation.config):
         message = f"{doubt.message}. This result is for kubelet 1.{inputs.minor_version}"
         yield evolve(doubt, message=message)
@@ -288,15 +282,15 @@ def _notes(
         result = evaluate(inputs)
         if result.reason is Reason.POLICY_MISMATCH:
             yield Note(
-                f"the checkpoint has the policy {resolve(inputs).content.policy_name}, but the "
-                f"configuration has {resolve(inputs).settings.policy_name}. This result is for "
+                f"the checkpoint has the policy {inputs.resolved.content.policy_name}, but the "
+                f"configuration has {inputs.resolved.settings.policy_name}. This result is for "
                 f"{reservation.state.policy_name}"
             )
-        if not result.starts and coverage_of(inputs).machine_known:
+        if not result.starts and inputs.coverage.machine_known:
             yield _STALE
         return
     yield from _policy_notes(inputs, reservation, rollout)
-    if not coverage_of(inputs).machine_known and not resolve(inputs).stored_state:
+    if not inputs.coverage.machine_known and not inputs.resolved.stored_state:
         return
     if inputs.kernel_image is None or inputs.kernel_image.size_bytes is None:
         headroom = format_bytes(reservation.image_bytes)
@@ -319,7 +313,7 @@ def _policy_notes(
         handled = ()  # `Reservation.rollout` compares no checkpoint without a configuration.
     elif config.memory_manager_policy != "Static":
         message = _NOT_STATIC.format(config.memory_manager_policy)
-        if inputs.checkpoint is None or source_of(config).distribution.rollout_resets_checkpoints:
+        if inputs.checkpoint is None or config.source.distribution.rollout_resets_checkpoints:
             yield Note(message)
         else:
             yield Note(f"{message}. {_ENABLE_STATIC}", MissingInput.KUBELET_CONFIG)

@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 
 from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import InputError
-from memqos.kubelet.config import KubeletConfig, same_settings, source_of
+from memqos.kubelet.config import KubeletConfig, same_settings
 from memqos.kubelet.sources.fragment import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
@@ -41,9 +41,8 @@ from memqos.memory_manager.remediation.numa_split import (
     reservable_memory,
     split_reservation,
 )
-from memqos.memory_manager.result import trace_of
 from memqos.memory_manager.state import MEMORY, CheckpointContent
-from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, resolve
+from memqos.memory_manager.validate import ValidationInput, evaluate
 from memqos.quantity import format_bytes
 from memqos.versions import DEFAULT_KUBELET
 
@@ -103,7 +102,7 @@ class Reservation:
         if self.refusal or not self.fields:
             return None
         proposed = configured_reservations(self.config)
-        loaded = resolve(inputs).loaded
+        loaded = inputs.resolved.loaded
         if isinstance(loaded, LoadedCheckpoint):
             is_changed = _amounts(recorded_reservations(loaded)) != _amounts(proposed)
         else:  # kubelet may have run with the current configuration
@@ -246,27 +245,23 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
         InputError: kubelet cannot load the checkpoint, so the assignments are unknown.
     """
     result = evaluate(inputs)
-    is_complete = inputs.config is not None and not source_of(inputs.config).is_partial
-    if (
-        result.reason is Reason.POLICY_MISMATCH
-        and is_complete
-        and coverage_of(inputs).machine_known
-    ):
+    is_complete = inputs.config is not None and not inputs.config.source.is_partial
+    if result.reason is Reason.POLICY_MISMATCH and is_complete and inputs.coverage.machine_known:
         inputs = inputs.with_new_checkpoint()  # the configured policy needs a new checkpoint
         result = evaluate(inputs)
-    cause = trace_of(result).cause
+    cause = result.cause
     if isinstance(cause, LoadFailure):
         raise InputError("the checkpoint is unreadable; run memqos validate-checkpoint")
     is_static = inputs.config is not None and inputs.config.memory_manager_policy == "Static"
     is_invalid = isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
-    if (is_invalid or result.excess) and not resolve(inputs).content.machine_state:
+    if (is_invalid or result.excess) and not inputs.resolved.content.machine_state:
         return None
     if inputs.checkpoint is None and not is_static:
         return None
     # A kubelet that is still running keeps using a state that its next start would reject.
-    state = trace_of(result).state_after or resolve(inputs).content.machine_state
+    state = result.state_after or inputs.resolved.content.machine_state
     image_bytes = image_headroom(inputs.kernel_image)
-    reserved = resolve(inputs).settings.system_reserved
+    reserved = inputs.resolved.settings.system_reserved
     skipped = []
     if inputs.config is None:
         skipped.append(SkippedCheck("topology-policy", MissingInput.KUBELET_CONFIG))
@@ -281,7 +276,7 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
         config=inputs.config or KubeletConfig(),
         explanation="the current reservation is kept",
         refusal=None,
-        state=evolve(resolve(inputs).content, machine_state=state),
+        state=evolve(inputs.resolved.content, machine_state=state),
         skipped=tuple(skipped),
     )
 

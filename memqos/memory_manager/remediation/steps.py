@@ -9,7 +9,6 @@ from typing import Any
 from attrs import Factory, evolve, frozen
 
 from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
-from memqos.kubelet.config import source_of
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM, BootService, Distribution, Rollout
 from memqos.kubelet.edits import INSTALLER_CAUTION, with_rollout_caution
 from memqos.kubelet.sources.flags import format_flag
@@ -17,7 +16,7 @@ from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.talos import Method, TalosNode
-from memqos.memory_manager.validate import ValidationInput, is_draft, resolve
+from memqos.memory_manager.validate import ValidationInput, is_draft
 from memqos.quantity import bytes_quantity
 
 
@@ -139,7 +138,7 @@ class NodeAccess:
 
 def default_access(inputs: ValidationInput) -> NodeAccess:
     """Return the usual paths, with what the configuration shows about the node."""
-    source = source_of(resolve(inputs).config)
+    source = inputs.resolved.config.source
     return NodeAccess(
         shows_flags=source.shows_flags,
         is_draft=is_draft(inputs),

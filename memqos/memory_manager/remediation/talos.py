@@ -13,13 +13,13 @@ from attrs import evolve, frozen
 
 from memqos._util import join_words
 from memqos.findings import Finding
-from memqos.kubelet.config import same_settings, source_of
+from memqos.kubelet.config import same_settings
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import recorded_reservations
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.numa_split import configured_reservations
-from memqos.memory_manager.validate import ValidationInput, coverage_of, evaluate, resolve
+from memqos.memory_manager.validate import ValidationInput, evaluate
 from memqos.rules.memory_manager import TALOS_DELETES_CHECKPOINT
 from memqos.versions import TalosFeature, TalosVersion, talos_has
 
@@ -82,14 +82,14 @@ class TalosNode:
         """Return a caution if a change sets up Static on a release that cannot repair drift."""
         if self.inputs is None or self.version is None or self._has(TalosFeature.DEBUG_SHELL):
             return ()
-        policy = resolve(self.inputs).config.with_fields(fields).memory_manager_policy
+        policy = self.inputs.resolved.config.with_fields(fields).memory_manager_policy
         is_change = _differs_from_checkpoint(self.inputs, fields)
         return (_UPGRADE_FIRST,) if policy == "Static" and is_change else ()
 
     @property
     def current(self) -> ValidationInput | None:
         """The node with the configuration that it has now, or None if that is unknown."""
-        if self.inputs is None or (config := coverage_of(self.inputs).own_config) is None:
+        if self.inputs is None or (config := self.inputs.coverage.own_config) is None:
             return None
         return evolve(self.inputs, config=config)
 
@@ -98,7 +98,7 @@ class TalosNode:
         """Whether the node may not have received the configuration that was checked."""
         if self.inputs is None or self.inputs.config is None:
             return False
-        own = coverage_of(self.inputs).own_config
+        own = self.inputs.coverage.own_config
         return own is None or not same_settings(self.inputs.config, own)
 
     def flag_warnings(self, simulated: Collection[str] = ()) -> Iterator[Finding]:
@@ -110,7 +110,7 @@ class TalosNode:
         is_older = self.version is not None and not self._has(TalosFeature.REMOVES_CHECKPOINTS)
         if config is None or is_older:
             return
-        source = source_of(config)
+        source = config.source
         names = sorted(_RECORDED_FIELDS.intersection(source.flag_fields).difference(simulated))
         if not source.is_talos or source.faults or config.memory_manager_policy != "Static":
             return
@@ -151,8 +151,8 @@ class TalosNode:
         """Return whether Talos sees the mismatch. It compares neither sizes nor ``extraArgs``."""
         if self.inputs is None or MEMORY_CHECKPOINT not in remedy.state_files:
             return False
-        node = resolve(self.inputs)
-        flags = source_of(node.config).flag_fields
+        node = self.inputs.resolved
+        flags = node.config.source.flag_fields
         if flags & _RECORDED_FIELDS or (flags and CPU_CHECKPOINT in remedy.state_files):
             return False
         recorded, present = set(node.stored_state), {item.id for item in self.inputs.machine.nodes}
@@ -162,7 +162,7 @@ class TalosNode:
 def _differs_from_checkpoint(inputs: ValidationInput, fields: Mapping[str, object]) -> bool:
     if inputs.config is None:
         return False
-    loaded = resolve(inputs).loaded
+    loaded = inputs.resolved.loaded
     if not isinstance(loaded, LoadedCheckpoint):
         return not _RECORDED_FIELDS.isdisjoint(fields)
     config = inputs.config.with_fields(fields)

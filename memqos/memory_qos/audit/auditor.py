@@ -16,7 +16,7 @@ from memqos.cgroup.values import MAX
 from memqos.errors import InputError, require_booleans, require_optional, require_type
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM, Distribution
 from memqos.kubelet.edits import place_fixes
 from memqos.kubelet.validation import misspellings
@@ -65,7 +65,6 @@ from memqos.memory_qos.hierarchy import (
     CgroupNames,
     Identity,
     identify,
-    identities_of,
     name_cgroups,
     node_of,
     pods_of_node,
@@ -249,12 +248,12 @@ class _Survey:
     @property
     def kubepods(self) -> list[str]:
         """The paths of the kubepods cgroups."""
-        return [path for path, item in identities_of(self.names).items() if item.role == KUBEPODS]
+        return [path for path, item in self.names.identities.items() if item.role == KUBEPODS]
 
     @property
     def has_foreign_list(self) -> bool:
         """Whether the node has pods, but all of the listed ones belong to other nodes."""
-        has_pods = any(item.uid for item in identities_of(self.names).values())
+        has_pods = any(item.uid for item in self.names.identities.values())
         return has_pods and not self.pods and any(pod.node for pod in self.listed or ())
 
     def plan(self, config: MemoryQOSConfig) -> Plan:
@@ -424,7 +423,7 @@ def draft_audit(
                 or (finding.path, finding.file) in ineffective
             )
         )
-    if tree.is_talos or node.is_talos or source_of(settings.kubelet).is_talos:
+    if tree.is_talos or node.is_talos or settings.kubelet.source.is_talos:
         report = for_talos(report)
     notes = (*source_notes(settings.kubelet, node.minor_version), *audit.config.notes)
     return evolve(
@@ -533,14 +532,14 @@ def _audit(
     # A kubelet cannot be running with a configuration that it rejects.
     is_comparable = survey.has_config and plan.has_values
     if not is_comparable:
-        cgroups = expect_nothing(tree, identities_of(names), plan)
+        cgroups = expect_nothing(tree, names.identities, plan)
     elif survey.listed is None:
-        cgroups = expect_config(tree, identities_of(names), plan, rollback=False)
+        cgroups = expect_config(tree, names.identities, plan, rollback=False)
     else:
-        sandboxed = [pod for pod in pods if is_sandboxed(pod, identities_of(names))]
-        cgroups = expect_plan(tree, identities_of(names), plan, pods, sandboxed)
+        sandboxed = [pod for pod in pods if is_sandboxed(pod, names.identities)]
+        cgroups = expect_plan(tree, names.identities, plan, pods, sandboxed)
         if not survey.has_foreign_list:
-            notes += _pod_notes(survey.listed, pods, sandboxed, identities_of(names), survey.node)
+            notes += _pod_notes(survey.listed, pods, sandboxed, names.identities, survey.node)
     audited = audited_node(tree, plan, cgroups, pods, has_config=is_comparable)
     findings = [
         evolve(item, advice=reset_advice(item, audited))
@@ -585,7 +584,7 @@ def _rollback_or_preview(survey: _Survey, config: MemoryQOSConfig) -> Audit:
 
 def _rollback(survey: _Survey, config: MemoryQOSConfig, *, is_preview: bool) -> Audit:
     """Find the values that a configuration no longer sets, or that a preview would leave."""
-    tree, identities = survey.tree, identities_of(survey.names)
+    tree, identities = survey.tree, survey.names.identities
     plan = survey.plan(_turned_off(config) if is_preview else config)
     if plan.has_values:
         cgroups = expect_config(tree, identities, plan, rollback=True)

@@ -9,7 +9,7 @@ from memqos._util import StrEnum
 from memqos.cgroup.paths import parent_of
 from memqos.findings import Finding, Severity, expand_findings
 from memqos.memory_qos.audit.auditor import Audit, AuditedContainer
-from memqos.memory_qos.hierarchy import CgroupNames, identities_of
+from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.updates import When
 from memqos.rules import memory_qos as rules
 
@@ -66,7 +66,7 @@ def without_sandboxes(
     """Filter out pause containers, which have a named sibling, but no name or memory settings."""
     named = {
         path
-        for path, identity in identities_of(names).items()
+        for path, identity in names.identities.items()
         if identity.role and identity.container_id in names.containers
     }
     named_pods = set(map(parent_of, named))

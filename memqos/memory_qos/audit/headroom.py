@@ -19,13 +19,12 @@ from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
     eviction_threshold_bytes,
-    source_of,
 )
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM
 from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation, setup_of
 from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedNode
-from memqos.memory_qos.hierarchy import CgroupNames, identities_of
+from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.model import KUBEPODS
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.sizing import NODE_SERVICE, limit_daemon
@@ -180,7 +179,7 @@ def allocatable_bytes(node: AuditedNode) -> int | None:
 
 
 def _has_full_config(node: AuditedNode) -> bool:
-    return node.has_config and not source_of(node.plan.config.kubelet).is_partial
+    return node.has_config and not node.plan.config.kubelet.source.is_partial
 
 
 def kubelet_setup(node: AuditedNode) -> KubeletSetup:
@@ -242,9 +241,7 @@ def _is_low(memory: NodeMemory, node: AuditedNode, *fields: str) -> bool:
 
 def _is_below_limits(stall: Finding, node: AuditedNode, names: CgroupNames) -> bool:
     """Return whether a stall is in a pod, and no limit of that pod explains it."""
-    in_pod = [
-        item for item in node.lineage(stall.path or "") if identities_of(names)[item.path].uid
-    ]
+    in_pod = [item for item in node.lineage(stall.path or "") if names.identities[item.path].uid]
     return bool(in_pod) and all(item.usage is not None and not item.is_at_limit for item in in_pod)
 
 
@@ -623,7 +620,7 @@ def _pod_usages(node: AuditedNode, names: CgroupNames) -> Iterator[_PodUsage]:
     """Yield the usage of each pod. kubelet never evicts static or critical pods."""
     pods = {pod.uid: pod for pod in node.pods.values()}
     for cgroup in node.tree.cgroups:
-        identity = identities_of(names)[cgroup.path]
+        identity = names.identities[cgroup.path]
         if identity.uid is None or not identity.role.startswith("pod:"):
             continue
         audited, pod = node.by_path[cgroup.path], pods.get(identity.uid)

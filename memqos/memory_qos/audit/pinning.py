@@ -13,7 +13,7 @@ from memqos.errors import plain_int, plain_scalar
 from memqos.findings import Finding, Report, Severity
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
-from memqos.memory_qos.hierarchy import CgroupNames, identities_of
+from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.qos import QOSClass
 from memqos.rules import memory_qos as rules
 
@@ -58,7 +58,7 @@ def check_pinning(
     findings, skipped = [], []
     running, identified = set(), set()
     for cgroup in node.tree.cgroups:
-        identity = identities_of(names)[cgroup.path]
+        identity = names.identities[cgroup.path]
         in_pod = assignments.containers.get(identity.uid or "")
         if not in_pod or not identity.role or identity.container_id is None:
             continue
@@ -90,7 +90,7 @@ def _unassigned(
 ) -> Iterator[Finding]:
     """Report the running Guaranteed pods that the checkpoint lacks."""
     pods = {pod.uid: pod for pod in node.pods.values()}
-    for path, identity in identities_of(names).items():
+    for path, identity in names.identities.items():
         is_guaranteed = identity.role.startswith("pod:") and identity.qos is QOSClass.GUARANTEED
         if not is_guaranteed or identity.uid in assignments.containers:
             continue

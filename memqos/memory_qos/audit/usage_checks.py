@@ -27,7 +27,7 @@ from memqos.memory_qos.audit.event_checks import (
 from memqos.memory_qos.audit.events import CounterSample, event_delta
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.headroom import FREE_SHMEM, allocatable_bytes, kubelet_setup
-from memqos.memory_qos.hierarchy import CgroupNames, identify, identities_of
+from memqos.memory_qos.hierarchy import CgroupNames, identify
 from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
 from memqos.memory_qos.plan.usage_checks import limit_with_headroom
 from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
@@ -91,7 +91,7 @@ def _with_own_limit(
     if stall.severity is not Severity.WARNING or not full:
         return stall
     limited = min(full, key=lambda item: item.sizes["memory.max"])
-    limit, identity = limited.sizes["memory.max"], identities_of(names)[in_pod[0].path]
+    limit, identity = limited.sizes["memory.max"], names.identities[in_pod[0].path]
     reached = ReachedLimit(
         size_bytes=limit,
         is_pod_cgroup=limited.kind == "pod",

@@ -21,7 +21,7 @@ from memqos.memory_qos.audit.events import (
     measurement_window,
 )
 from memqos.memory_qos.audit.gaps import skipped_for_gaps
-from memqos.memory_qos.hierarchy import CgroupNames, identities_of
+from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.rules import memory_qos as rules
 
 
@@ -114,7 +114,7 @@ def measure_workloads(
     pod_paths: dict[str, str] = {}
     container_paths: dict[str, list[str]] = defaultdict(list)
     for path in deltas:
-        identity = identities_of(names)[path]
+        identity = names.identities[path]
         if identity.role and identity.uid and identity.container_id:
             container_paths[identity.uid].append(path)
         elif identity.role and identity.uid:
@@ -161,7 +161,7 @@ def _current_containers(
     ended = {identifier: name for name, identifier in manifest.ended_ids} if manifest else {}
     named, unnamed = {}, {}
     for path in sorted(paths, key=lambda path: deltas[path].state is not CgroupState.REMOVED):
-        identifier = identities_of(names)[path].container_id or ""
+        identifier = names.identities[path].container_id or ""
         if name := names.containers.get(identifier) or ended.get(identifier):
             named[name] = path
         else:

@@ -14,7 +14,6 @@ from memqos._util import counted, parse_int
 from memqos.advice import Advice, Step, fix
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule
-from memqos.kubelet.config import source_of
 from memqos.kubelet.edits import edited_fields
 from memqos.memory_qos.advice import configure, list_resets, while_drained
 from memqos.memory_qos.model import (
@@ -203,7 +202,7 @@ def _existing(running: int, kind: str) -> str:
 
 
 def _recreate_pods(plan: Plan) -> Advice:
-    distribution = source_of(plan.config.kubelet).distribution
+    distribution = plan.config.kubelet.source.distribution
     if distribution.rollout_resets_checkpoints:
         return fix(
             f"Roll out the change through {distribution.name}, which also recreates the pods.",

@@ -10,7 +10,6 @@ from attrs import evolve
 from memqos._util import parse_int
 from memqos.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix, no_action
 from memqos.findings import Finding, Report, Rule, Severity
-from memqos.kubelet.config import source_of
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation import cpu_and_topology_errors, manager_errors, validate_config
 from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
@@ -24,7 +23,7 @@ from memqos.kubelet.validation.node import (
 from memqos.kubelet.validation.rejections import VALIDATION_STAGES, decide, with_corrections
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod, node_affinity_of, object_path, pod_request, to_bytes
+from memqos.manifests.pod import Pod, object_path, pod_request, to_bytes
 from memqos.memory_qos.advice import configure, enable_cgroup_v2, while_drained
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
@@ -265,7 +264,7 @@ def _check_cgroup_root(plan: Plan) -> Iterator[Finding]:
 
 
 def _move_root(plan: Plan, explanation: str, root: str) -> Advice:
-    if source_of(plan.config.kubelet).distribution.rollout_resets_checkpoints:  # it also drains
+    if plan.config.kubelet.source.distribution.rollout_resets_checkpoints:  # it also drains
         return configure(explanation, cgroupRoot=root)
     edit = Edit(KUBELET_CONFIGURATION, {"cgroupRoot": root})
     return while_drained(
@@ -362,7 +361,7 @@ def _node_terms(pod: Pod) -> NodeTerms:
     if pod.node:
         labels["metadata.name"] = pod.node
     selector = tuple(NodeRequirement(key, "In", (value,)) for key, value in labels.items())
-    return tuple(selector + term for term in node_affinity_of(pod))
+    return tuple(selector + term for term in pod.node_affinity)
 
 
 def _daemon_requests(first: NodeTerms, by_selector: Counter[NodeTerms]) -> int:

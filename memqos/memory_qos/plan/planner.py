@@ -18,7 +18,7 @@ from memqos.advice import (
 )
 from memqos.errors import InputError, require_booleans
 from memqos.findings import Finding, Note, Report, Severity
-from memqos.kubelet.config import QOS_GATE, KubeletConfig, source_of, with_source
+from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
 from memqos.kubelet.edits import place_fixes
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation import assume_version, misspellings, validate_config
@@ -184,13 +184,13 @@ def draft_plan(
     requested_version = known_minor_version(kubelet_version)
     if node.system == "windows":
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
-    minor_version = requested_version or node.minor_version or source_of(kubelet).minor_version
+    minor_version = requested_version or node.minor_version or kubelet.source.minor_version
     if has_config and (problem := unsupported_config(minor_version)):
         raise InputError(problem)
     if driver:  # no other file can change it
-        kubelet = with_source(kubelet, stated=source_of(kubelet).stated | {"cgroupDriver"})
+        kubelet = with_source(kubelet, stated=kubelet.source.stated | {"cgroupDriver"})
     settings = _resolve_settings(kubelet, minor_version)
-    is_talos = source_of(kubelet).is_talos or node.is_talos
+    is_talos = kubelet.source.is_talos or node.is_talos
     default_driver = Driver.CGROUPFS if is_talos else Driver.SYSTEMD
     driver = Driver(driver or kubelet.cgroup_driver or default_driver)
     plan = _checked_plan(settings, node, pods, driver, colocated=colocated)
@@ -277,7 +277,7 @@ def _name_version(finding: Finding, config: MemoryQOSConfig) -> Finding:
     """Say which kubelet rejects the configuration, because another version may accept it."""
     if not finding.prevents_startup or finding.rule is kubelet_rules.CGROUP_V1_REFUSED:
         return finding  # That rule's own message has the version.
-    if config.is_undecodable and source_of(config.kubelet).talos_settings is not None:
+    if config.is_undecodable and config.kubelet.source.talos_settings is not None:
         return finding  # Talos rejects the settings before any kubelet sees them.
     version = f"1.{config.minor_version}{' (assumed)' if config.version_assumed else ''}"
     message = f"kubelet {version} will not start. {finding.message}"
@@ -423,7 +423,7 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
     config, node = plan.config, plan.node
     if node.is_assumed:
         yield SkippedCheck("other-nodes", MissingInput.NODE_NAME)
-    if source_of(config.kubelet).is_partial:
+    if config.kubelet.source.is_partial:
         yield SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
     yield from skipped_for_allocatable(plan)
     if config.throttles and node.kernel_version is None:
@@ -451,7 +451,7 @@ def skipped_for_allocatable(plan: Plan) -> Iterator[SkippedCheck]:
 
 def _skipped_swap_checks(config: MemoryQOSConfig, node: NodeFacts) -> Iterator[SkippedCheck]:
     kubelet = config.kubelet
-    if node.swap_bytes and kubelet.fail_swap_on and source_of(kubelet).is_partial:
+    if node.swap_bytes and kubelet.fail_swap_on and kubelet.source.is_partial:
         yield SkippedCheck(SWAP_REFUSED.code, MissingInput.KUBELET_CONFIG)
     if node.swap_bytes is not None or not config.allows_swap:
         return
@@ -491,7 +491,7 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
     replaced = (
         Note(f"with the current configuration, {finding.message}")
         for finding in misspellings(old.kubelet)
-        if finding.setting not in source_of(new.kubelet).misspelled_fields
+        if finding.setting not in new.kubelet.source.misspelled_fields
     )
     report = Report(notes=(*current.report.notes, *replaced), unchecked=gates) + proposed.report
     if not old.is_modeled:
@@ -524,7 +524,7 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
     report += _unchecked_cgroup_version(old, new, proposed.node)
     stale = Report(findings=change_findings(current, proposed, changes))
     report = (
-        for_talos(stale) if proposed.node.is_talos or source_of(old.kubelet).is_talos else stale
+        for_talos(stale) if proposed.node.is_talos or old.kubelet.source.is_talos else stale
     ) + report
     return evolve(
         proposed, changes=changes, behavior=behavior_change(current, proposed), report=report
@@ -538,7 +538,7 @@ def _unchecked_cgroup_version(
     feature = Feature.FAIL_CGROUP_V1
     if kubelet_has(old.minor_version, feature) or not kubelet_has(new.minor_version, feature):
         return Report()
-    if new.kubelet.fail_cgroup_v1 is False and not source_of(new.kubelet).shows_defaults:
+    if new.kubelet.fail_cgroup_v1 is False and not new.kubelet.source.shows_defaults:
         return Report()
     if node.cgroup_version == 1:
         message = (

@@ -10,7 +10,6 @@ from attrs import evolve
 from memqos._util import counted, parse_int
 from memqos.advice import Advice, Command, Edit, Step, fix, no_action
 from memqos.findings import Finding, Rule, Severity
-from memqos.kubelet.config import source_of
 from memqos.kubelet.feature_gates import effective_gates
 from memqos.kubelet.validation.features import POLICY_GATE
 from memqos.manifests.amounts import HUGE_LIMIT_BYTES, RUNTIME_MINIMUM_BYTES
@@ -82,7 +81,7 @@ def lower_min(plan: Plan, pod: Pod) -> Advice:
 
 def node_wide_fix(config: MemoryQOSConfig) -> Step | None:
     """Describe how this kubelet version can stop setting memory.min, and what is lost."""
-    distribution = source_of(config.kubelet).distribution
+    distribution = config.kubelet.source.distribution
     settings = ["memoryReservationPolicy" if config.has_policy else "featureGates"]
     if not (config.protects and distribution.can_change(settings[0])):
         return None

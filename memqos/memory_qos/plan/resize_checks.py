@@ -14,7 +14,6 @@ from memqos.manifests.pod import (
     Resize,
     ResizeState,
     Resources,
-    resize_of,
     to_bytes,
 )
 from memqos.memory_qos.advice import pod_command
@@ -24,7 +23,7 @@ from memqos.rules import memory_qos as rules
 
 def resize_findings(pod: Pod) -> Iterator[Finding]:
     """Yield a finding for each resize condition of a pod."""
-    resize = resize_of(pod)
+    resize = pod.resize
     if resize is None:
         return
     changes = ", ".join(_memory_changes(pod, resize)) or "no memory change"

@@ -18,7 +18,6 @@ from memqos.memory_qos.model import (
     OtherChange,
     Plan,
     PlanChange,
-    amounts_of,
 )
 from memqos.memory_qos.plan.usage_checks import throttling_targets
 
@@ -134,7 +133,7 @@ def _workload(pod: str) -> str:
 def count_unplanned_amounts(plan: Plan, targets: Collection[ManifestSet]) -> int:
     """Count the mappings of `Plan.mapping_count`, except values that a chart put into a pod."""
     values = defaultdict(list)
-    for item in amounts_of(plan):
+    for item in plan.amounts:
         if item.owner is None and not item.is_rendered and not item.is_workload:
             values[item.source].append(item)
     planned = set()

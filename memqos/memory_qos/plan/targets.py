@@ -12,7 +12,7 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.advice import Advice, MissingInput, fix
 from memqos.findings import Finding, Report
-from memqos.kubelet.config import KubeletConfig, source_of, with_source
+from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.distribution_table import first_recognized
 from memqos.kubelet.edits import place_fix
 from memqos.manifests.manifest_set import ManifestSet
@@ -22,7 +22,7 @@ from memqos.manifests.rendering import PIPE_TO_PLAN
 from memqos.manifests.resolve import NO_WORKLOADS, admit
 from memqos.manifests.workload import replicate
 from memqos.memory_qos.inputs import with_stated_version
-from memqos.memory_qos.model import Plan, amounts_of
+from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.amount_checks import check_amounts
 from memqos.memory_qos.plan.diff import stale_findings
@@ -114,7 +114,7 @@ def plan_targets(
     if what_if is not None:
         base = proposed or DEFAULT_CONFIG
         overrides = what_if.fields(
-            base, version or node.minor_version or source_of(base).minor_version
+            base, version or node.minor_version or base.source.minor_version
         )
         notes = [what_if_note(overrides), *([] if proposed else [DEFAULTS_ASSUMED])]
         proposed = override(base, overrides)
@@ -189,7 +189,7 @@ def _proposal(
     """Complete a change with what it keeps of the current configuration and version."""
     proposed, version = change or ProposedChange()
     if config and proposed:
-        old, new = source_of(config), source_of(proposed)
+        old, new = config.source, proposed.source
         proposed = with_source(
             proposed,
             minor_version=new.minor_version or old.minor_version,
@@ -206,7 +206,7 @@ def place_plan(plan: Plan, current: KubeletConfig | None) -> Plan:
 
     def place(finding: Finding) -> Advice:
         config = current if finding.evidence.get("config") == "current" else planned
-        return place_fix(finding, config, source_of(planned).distribution)
+        return place_fix(finding, config, planned.source.distribution)
 
     return evolve(plan, report=plan.report.with_advice(place))
 
@@ -231,7 +231,7 @@ def suppress_plan(
         plan = evolve(plan, summary=summarize_change(plan))
     is_complete = (
         hidden_pods is None
-        and (plan.pods or amounts_of(plan))
+        and (plan.pods or plan.amounts)
         and plan.has_values
         and plan.report.is_conclusive
     )

@@ -14,7 +14,7 @@ from memqos.cgroup.values import parse_flat, parse_size
 from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.manifests.pod import Pod
-from memqos.memory_qos.hierarchy import identities_of, name_cgroups
+from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.quantity import MAX_INT64
 
 
@@ -57,12 +57,12 @@ def usage_from_cgroups(tree: CgroupTree, pods: Iterable[Pod]) -> NodeUsage:
     """
     running = [pod for pod in pods if pod.active and pod.container_ids]
     names = name_cgroups((cgroup.path for cgroup in tree.cgroups), running)
-    present = {identity.uid for identity in identities_of(names).values()}
+    present = {identity.uid for identity in names.identities.values()}
     if running and not any(pod.uid in present for pod in running):
         raise InputError("none of these pods is in the cgroup tree; pass the pods of this node")
     readings = {}
     for cgroup in tree.cgroups:
-        identity = identities_of(names)[cgroup.path]
+        identity = names.identities[cgroup.path]
         container = names.containers.get(identity.container_id or "")
         if not identity.role or not identity.uid or (identity.container_id and not container):
             continue

@@ -20,12 +20,7 @@ from memqos.core.calculator import (
     memory_high,
     request_protection,
 )
-from memqos.kubelet.config import (
-    KubeletConfig,
-    eviction_threshold_bytes,
-    source_of,
-    unknown_reservations,
-)
+from memqos.kubelet.config import KubeletConfig, eviction_threshold_bytes, unknown_reservations
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,
@@ -35,7 +30,6 @@ from memqos.manifests.pod import (
     pod_limit,
     pod_request,
     qos_class,
-    resize_of,
     to_bytes,
     without_identity,
 )
@@ -94,7 +88,7 @@ def _reserved_memory(config: KubeletConfig) -> tuple[str | None, str | None]:
 def _gives_reservations(config: KubeletConfig) -> bool:
     if "kubeReserved" in unknown_reservations(config):  # A tool or a missing file adds it.
         return False
-    return any(_reserved_memory(config)) or source_of(config).shows_defaults
+    return any(_reserved_memory(config)) or config.source.shows_defaults
 
 
 def _calculate_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
@@ -293,7 +287,7 @@ def _container_files(
     if not config.enabled:
         return _files({**values, _HIGH: "max" if config.is_beta else None})
     request = to_bytes(container.requests.memory)
-    if resize_of(pod) and limit:
+    if pod.resize and limit:
         # The status takes the two values from different sources, so either can change first.
         request = min(request, limit)
     memory = container_memory(

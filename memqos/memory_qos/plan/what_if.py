@@ -11,7 +11,7 @@ from memqos._util import join_words
 from memqos.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix
 from memqos.errors import InputError
 from memqos.findings import Note
-from memqos.kubelet.config import QOS_GATE, KubeletConfig, source_of, with_source
+from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import effective_gates, resolve_gates
 from memqos.kubelet.validation.features import POLICY_GATE
@@ -137,7 +137,7 @@ def keep_new_setting(advice: Advice, config: MemoryQOSConfig) -> Advice:
 def _removed_new_setting(advice: Advice, config: KubeletConfig) -> WhatIf | None:
     """Return the setting that a fix removes, if it is new and has a valid value."""
     removed = {name for name, value in edited_fields(advice).items() if value in (None, "None")}
-    removed -= source_of(config).existing_fields
+    removed -= config.source.existing_fields
     factor, policy = config.memory_throttling_factor, config.memory_reservation_policy
     if _POLICY in removed and policy in (ReservationPolicy.TIERED, *GATED_POLICIES):
         return WhatIf(policy=ReservationPolicy(policy))

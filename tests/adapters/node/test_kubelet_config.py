@@ -11,7 +11,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.node.kubelet_sources import find_node_config
 from memqos.errors import HostIOError
-from memqos.kubelet.config import KubeletConfig, source_of
+from memqos.kubelet.config import KubeletConfig
 from tests.support.processes import add_process
 from tests.support.program import memqos
 
@@ -258,7 +258,7 @@ def test_discovery_merges_rke2_file_drop_ins_and_arguments(fs: FakeFilesystem) -
     assert config.memory_manager_policy == "Static"
     assert dict(config.kube_reserved) == {"memory": "2Gi"}
     assert dict(config.system_reserved) == {"memory": "3Gi"}
-    assert not source_of(config).is_piece
+    assert not config.source.is_piece
 
 
 def test_discovery_reads_k3s_drop_ins_without_a_config_file(fs: FakeFilesystem) -> None:

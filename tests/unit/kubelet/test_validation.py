@@ -63,7 +63,7 @@ def first_start(
 ) -> ValidationInput:
     return ValidationInput(
         machine=machine or placeholder_machine(config),
-        _coverage=Coverage(machine_known=machine is not None),
+        coverage=Coverage(machine_known=machine is not None),
         checkpoint=None,
         kernel_image=None,
         config=config,

@@ -138,7 +138,7 @@ def test_pending_resize_uses_the_resources_in_the_status(condition: str, expecte
 
     parsed = parse_pod("Pod", {"name": "p"}, pod_spec, status)
 
-    assert bool(parsed._resize) is (condition == "True")
+    assert bool(parsed.resize) is (condition == "True")
     assert to_bytes(pod_request(parsed)) == expected
 
 

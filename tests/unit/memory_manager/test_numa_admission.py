@@ -4,7 +4,6 @@ import pytest
 
 from memqos.memory_manager.allocation import summarize_allocation
 from memqos.memory_manager.numa_admission import admit_container
-from memqos.memory_manager.validate import resolve
 from tests.support.static_node import GIB, static_node
 
 
@@ -29,7 +28,7 @@ def test_admission_is_unknown_if_exclusive_cpus_can_reject_the_pod(
             "topologyManagerPolicy": topology_policy,
         }
     )
-    allocation = summarize_allocation(resolve(node).content)
+    allocation = summarize_allocation(node.resolved.content)
 
     assert admit_container(allocation, {"memory": GIB}, node.config).admitted is admitted
     assert admit_container(allocation, {"memory": 99 * GIB}, node.config).admitted is False

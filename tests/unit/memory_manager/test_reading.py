@@ -10,7 +10,7 @@ from memqos.findings import Note
 from memqos.memory_manager.machine import Machine
 from memqos.memory_manager.prediction import OtherMachineError
 from memqos.memory_manager.reading import NodeReading, assess, assess_reservation
-from memqos.memory_manager.validate import coverage_of, with_coverage
+from memqos.memory_manager.validate import with_coverage
 from tests.support.static_node import machine, static_node
 
 
@@ -41,7 +41,7 @@ def test_mismatch_on_a_machine_without_kubelet_raises() -> None:
 def test_only_a_partial_copy_lacks_inputs(reading: NodeReading, missing: tuple[str, ...]) -> None:
     inputs, _ = assess(reading)
 
-    assert coverage_of(inputs).missing_inputs == missing
+    assert inputs.coverage.missing_inputs == missing
 
 
 def test_kernel_image_matters_only_under_the_static_policy() -> None:

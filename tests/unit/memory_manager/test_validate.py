@@ -21,7 +21,7 @@ from memqos.memory_manager.config import (
 from memqos.memory_manager.machine import Machine, NUMANode, default_state
 from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
-from memqos.memory_manager.result import ValidationResult, trace_of
+from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.state import (
     Block,
     CheckpointContent,
@@ -119,7 +119,7 @@ def test_result_matches_the_vector(case: Case) -> None:
     if "where" in expected:
         assert result.where == expected["where"]
     if "state_after" in expected:
-        assert machine_state_document(trace_of(result).state_after) == expected["state_after"]
+        assert machine_state_document(result.state_after) == expected["state_after"]
     if "metrics" in expected:
         assert result.tolerance is not None
         assert {
@@ -299,8 +299,8 @@ def test_policy_none_writes_a_checkpoint_only_if_it_is_missing() -> None:
     fresh = validate(None, policy_name="None")
     kept = validate(checkpoint(DEFAULT_STATE, policy="None"), policy_name="None")
 
-    assert (fresh.file_rewritten, trace_of(fresh).state_after) == (True, {})
-    assert (kept.file_rewritten, trace_of(kept).state_after) == (False, DEFAULT_STATE)
+    assert (fresh.file_rewritten, fresh.state_after) == (True, {})
+    assert (kept.file_rewritten, kept.state_after) == (False, DEFAULT_STATE)
     assert kept.drift_metric == {}
 
 
@@ -314,7 +314,7 @@ def test_policy_none_has_zero_tolerance(name: str) -> None:
 def test_exact_match_keeps_the_recorded_state() -> None:
     result = validate(checkpoint(DEFAULT_STATE))
 
-    assert (trace_of(result).state_after, trace_of(result).expected) == (
+    assert (result.state_after, result.expected) == (
         DEFAULT_STATE,
         DEFAULT_STATE,
     )
@@ -327,13 +327,13 @@ def test_rejection_includes_drift_and_expected_state() -> None:
 
     assert result.reason is Reason.TOTAL_DIFFERS
     assert [astuple(drift) for drift in result.drifts] == [(0, 4096, recorded), (1, 0, 8 * GI)]
-    assert trace_of(result).expected == DEFAULT_STATE
+    assert result.expected == DEFAULT_STATE
 
 
 def test_first_start_reports_no_drift() -> None:
     result = validate(None, tolerance="auto")
 
-    assert trace_of(result).state_after == default_state(MACHINE, RESERVED)
+    assert result.state_after == default_state(MACHINE, RESERVED)
     assert result.file_rewritten
     assert (result.drifts, result.drift_metric) == ((), {0: 0, 1: 0})
     assert result.tolerance is not None
@@ -353,7 +353,7 @@ def test_assignment_short_by_one_byte_fails_despite_tolerance() -> None:
     assert result.reason is Reason.ASSIGNMENT_DOES_NOT_FIT
     assert {drift.numa_node: drift.drift_bytes for drift in result.drifts} == {0: -1, 1: 0}
     assert "short by 1 byte)" in result.message
-    assert trace_of(result).expected == {
+    assert result.expected == {
         0: node(0, (0,), size - 1, 1, 8 * GI - 1),
         1: node(1, (1,)),
     }
@@ -366,7 +366,7 @@ def test_assignment_to_a_removed_node_is_rejected() -> None:
     result = validate(checkpoint(DEFAULT_STATE, pods))
 
     assert result.reason is Reason.ASSIGNMENT_NUMA_MISSING
-    assert trace_of(result).expected == DEFAULT_STATE
+    assert result.expected == DEFAULT_STATE
 
 
 def pod_level() -> LoadedCheckpoint:
@@ -417,12 +417,12 @@ def test_tolerated_start_writes_a_state_that_matches_exactly() -> None:
     result = validate(loaded, machine=machine, tolerance="4Ki")
 
     assert result.verdict is Verdict.TOLERATED
-    assert trace_of(result).state_after == {
+    assert result.state_after == {
         0: node(0, (0, 1), GI + 4096, 1, 8 * GI + 4096),
         1: node(1, (0, 1), 7 * GI - 4096, 1, 8 * GI - 4096),
     }
     assert result.drift_metric == {0: 4096, 1: 4096}
-    revalidated = validate(checkpoint(trace_of(result).state_after, pods), machine=machine)
+    revalidated = validate(checkpoint(result.state_after, pods), machine=machine)
     assert (revalidated.reason, revalidated.file_rewritten) == (Reason.EQUAL, False)
     assert revalidated.drift_metric == {0: 0, 1: 0}
 

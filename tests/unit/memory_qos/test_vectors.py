@@ -82,7 +82,7 @@ def test_paths_match_the_vector(inputs: Any, expect: Any, case: Any) -> None:
     if "containerID" in inputs:
         paths["pod"] = pod_path(QOSClass(inputs["qosClass"]), inputs["podUID"], driver, root)
         container = f"/{expect['container']}"
-        identity = name_cgroups([container])._identities[container]
+        identity = name_cgroups([container]).identities[container]
         assert identity.container_id == inputs["containerID"]
         assert (identity.uid, identity.qos) == (inputs["podUID"], inputs["qosClass"])
 

@@ -19,9 +19,9 @@ from memqos.memory_manager.report import (
     scope_of,
     state_notes,
 )
-from memqos.memory_manager.result import ValidationResult, first_failure, trace_of
+from memqos.memory_manager.result import ValidationResult, first_failure
 from memqos.memory_manager.state import memory_map
-from memqos.memory_manager.validate import ValidationInput, resolve
+from memqos.memory_manager.validate import ValidationInput
 from memqos.quantity import format_bytes, format_change, format_size
 from memqos_cli.output.advice import advice_text
 from memqos_cli.output.headline import problem_headlines
@@ -111,7 +111,7 @@ def drift_table(result: ValidationResult, *, wide: bool, is_repair: bool = False
 
     With `is_repair`, the tolerance limits an update by memqos. Otherwise, it is kubelet's.
     """
-    if trace_of(result).hugepages_differ and not result.largest_drift_bytes and not wide:
+    if result.hugepages_differ and not result.largest_drift_bytes and not wide:
         return ""
     if result.tolerance is None:
         tolerance = "unknown"
@@ -210,7 +210,7 @@ def _summary(inputs: NodeInputs, result: ValidationResult, *, is_detailed: bool)
     lines = []
     if validation is None:
         lines.append("Only the kubelet log was checked.")
-    elif (loaded := resolve(validation).loaded) is None:  # It is listed as a skipped check.
+    elif (loaded := validation.resolved.loaded) is None:  # It is listed as a skipped check.
         if result.starts and inputs.machine_source:
             lines.append(first_start_text(inputs))
     elif result.is_undecodable:
@@ -229,11 +229,11 @@ def _references(inputs: NodeInputs, result: ValidationResult) -> Iterator[str]:
     validation = inputs.validation
     if validation and validation.version_assumed and not result.assumption:
         yield "To check another version, pass --kubelet-version."
-    if inputs.machine_source and trace_of(result).expected:
+    if inputs.machine_source and result.expected:
         yield f"The NUMA topology was read from {inputs.machine_source}."
     if not result.memory_checks_pass:
         yield f"To learn more, run 'memqos explain {result.failure_codes[0]}'."
-    elif validation and resolve(validation).loaded:
+    elif validation and validation.resolved.loaded:
         yield f"File: {inputs.checkpoint_path}"
 
 
@@ -248,7 +248,7 @@ def _settings_text(
         assumed = " (assumed)" if validation.version_assumed else ""
         settings.append(f"kubelet 1.{validation.minor_version}{assumed}")
     if not result.is_undecodable:
-        settings.append(f"Memory Manager policy {resolve(validation).settings.policy_name}")
+        settings.append(f"Memory Manager policy {validation.resolved.settings.policy_name}")
     return paragraph(f"This result is for {' with '.join(settings)}.") if settings else ""
 
 
@@ -273,14 +273,14 @@ def _details(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> st
     details: list[tuple[str, str]] = [("Reason", result.reason)]
     if validation := inputs.validation:
         details.append(("Version", f"1.{validation.minor_version} ({inputs.version_source})"))
-        if (loaded := resolve(validation).loaded) and loaded.format:
+        if (loaded := validation.resolved.loaded) and loaded.format:
             checksum = f", checksum {loaded.checksum_status}" if loaded.checksum_status else ""
             details.append(("Format", f"{loaded.format}{checksum}"))
     if inputs.image and inputs.image.size_bytes is not None:
         details.append(("Kernel image", f"{inputs.image.size_bytes} bytes"))
     if tolerance := result.tolerance:
         details.append(("Tolerance", f"{tolerance.bytes} bytes ({tolerance.source})"))
-    if (difference := trace_of(result).difference) and isinstance(difference.recorded, int):
+    if (difference := result.difference) and isinstance(difference.recorded, int):
         details.append(
             ("Exact values", f"{difference.recorded} in the checkpoint, {difference.expected} now")
         )

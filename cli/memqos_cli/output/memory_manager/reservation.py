@@ -7,7 +7,6 @@ from collections.abc import Mapping
 
 from memqos._util import counted
 from memqos.advice import Advice, Edit, MissingInput
-from memqos.kubelet.config import source_of
 from memqos.kubelet.edits import INSTALLER_CAUTION, introduce_edit
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
@@ -81,7 +80,7 @@ def _steps_text(plan: ReservationPlan) -> str:
         return "The configuration already has this reservation.\n" if is_set else ""
     if plan.rollout and plan.rollout.action is Action.INVESTIGATE:
         return paragraph(sentence(plan.rollout.explanation)) + advice_text(plan.advice)
-    distribution = source_of(plan.reservation.config).distribution
+    distribution = plan.reservation.config.source.distribution
     if plan.rollout and plan.advice.steps and not distribution.rollout_resets_checkpoints:
         return _rollout_text(plan.rollout, plan.advice)
     if set(plan.advice.side_effects) - {INSTALLER_CAUTION} or not plan.advice.edits:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from memqos._util import counted, parse_int
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.findings import Finding
-from memqos.memory_qos.hierarchy import CgroupNames, identities_of
+from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.quantity import format_size
 from memqos_cli.output.model import describe_workload
 from memqos_cli.output.terminal import elide, printable
@@ -42,7 +42,7 @@ class DisplayName(NamedTuple):
 def display_names(names: CgroupNames) -> dict[str, DisplayName]:
     """Map cgroup paths to pod and container names, using short IDs for unknown names."""
     by_path: dict[str, DisplayName] = {}
-    for path, identity in identities_of(names).items():
+    for path, identity in names.identities.items():
         if identity.uid is None or not identity.role:
             parent = by_path.get(parent_of(path))
             if parent and parent.container is None:

@@ -13,7 +13,6 @@ from attrs import evolve
 from memqos._util import clause, counted, parse_int, sentence
 from memqos.advice import MissingInput
 from memqos.findings import Finding, Note, Severity, Status
-from memqos.kubelet.config import source_of
 from memqos.manifests.ledger import Ledger
 from memqos.manifests.pod import workloads_by_pod
 from memqos.manifests.rendering import Cause, target_kind
@@ -347,7 +346,7 @@ def _subject(plan: Plan, *, has_config: bool) -> str:
         return scope
     if not has_config:
         return "the manifests, which define no pods"
-    if source_of(plan.config.kubelet).is_partial:
+    if plan.config.kubelet.source.is_partial:
         return "this part of the kubelet configuration"
     return "the kubelet configuration"
 
@@ -447,7 +446,7 @@ def _most_relevant(groups: Sequence[list[PlannedCgroup]], plan: Plan) -> list[li
 
 def _unknown_high_note(plan: Plan, needs: MissingInput) -> str:
     reason = "the node's capacity or a reservation is unknown"
-    if needs is MissingInput.RESERVATIONS and source_of(plan.config.kubelet).has_workload_memory:
+    if needs is MissingInput.RESERVATIONS and plan.config.kubelet.source.has_workload_memory:
         reason = "Talos derives the reservation from the WorkloadResourceConfig"
     return paragraph(
         f"HIGH is not calculated ({UNKNOWN}) for containers without a limit, because {reason}."

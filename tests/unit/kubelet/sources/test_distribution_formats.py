@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from memqos.errors import InputError
-from memqos.kubelet.config import KubeletConfig, source_of, unknown_reservations
+from memqos.kubelet.config import KubeletConfig, unknown_reservations
 from memqos.kubelet.sources.fragment import apply_overlay
 from memqos.kubelet.sources.loader import parse_fragment, parse_kubelet
 from memqos.kubelet.validation.rejections import state_caution
@@ -189,19 +189,19 @@ TALOS_MACHINE = "version: v1alpha1\nmachine: {type: controlplane}\n"
 )
 def test_talos_kubelet_document_gets_the_defaults_of_its_machine(text: str) -> None:
     config = parse_kubelet(text)
-    assert (config.memory_manager_policy, source_of(config).is_talos) == ("Static", True)
+    assert (config.memory_manager_policy, config.source.is_talos) == ("Static", True)
     assert config.kube_reserved == {"memory": "1Gi", "cpu": "1"}
-    assert (config.system_reserved["memory"], source_of(config).is_partial) == ("512Mi", False)
+    assert (config.system_reserved["memory"], config.source.is_partial) == ("512Mi", False)
 
 
 @pytest.mark.parametrize("machine", ["", "machine: {kubelet: {$patch: delete}}\n---\n"])
 def test_talos_kubelet_document_without_a_machine_type_is_a_patch(machine: str) -> None:
     config = parse_kubelet(machine + TALOS_KUBELET)
-    assert (source_of(config).is_partial, unknown_reservations(config)) == (
+    assert (config.source.is_partial, unknown_reservations(config)) == (
         True,
         ("systemReserved",),
     )
-    assert source_of(config).minor_version == 36
+    assert config.source.minor_version == 36
 
 
 @pytest.mark.parametrize("kubelet", ["{}", "{extraConfig: {maxPods: 9}}"])
@@ -216,7 +216,7 @@ def test_karpenter_pool_without_settings_has_the_defaults_of_its_node_class() ->
 
     config = read({"kind": "List", "items": [pool, node_class]})
 
-    assert (config.memory_manager_policy, source_of(config).added_reservations) == (
+    assert (config.memory_manager_policy, config.source.added_reservations) == (
         "None",
         ("kubeReserved",),
     )
@@ -227,4 +227,4 @@ def test_karpenter_pool_without_settings_has_the_defaults_of_its_node_class() ->
 def test_openshift_resets_the_state_of_the_static_policy_itself() -> None:
     spec = {"kubeletConfig": {"memoryManagerPolicy": "Static"}}
     config = read({"kind": "KubeletConfig", "spec": spec})
-    assert (source_of(config).distribution.name, state_caution(config)) == ("OpenShift", ())
+    assert (config.source.distribution.name, state_caution(config)) == ("OpenShift", ())

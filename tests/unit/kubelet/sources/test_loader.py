@@ -14,7 +14,7 @@ import pytest
 from memqos.core import parse_iomem
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.config import same_settings, source_of, unknown_reservations
+from memqos.kubelet.config import same_settings, unknown_reservations
 from memqos.kubelet.sources.fragment import apply_overlay
 from memqos.kubelet.sources.loader import parse_fragment, parse_kubelet
 
@@ -199,7 +199,7 @@ def test_talosctl_output_is_read_like_its_active_configuration(
     kubelet: str, saved: dict[str, str]
 ) -> None:
     config = parse_kubelet(talosctl_output(**saved, v1alpha1=TALOS_WORKER + kubelet))
-    assert (source_of(config).minor_version, config.memory_manager_policy) == (35, "Static")
+    assert (config.source.minor_version, config.memory_manager_policy) == (35, "Static")
     assert config == parse_kubelet(TALOS_WORKER + kubelet)
 
 
@@ -220,7 +220,7 @@ def test_unread_environment_file_is_named_and_leaves_a_piece(flags: str) -> None
     unit = f"[Service]\nEnvironmentFile=/etc/k.env\nExecStart=/usr/bin/kubelet {flags}\n"
     config = parse_fragment(unit.encode(), "f").parse("f")
     assert "/etc/k.env" in " ".join(config.notes)
-    assert (source_of(config).is_piece, source_of(config).missing_files) == (True, ("/etc/k.env",))
+    assert (config.source.is_piece, config.source.missing_files) == (True, ("/etc/k.env",))
 
 
 def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
@@ -277,10 +277,10 @@ def test_error_in_a_nested_config_has_the_line_of_the_file() -> None:
 def test_unknown_field_follows_the_validation_mode() -> None:
     text = "kind: KubeletConfiguration\nmemoryThrotlingFactor: 0.9\nmaxPods: 5\n"
     fragment = parse_fragment(text.encode(), "f")
-    assert source_of(fragment.parse("f")).misspelled_fields == {
+    assert fragment.parse("f").source.misspelled_fields == {
         "memoryThrotlingFactor": "memoryThrottlingFactor"
     }
-    assert source_of(fragment.parse("f", FieldValidation.IGNORE)).misspelled_fields == {}
+    assert fragment.parse("f", FieldValidation.IGNORE).source.misspelled_fields == {}
     with pytest.raises(InputError, match=r"^f: line 2: \$\.memoryThrotlingFactor: unknown"):
         fragment.parse("f", FieldValidation.STRICT)
 
@@ -322,11 +322,11 @@ def test_process_list_needs_exactly_one_kubelet() -> None:
 
 def test_only_bare_flags_are_a_piece() -> None:
     flags = parse_fragment(b"--kube-reserved=memory=1Gi", "f")
-    assert source_of(flags.parse("f")).is_piece
+    assert flags.parse("f").source.is_piece
     command = parse_fragment(b"/usr/bin/kubelet --kube-reserved=memory=1Gi", "f")
-    assert not source_of(command.parse("f")).is_piece
+    assert not command.parse("f").source.is_piece
     complete = parse_fragment(json.dumps({"kubeletconfig": {"maxPods": 5}}).encode(), "f")
-    assert not source_of(apply_overlay(complete, flags).parse("f")).is_piece
+    assert not apply_overlay(complete, flags).parse("f").source.is_piece
 
 
 def test_k3s_plus_key_appends_to_kubelet_arg() -> None:

@@ -2,7 +2,6 @@
 
 import pytest
 
-from memqos.kubelet.config import source_of
 from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_errors,
     has_cpu_option,
@@ -32,7 +31,7 @@ def test_static_checkpoint_implies_a_reservation_if_none_is_visible(
 ) -> None:
     config = config_of({"cpuManagerPolicy": "static", "reservedSystemCPUs": cpus})
 
-    source = source_of(infer_reserved_cpu(config, recorded_policy))
+    source = infer_reserved_cpu(config, recorded_policy).source
 
     assert source.may_hide_reserved_cpu is is_inferred
 
