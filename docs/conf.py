@@ -177,7 +177,7 @@ def setup(app: Any) -> None:
 
 
 shutil.rmtree(GENERATED, ignore_errors=True)
-shutil.copytree(HERE.parent / "memqos" / "codes", GENERATED / "codes")
+shutil.copytree(HERE.parent / "memqos" / "rules" / "pages", GENERATED / "codes")
 write_rules(GENERATED / "codes")
 write_commands(GENERATED / "commands")
 write_api(GENERATED / "api")

@@ -385,7 +385,7 @@ class SkippedCheck:
 
     Attributes:
         check: A stable name that ``memqos explain`` accepts: the code of the rule that was not
-            tested, or a name from ``memqos/codes/skipped-checks.md``.
+            tested, or a name from ``memqos/rules/pages/skipped-checks.md``.
         needs: The input that was missing.
     """
 

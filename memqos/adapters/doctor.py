@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve
 
-from memqos import doctor
 from memqos.adapters.errors import describe_error
 from memqos.adapters.fs.files import read_log
 from memqos.adapters.fs.host import Host
@@ -25,7 +24,18 @@ from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_state import is_rebaselined, read_kubelet_state
 from memqos.adapters.node.node_name import read_node_name
 from memqos.advice import MissingInput, MissingInputError
-from memqos.doctor import Area, AreaName, KillRecords, NodeDiagnosis
+from memqos.doctor.areas import (
+    Area,
+    AreaName,
+    cgroups_area,
+    reboot_area,
+    startup_area,
+    stopped_area,
+    unreadable_area,
+    with_process_age,
+)
+from memqos.doctor.diagnosis import NodeDiagnosis
+from memqos.doctor.kills import NO_KERNEL_LOG, KillRecords, analyze_kills, oom_area
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.config import require_settings
@@ -83,11 +93,11 @@ def diagnose_node(
     is_running, age = read_kubelet_state(host)
     startup, reboot = _check_kubelet(host, kubelet, program, is_running=is_running)
     if is_running is False:
-        startup = doctor.stopped_area(
+        startup = stopped_area(
             startup, unit=find_unit(host), is_talos=read_distribution(host) == TALOS
         )
     elif is_running:
-        startup = doctor.with_process_age(startup, age)
+        startup = with_process_age(startup, age)
     inputs = audit = names = tree = None
     try:
         inputs = _read_cgroups(host, kubelet, pods)
@@ -96,7 +106,7 @@ def diagnose_node(
         names, tree = inputs.names, inputs.tree
     except MemqosError as error:
         cgroups = _unreadable(AreaName.CGROUPS, error)
-    analysis, node, gaps = doctor.analyze_kills(
+    analysis, node, gaps = analyze_kills(
         _read_kill_records(host, kernel_log, has_pods=pods is not None),
         pods,
         pod_objects or {},
@@ -106,11 +116,11 @@ def diagnose_node(
         hidden_pods=hidden_pods,
     )
     if audit is not None:
-        cgroups = doctor.cgroups_area(audit, analysis, startup)
+        cgroups = cgroups_area(audit, analysis, startup)
     # Like the log's clock, the monotonic one stops during a suspend.
     uptime = time.monotonic() if kernel_log is None else read_uptime(host)
     now = read_capture_time(host) if analysis else None
-    kills = doctor.oom_area(
+    kills = oom_area(
         analysis,
         gaps,
         audit,
@@ -127,7 +137,7 @@ def diagnose_node(
 
 
 def _unreadable(name: AreaName, error: MemqosError) -> Area:
-    return doctor.unreadable_area(name, describe_error(error))
+    return unreadable_area(name, describe_error(error))
 
 
 def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | None) -> AuditInput:
@@ -158,8 +168,8 @@ def _check_kubelet(
     except MemqosError as error:
         return _unreadable(AreaName.STARTUP, error), _unreadable(AreaName.REBOOT, error)
     return (
-        doctor.startup_area(validation, is_running=is_running),
-        doctor.reboot_area(validation, inputs.distribution, is_rebaselined=is_rebaselined(host)),
+        startup_area(validation, is_running=is_running),
+        reboot_area(validation, inputs.distribution, is_rebaselined=is_rebaselined(host)),
     )
 
 
@@ -168,7 +178,7 @@ def _read_kill_records(host: Host, file: str | None, *, has_pods: bool) -> KillR
     log, source = None, file or host.display(KMSG)
     skipped, unchecked = [], []
     if file is None and host.root != "/" and not has_kernel_log(host):
-        skipped.append(doctor.NO_KERNEL_LOG)
+        skipped.append(NO_KERNEL_LOG)
     else:
         try:
             log = _read_log(host, file, source)
@@ -208,6 +218,6 @@ def _read_log(host: Host, file: str | None, source: str) -> ParsedLog | None:
         log = parse_log(text)
     except InputError as error:
         raise error.locate(source=source) from None
-    if doctor.NO_KERNEL_LOG in log.skipped:
+    if NO_KERNEL_LOG in log.skipped:
         raise MissingInputError(MissingInput.KERNEL_LOG, "the log has no kernel messages")
     return log

@@ -51,10 +51,10 @@ class CodeText:
 def code_texts() -> tuple[CodeText, ...]:
     """Return the explanations of all codes, grouped by family.
 
-    A family is a group of rules, or the outcomes in one file of ``memqos/codes``. A code can be
-    in several families.
+    A family is a group of rules, or the outcomes in one file of ``memqos/rules/pages``. A code
+    can be in several families.
     """
-    pages = sorted(files("memqos").joinpath("codes").iterdir(), key=lambda page: page.name)
+    pages = sorted(files("memqos.rules").joinpath("pages").iterdir(), key=lambda page: page.name)
     outcomes = (
         text
         for page in pages

@@ -8,7 +8,7 @@ from memqos.rules.catalog import RULES
 
 
 #: Each phrase completes the sentence "memqos did not check ...". The keys are the names in
-#: ``memqos/codes/skipped-checks.md``, and the codes of the rules that are skipped most often.
+#: ``memqos/rules/pages/skipped-checks.md``, and the codes of the most often skipped rules.
 PHRASES: Final = {
     "cgroup-v1-refused": "whether kubelet supports the node's cgroup version",
     "cgroup-values": "the expected cgroup values",

@@ -6,7 +6,7 @@ import click
 
 from memqos.adapters.doctor import diagnose_node
 from memqos.adapters.fs.host import Host
-from memqos.doctor import summarize_deleted_pods
+from memqos.doctor.diagnosis import summarize_deleted_pods
 from memqos.errors import MemqosError
 from memqos.rules.kubelet import PROCESS, REJECTED
 from memqos.rules.memory_manager import CHECKPOINT, REBOOT

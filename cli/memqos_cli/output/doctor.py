@@ -10,7 +10,8 @@ from attrs import evolve
 
 from memqos.advice import MissingInput
 from memqos.cgroup.paths import parent_of
-from memqos.doctor import Area, NodeDiagnosis
+from memqos.doctor.areas import Area
+from memqos.doctor.diagnosis import NodeDiagnosis
 from memqos.findings import Finding, Severity, Status
 from memqos.manifests.pod import Pod, workloads_by_pod
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP

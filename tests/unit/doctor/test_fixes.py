@@ -4,7 +4,7 @@ import pytest
 from attrs import evolve
 
 from memqos.advice import Advice
-from memqos.doctor_plan import reconcile_fixes
+from memqos.doctor.fixes import reconcile_fixes
 from memqos.findings import Finding, Severity
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.memory_qos.audit.headroom import NodeMemory

@@ -4,16 +4,9 @@ import pytest
 from attrs import evolve
 
 from memqos import audit_cgroups
-from memqos.doctor import (
-    NO_PODS_OF_NODE,
-    Area,
-    AreaName,
-    KillRecords,
-    NodeDiagnosis,
-    analyze_kills,
-    cgroups_area,
-    oom_area,
-)
+from memqos.doctor.areas import Area, AreaName, cgroups_area
+from memqos.doctor.diagnosis import NodeDiagnosis
+from memqos.doctor.kills import NO_PODS_OF_NODE, KillRecords, analyze_kills, oom_area
 from memqos.findings import Finding, Report, Rule, Severity
 from memqos.kubelet.distribution_table import UPSTREAM
 from memqos.manifests.pod_spec import parse_pod

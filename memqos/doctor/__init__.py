@@ -1,0 +1,1 @@
+"""Combine the reports about one node into one result, and connect their evidence."""

@@ -1,0 +1,109 @@
+"""Join the areas of a node into one report."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING, Any
+
+from attrs import evolve, frozen
+
+from memqos._util import counted, format_names
+from memqos.advice import fix
+from memqos.doctor.areas import Area, AreaName
+from memqos.doctor.fixes import reconcile_fixes, urgency
+from memqos.findings import Finding, Report, Severity, expand_findings
+from memqos.memory_qos.audit.headroom import NodeMemory
+from memqos.quantity import format_bytes
+from memqos.serialize import document, pick
+
+
+if TYPE_CHECKING:
+    from memqos.manifests.pod import Pod
+    from memqos.memory_qos.audit.auditor import Audit
+
+
+@frozen(kw_only=True)
+class NodeDiagnosis:
+    """The combined result for one node.
+
+    Attributes:
+        areas: One entry for each `AreaName`.
+        audit: The cgroup audit, or None if the cgroups could not be read.
+        is_running: Whether kubelet runs, or None if that is unknown.
+        pods: The pod list, which shows the workload of each pod.
+    """
+
+    areas: tuple[Area, ...]
+    audit: Audit | None
+    is_running: bool | None = None
+    pods: tuple[Pod, ...] = ()
+
+    @property
+    def report(self) -> Report:
+        """The findings of all areas, each once, most urgent first, with fixes that agree."""
+        # Running workloads come before the next start of kubelet, and that before a reboot.
+        order = [AreaName.CGROUPS, AreaName.OOM_KILLS, AreaName.STARTUP, AreaName.REBOOT]
+        if not self.is_running:  # Then its startup may be what is failing now.
+            order.sort(key=lambda name: name is not AreaName.STARTUP)
+        reports = {area.name: area.report for area in self.areas}
+        # The audit also finds rejected settings, but only the startup checks know the whole fix.
+        rejected = {item.code for item in reports[AreaName.STARTUP].findings}
+        reports[AreaName.CGROUPS] = reports[AreaName.CGROUPS].select(
+            lambda item: item.code not in rejected
+        )
+        report = sum((reports[name] for name in order), Report())
+        findings = sorted(report.findings, key=urgency, reverse=True)
+        memory = self.audit.memory if self.audit else NodeMemory()
+        kills = [kill for area in self.areas for kill in area.recent_kills]
+        return evolve(report, findings=reconcile_fixes(findings, memory, kills, self.pods))
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the ``NodeDiagnosis`` document. See `Report.failures` for `fail_on`."""
+        fields = {
+            "areas": [
+                {**pick(area, "name summary"), "status": area.status(fail_on)}
+                for area in self.areas
+            ],
+            "memory": self.audit and self.audit.memory.to_dict(),
+        }
+        return document("NodeDiagnosis", self.report.to_dict(fail_on), fields)
+
+
+def summarize_deleted_pods(diagnosis: NodeDiagnosis) -> NodeDiagnosis:
+    """Merge the kills in deleted pods into one warning, which has them as its symptoms."""
+    return evolve(diagnosis, areas=tuple(map(_with_one_warning, diagnosis.areas)))
+
+
+def _with_one_warning(area: Area) -> Area:
+    gone: list[Finding] = []
+    others: list[Finding] = []
+    for finding in expand_findings(area.report.findings):
+        (gone if finding.evidence.get("change") == "pod-gone" else others).append(finding)
+    if not gone:
+        return area
+    merged = [evolve(item, cause=("", "pod-gone")) for item in (_deleted_pods(gone), *gone)]
+    return evolve(area, report=evolve(area.report, findings=[*others, *merged]))
+
+
+def _deleted_pods(findings: Sequence[Finding]) -> Finding:
+    """Describe the kills in deleted pods. The result has the code of the first finding."""
+    main_causes: dict[object, Finding] = {}
+    for finding in findings:  # Further causes of the same kills follow the main one.
+        main_causes.setdefault((finding.location, finding.path), finding)
+    victims = []
+    for finding in main_causes.values():
+        victim = finding.evidence["workload"]
+        if limit := finding.evidence["limit_bytes"]:
+            victim += f" at its {format_bytes(limit)} limit"
+        victims.append(
+            victim if finding.rule is findings[0].rule else f"{victim} [{finding.code}]"
+        )
+    kills = counted(sum(item.evidence["count"] for item in main_causes.values()), "OOM kill")
+    return Finding(
+        rule=findings[0].rule,
+        severity=Severity.WARNING,
+        summary=f"pods that are no longer on this node had {kills}",
+        message=f"Pods that are no longer on this node had {kills}. The kernel killed "
+        f"{format_names(victims)}.",
+        advice=fix("If you have not fixed these workloads, pass -v to see the advice for each."),
+    )
