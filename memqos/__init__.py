@@ -70,7 +70,7 @@ if TYPE_CHECKING:
     from memqos.memory_qos.hierarchy import CgroupNames
     from memqos.memory_qos.model import Plan, PlannedCgroup
     from memqos.memory_qos.paths import Driver
-    from memqos.memory_qos.plan.planner import plan_cgroups
+    from memqos.memory_qos.plan.pipeline import plan_cgroups
     from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection
     from memqos.memory_qos.sizes import parse_quantity
     from memqos.oom.config import OOMConfig, parse_oom_config
@@ -193,7 +193,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "memory_qos.hierarchy": "CgroupNames",
             "memory_qos.model": "Plan PlannedCgroup",
             "memory_qos.paths": "Driver",
-            "memory_qos.plan.planner": "plan_cgroups",
+            "memory_qos.plan.pipeline": "plan_cgroups",
             "memory_qos.protection": "CgroupMemory EffectiveProtection",
             "memory_qos.sizes": "parse_quantity",
             "oom.config": "OOMConfig parse_oom_config",

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from functools import partial
 
 from attrs import evolve, frozen
 
+from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.cpus import read_cpu_checkpoint
-from memqos.adapters.node.kubelet_config import (
-    KubeletReader,
-    read_config_texts,
-)
+from memqos.adapters.node.kubelet_config import KubeletReader, read_config_texts
 from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.adapters.node.usage import read_usage
@@ -23,19 +22,13 @@ from memqos.errors import HostIOError, InputError
 from memqos.findings import Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.feature_gates import unchecked_upgrade
 from memqos.kubelet.validation.cpu_manager import infer_reserved_cpu
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.targets import (
-    ProposedChange,
-    order_preview,
-    place_plan,
-    plan_targets,
-    suppress_plan,
-)
+from memqos.memory_qos.plan.pipeline import finish_plan
+from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
 from memqos.memory_qos.plan.usage import NodeUsage, unread_usage
 from memqos.memory_qos.plan.what_if import WhatIf, mark_existing
 from memqos.suppressions import ANNOTATIONS, Suppressions
@@ -79,7 +72,7 @@ class PlanInput:
         hidden_pods: Collection[str] | None = None,
         source_dir: str = ".",
     ) -> Plan:
-        """Run `plan_targets` and `suppress_plan`. They and `sources` describe the arguments."""
+        """Run `plan_targets` and `finish_plan`. They and `sources` describe the arguments."""
         plan = plan_targets(
             _current_config(self.kubelet),
             self.node,
@@ -92,20 +85,26 @@ class PlanInput:
             colocated=colocated,
             allow_empty=allow_empty,
         )
+
+        def locate(plan: Plan) -> Report:
+            return self.sources(plan, source_dir).add_locations(plan.report)
+
         host = self.kubelet.host
-        if host is not None and self.change is None and not plan.kubelet_starts:
-            version = None if plan.version_assumed else plan.config.minor_version
-            report = complete_fixes(plan.report, host, self.kubelet.with_version(version))
-        else:
-            report = place_plan(plan, self.kubelet.config).report
-        gates = unchecked_upgrade(
-            plan.config.kubelet, self.installed_version, plan.config.minor_version
+        return finish_plan(
+            plan,
+            self.kubelet.config,
+            self.report,
+            installed_version=self.installed_version,
+            suppressions=suppressions,
+            fail_on=fail_on,
+            hidden_pods=hidden_pods,
+            place_on_node=partial(self._node_fixes, host) if host and not self.change else None,
+            locate=locate if self.scan.options.lines else None,
         )
-        plan = evolve(plan, report=self.report + report + Report(unchecked=gates))
-        if suppressions.baseline and self.scan.options.lines:  # Its entries can match by file.
-            plan = evolve(plan, report=self.sources(plan, source_dir).add_locations(plan.report))
-        plan = suppress_plan(plan, suppressions, fail_on=fail_on, hidden_pods=hidden_pods)
-        return order_preview(plan)
+
+    def _node_fixes(self, host: Host, plan: Plan) -> Report:
+        version = None if plan.version_assumed else plan.config.minor_version
+        return complete_fixes(plan.report, host, self.kubelet.with_version(version))
 
     def sources(self, plan: Plan, directory: str = ".") -> SourceMap:
         """Return the lookup of source lines.

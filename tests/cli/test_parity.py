@@ -22,7 +22,7 @@ from memqos.errors import MemqosError
 from memqos.findings import Note
 from memqos.kubelet.sources.overrides import is_drop_in
 from memqos.manifests.node import NodeFacts
-from memqos.versions import parse_version_argument
+from memqos.versions import NEWEST_KUBELET, parse_version_argument
 from tests.support.cases import CASES, case_directories, load_case
 from tests.support.examples import EXAMPLES
 from tests.support.nodes import HEAD
@@ -300,6 +300,42 @@ def test_flag_is_edited_in_the_platform_that_sets_it(
     (edit,) = finding.advice.edits
     assert edit.as_flags
     assert place in edit.target
+
+
+@pytest.mark.parametrize(
+    ("installed", "status"), [(37, "UNKNOWN"), (NEWEST_KUBELET + 1, "OK")], ids=["upgrade", "same"]
+)
+def test_plan_is_unknown_if_an_upgrade_may_remove_a_gate(
+    installed: int, status: str, tmp_path: Path
+) -> None:
+    config, version = KUBELET | {"featureGates": {"MemoryQoS": True}}, f"1.{NEWEST_KUBELET + 1}"
+    node = {
+        "apiVersion": "v1",
+        "kind": "Node",
+        "metadata": {"name": "worker"},
+        "status": {"nodeInfo": {"kubeletVersion": f"v1.{installed}.2"}},
+    }
+    (tmp_path / "kubelet.json").write_text(json.dumps(config))
+    (tmp_path / "node.json").write_text(json.dumps(node))
+    options = [f"--kubelet-config={tmp_path}/kubelet.json", f"--kubelet-version={version}"]
+    in_manifests = check_parity("plan-cgroups", f"{tmp_path}/node.json", "--allow-empty", *options)
+    as_argument = plan_cgroups(config, node, kubelet_version=version).report
+    printed = memqos("plan-cgroups", f"--node-file={tmp_path}/node.json", *options, "-o", "json")
+    assert in_manifests.status() == as_argument.status() == printed.json["status"] == status
+
+
+def test_plan_notes_an_annotation_that_matches_nothing(tmp_path: Path) -> None:
+    pod = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "web", "annotations": {"memqos/ignore": "request-below-page: old"}},
+        "spec": {"containers": [{"name": "app", "resources": {"requests": {"memory": "1Gi"}}}]},
+    }
+    file = tmp_path / "pod.json"
+    file.write_text(json.dumps(pod))
+    notes = plan_cgroups(None, pods=pod).to_dict()["notes"]
+    assert "request-below-page on Pod/default/web matches no finding" in str(notes)
+    assert notes == memqos("plan-cgroups", file, "-o", "json").json["notes"]
 
 
 def test_reset_starts_with_a_check_of_the_flags_that_were_not_seen() -> None:

@@ -9,7 +9,8 @@ import pytest
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.findings import expand_findings
 from memqos.memory_qos.audit.auditor import audit_cgroups
-from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+from memqos.memory_qos.plan.pipeline import plan_cgroups
+from memqos.memory_qos.plan.planner import compare_plans
 from memqos.memory_qos.updates import When
 from tests.conformance.resize_cases import MINORS, PODS, RECORDS, configs
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
-from typing import Literal
 
 from attrs import evolve
 
@@ -16,15 +15,13 @@ from memqos.advice import (
     MissingInput,
     SkippedCheck,
 )
-from memqos.errors import InputError, require_booleans
+from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report, Severity
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
-from memqos.kubelet.edits import place_fixes
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation import assume_version, misspellings, validate_config
 from memqos.kubelet.validation.memory_manager import static_policy_doubt
 from memqos.kubelet.validation.rejections import doubtful_refusal
-from memqos.manifests.clients import NodeInput
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import accepting_annotation
@@ -35,10 +32,8 @@ from memqos.memory_qos.config import (
     resolve_config,
     source_notes,
 )
-from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import Plan, PlannedCgroup, with_stall_severity
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.amount_checks import check_amounts
 from memqos.memory_qos.plan.diff import (
     behavior_change,
     change_findings,
@@ -58,14 +53,7 @@ from memqos.qos import ALPHA_FACTOR
 from memqos.rules import kubelet as kubelet_rules
 from memqos.rules import memory_qos as rules
 from memqos.rules.kubelet import SWAP_REFUSED
-from memqos.suppressions import suppress_for_pods
-from memqos.versions import (
-    OLDER_KUBELETS,
-    Feature,
-    first_kubelet,
-    kubelet_has,
-    unsupported_config,
-)
+from memqos.versions import OLDER_KUBELETS, Feature, first_kubelet, kubelet_has, unsupported_config
 
 
 #: Stands in for a configuration that was not supplied.
@@ -89,79 +77,6 @@ _GATE_ALONE = Note(
     MissingInput.KUBELET_VERSION,
     is_essential=True,
 )
-
-
-def plan_cgroups(
-    config: ConfigInput | None,
-    node: NodeInput | None = None,
-    pods: PodsInput = (),
-    *,
-    kubelet_version: str | int | None = None,
-    driver: Driver | Literal["systemd", "cgroupfs"] | None = None,
-    colocated: bool = False,
-    allow_empty: bool = False,
-    use_ignores: bool = True,
-) -> Plan:
-    """Calculate the values that kubelet writes to a node's memory cgroups, and check them.
-
-    Source: KEP-2570 and kubelet's cm package.
-
-    Args:
-        config: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
-            None assumes kubelet's defaults, and skips the checks of its startup.
-        node: The Node object, or facts about the node. It overrides a Node in the manifests.
-        pods: Manifests as text, mappings or client objects, or the result of `parse_manifests`.
-            Pods that are bound to another node than `node` are skipped.
-        kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to the one
-            that `config` states, then to 1.37. If only a newer version accepts `config`, that
-            version is assumed, and the result is never OK.
-        driver: The cgroup driver. Defaults to the configured one, then to systemd.
-        colocated: Whether all pods and their replicas run on this node. By default, the check of
-            the node's total requests adds up only DaemonSets and pods with ``spec.nodeName``.
-        allow_empty: Whether to accept manifests that have no pods and no memory requests or
-            limits. Otherwise, their status is UNKNOWN. An object of an unknown kind produces no
-            pod, but its requests and limits are checked, so a plan without `Plan.pods` can be OK.
-            `Report.skipped` then says that its pods were not checked.
-        use_ignores: Whether to move the findings that a ``memqos/ignore`` annotation covers to
-            `Report.suppressed`. Pass False if the pods' authors must not override the checks.
-
-    Returns:
-        The plan. If kubelet rejects the configuration, `Plan.kubelet_starts` is False and the
-        findings explain why.
-
-    Raises:
-        InputError: An input is malformed, or the node or kubelet version is not supported.
-        TypeError: An argument has the wrong type.
-
-    Example:
-        >>> container = {"name": "app", "resources": {"requests": {"memory": "256Mi"}}}
-        >>> pod = {"kind": "Pod", "metadata": {"name": "web"}, "spec": {"containers": [container]}}
-        >>> plan = plan_cgroups({"memoryReservationPolicy": "TieredReservation"}, pods=pod)
-        >>> plan.cgroups[-1].files["memory.low"]
-        '268435456'
-    """
-    kubelet = None if config is None else as_config(config)
-    require_booleans(colocated=colocated, allow_empty=allow_empty, use_ignores=use_ignores)
-    if driver not in (None, *Driver):
-        raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
-    requested_version = known_minor_version(kubelet_version)
-    active, node, input_report, manifests = pods_to_plan(
-        pods, node, requested_version, kubelet, replicas=colocated, allow_empty=allow_empty
-    )
-    plan = draft_plan(
-        kubelet,
-        node,
-        active,
-        kubelet_version=requested_version,
-        driver=Driver(driver) if driver else None,
-        colocated=colocated,
-        has_manifests=allow_empty or input_report != Report(),
-    )
-    plan = check_amounts(evolve(plan, report=plan.report + input_report), manifests)
-    report = plan.report
-    if use_ignores:
-        report = suppress_for_pods(report, plan.objects, rules.CODES)
-    return evolve(plan, report=place_fixes(report, kubelet))
 
 
 def draft_plan(

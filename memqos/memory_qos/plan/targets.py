@@ -3,25 +3,23 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.advice import Advice, MissingInput, fix
+from memqos.advice import MissingInput, fix
 from memqos.findings import Finding, Report
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.distribution_table import first_recognized
-from memqos.kubelet.edits import place_fix
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.rendering import PIPE_TO_PLAN
 from memqos.manifests.resolve import NO_WORKLOADS, admit
 from memqos.manifests.workload import replicate
-from memqos.memory_qos.inputs import with_stated_version
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.amount_checks import check_amounts
@@ -40,15 +38,7 @@ from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.memory_qos.plan.values import node_after_change
 from memqos.memory_qos.plan.what_if import WhatIf, mark_existing, override, what_if_note
-from memqos.rules.memory_qos import (
-    CODES,
-    MIN_EQUALS_MAX,
-    NOTHING_PREVIEWED,
-    PLAN,
-    RESERVED_PROTECTED,
-    STALE_PROTECTION,
-)
-from memqos.suppressions import Suppressions, suppress_for_pods
+from memqos.rules.memory_qos import NOTHING_PREVIEWED, STALE_PROTECTION
 
 
 class ProposedChange(NamedTuple):
@@ -99,7 +89,7 @@ def plan_targets(
         UnsupportedSettingError: `what_if` needs a newer kubelet.
     """
     admitted = {
-        name: admit(target, with_stated_version(node, config), replicas=colocated)
+        name: admit(target, _with_stated_version(node, config), replicas=colocated)
         for name, target in targets.items()
     }
     pod_nodes = {name for target in targets.values() for name in target.pod_nodes}
@@ -155,6 +145,13 @@ def plan_targets(
     return plan if usage is None else _for_existing_node(plan, change)
 
 
+def _with_stated_version(node: NodeFacts, config: KubeletConfig | None) -> NodeFacts:
+    """Return the node with the version that a configuration states, unless it has its own."""
+    if node.minor_version or config is None or config.source.minor_version is None:
+        return node
+    return evolve(node, kubelet_version=f"v1.{config.source.minor_version}")
+
+
 def _nothing_previewed(report: Report, blocks: int) -> Report:
     """Replace the remarks about missing pods with a warning that counts ``resources`` blocks."""
     subject = counted(blocks, "'resources' block") if blocks else "your workloads"
@@ -198,61 +195,6 @@ def _proposal(
     if config and change:
         proposed = mark_existing(proposed or config, config)
     return ProposedChange(proposed or config, version or kubelet_version)
-
-
-def place_plan(plan: Plan, current: KubeletConfig | None) -> Plan:
-    """Run `place_fix` on a result of `plan_targets`, which was given `current` as its config."""
-    planned = plan.config.kubelet
-
-    def place(finding: Finding) -> Advice:
-        config = current if finding.evidence.get("config") == "current" else planned
-        return place_fix(finding, config, planned.source.distribution)
-
-    return evolve(plan, report=plan.report.with_advice(place))
-
-
-def suppress_plan(
-    plan: Plan,
-    suppressions: Suppressions,
-    *,
-    fail_on: Collection[str] = (),
-    hidden_pods: Collection[str] | None = None,
-) -> Plan:
-    """Suppress the accepted findings of a plan, and note the suppressions that match nothing.
-
-    Args:
-        plan: The result of `plan_targets`.
-        suppressions: The ignore rules and the baseline.
-        fail_on: See `Plan.escalate`. A baseline depends on the final severity.
-        hidden_pods: If the plan is for a selection of pods, the others; see `Plan.without_pods`.
-    """
-    plan = plan.without_pods(hidden_pods or ()).escalate(fail_on)
-    if hidden_pods:
-        plan = evolve(plan, summary=summarize_change(plan))
-    is_complete = (
-        hidden_pods is None
-        and (plan.pods or plan.amounts)
-        and plan.has_values
-        and plan.report.is_conclusive
-    )
-    checked = {rule.code for rule in PLAN} if is_complete else ()
-    report = suppress_for_pods(
-        plan.report, plan.objects, CODES, suppressions, checked_codes=checked
-    )
-    return evolve(plan, report=report)
-
-
-def order_preview(plan: Plan) -> Plan:
-    """If a plan is a preview, move the warnings that must lead it before the other findings."""
-    if plan.changes is None and not plan.what_if:
-        return plan
-
-    def rank(finding: Finding) -> tuple[bool, bool]:
-        risks_oom_kill = finding.rule in (MIN_EQUALS_MAX, RESERVED_PROTECTED)
-        return finding.rule is NOTHING_PREVIEWED, risks_oom_kill
-
-    findings = sorted(plan.report.findings, key=rank, reverse=True)
-    return evolve(plan, report=evolve(plan.report, findings=findings))
 
 
 def _combined(

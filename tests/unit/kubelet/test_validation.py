@@ -23,7 +23,7 @@ from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.report import NodeContext, report_validation
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.validate import Coverage, ValidationInput
-from memqos.memory_qos.plan.planner import plan_cgroups
+from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.versions import NEWEST_KUBELET
 from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings
 from tests.support.plans import REFUSED, SYSTEM

@@ -8,7 +8,7 @@ import pytest
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.errors import InputError
 from memqos.memory_qos.audit.auditor import audit_cgroups
-from memqos.memory_qos.plan.planner import plan_cgroups
+from memqos.memory_qos.plan.pipeline import plan_cgroups
 
 
 CONFIG = {"kind": "KubeletConfiguration", "memoryThrottlingFactor": 0.5}

@@ -5,12 +5,14 @@ from typing import Any
 
 import pytest
 
+from memqos.findings import Report
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.manifest_set import with_unique_paths
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.reader import read_argument
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.targets import ProposedChange, plan_targets, suppress_plan
+from memqos.memory_qos.plan.pipeline import finish_plan
+from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
 from memqos.suppressions import ANNOTATIONS
 from tests.support.plans import FACTOR, GUARANTEED, PLAIN, SMALL, TIERED, pod, resources
 
@@ -144,7 +146,14 @@ def test_change_of_a_node_cgroup_names_its_target() -> None:
 
 
 def test_hidden_pods_are_not_counted() -> None:
-    plan = suppress_plan(compare({}, HALF), ANNOTATIONS, hidden_pods=["Pod/default/search"])
+    plan = finish_plan(
+        compare({}, HALF),
+        None,
+        Report(),
+        installed_version=None,
+        suppressions=ANNOTATIONS,
+        hidden_pods=["Pod/default/search"],
+    )
 
     assert counts(plan) == [3, 3, 0]
 

@@ -9,7 +9,8 @@ from memqos.findings import Severity
 from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+from memqos.memory_qos.plan.pipeline import plan_cgroups
+from memqos.memory_qos.plan.planner import compare_plans
 from memqos.versions import NEWEST_KUBELET
 
 

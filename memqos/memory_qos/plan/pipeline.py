@@ -1,0 +1,184 @@
+"""Turn parsed inputs into a finished plan, with `plan_targets` and then `finish_plan`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from typing import Literal
+
+from attrs import evolve
+
+from memqos.advice import Advice
+from memqos.errors import InputError, require_booleans
+from memqos.findings import Finding, Report
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.edits import place_fix
+from memqos.kubelet.feature_gates import unchecked_upgrade
+from memqos.manifests.clients import NodeInput, as_node
+from memqos.manifests.node import NodeFacts, resolve_node
+from memqos.manifests.reader import read_manifests
+from memqos.memory_qos.config import known_minor_version
+from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, as_manifests
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.summary import summarize_change
+from memqos.memory_qos.plan.targets import plan_targets
+from memqos.rules import memory_qos as rules
+from memqos.suppressions import Suppressions, suppress_for_pods
+
+
+def plan_cgroups(
+    config: ConfigInput | None,
+    node: NodeInput | None = None,
+    pods: PodsInput = (),
+    *,
+    kubelet_version: str | int | None = None,
+    driver: Driver | Literal["systemd", "cgroupfs"] | None = None,
+    colocated: bool = False,
+    allow_empty: bool = False,
+    use_ignores: bool = True,
+) -> Plan:
+    """Calculate the values that kubelet writes to a node's memory cgroups, and check them.
+
+    Source: KEP-2570 and kubelet's cm package.
+
+    Args:
+        config: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
+            None assumes kubelet's defaults, and skips the checks of its startup.
+        node: The Node object, or facts about the node. It overrides a Node in the manifests.
+        pods: Manifests as text, mappings or client objects, or the result of `parse_manifests`.
+            Pods that are bound to another node than `node` are skipped.
+        kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to the one
+            that `config` states, then to 1.37. If only a newer version accepts `config`, that
+            version is assumed, and the result is never OK. Neither is an upgrade of `node` that
+            takes feature gates to a version that memqos does not know.
+        driver: The cgroup driver. Defaults to the configured one, then to systemd.
+        colocated: Whether all pods and their replicas run on this node. By default, the check of
+            the node's total requests adds up only DaemonSets and pods with ``spec.nodeName``.
+        allow_empty: Whether to accept manifests that have no pods and no memory requests or
+            limits. Otherwise, their status is UNKNOWN. An object of an unknown kind produces no
+            pod, but its requests and limits are checked, so a plan without `Plan.pods` can be OK.
+            `Report.skipped` then says that its pods were not checked.
+        use_ignores: Whether to move the findings that a ``memqos/ignore`` annotation covers to
+            `Report.suppressed`. Pass False if the pods' authors must not override the checks.
+
+    Returns:
+        The plan. If kubelet rejects the configuration, `Plan.kubelet_starts` is False and the
+        findings explain why.
+
+    Raises:
+        InputError: An input is malformed, or the node or kubelet version is not supported.
+        TypeError: An argument has the wrong type.
+
+    Example:
+        >>> container = {"name": "app", "resources": {"requests": {"memory": "256Mi"}}}
+        >>> pod = {"kind": "Pod", "metadata": {"name": "web"}, "spec": {"containers": [container]}}
+        >>> plan = plan_cgroups({"memoryReservationPolicy": "TieredReservation"}, pods=pod)
+        >>> plan.cgroups[-1].files["memory.low"]
+        '268435456'
+    """
+    kubelet = None if config is None else as_config(config)
+    require_booleans(colocated=colocated, allow_empty=allow_empty, use_ignores=use_ignores)
+    if driver not in (None, *Driver):
+        raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
+    requested_version = known_minor_version(kubelet_version)
+    facts = NodeFacts() if node is None else as_node(node)
+    parsed = as_manifests(pods)
+    manifests = parsed or read_manifests([])
+    facts, notes = resolve_node(manifests.nodes, facts, pod_node=manifests.pod_node)
+    installed_version = facts.minor_version
+    if requested_version is not None:
+        facts = evolve(facts, kubelet_version=f"v1.{requested_version}")
+    plan = plan_targets(
+        kubelet,
+        facts,
+        {"": manifests} if parsed or allow_empty else {},
+        kubelet_version=requested_version,
+        driver=Driver(driver) if driver else None,
+        colocated=colocated,
+        allow_empty=allow_empty,
+    )
+    return finish_plan(
+        plan,
+        kubelet,
+        Report(notes=notes),
+        installed_version=installed_version,
+        suppressions=Suppressions(reads_annotations=use_ignores),
+    )
+
+
+def finish_plan(
+    plan: Plan,
+    config: KubeletConfig | None,
+    input_report: Report,
+    *,
+    installed_version: int | None,
+    suppressions: Suppressions,
+    fail_on: Collection[str] = (),
+    hidden_pods: Collection[str] | None = None,
+    place_on_node: Callable[[Plan], Report] | None = None,
+    locate: Callable[[Plan], Report] | None = None,
+) -> Plan:
+    """Check the feature gates of an upgrade, place the fixes, and suppress and order findings.
+
+    Args:
+        plan: The result of `plan_targets`.
+        config: The configuration before any change, or None for the defaults.
+        input_report: What could not be read, and what was assumed.
+        installed_version: The minor version that the node reports, if any.
+        suppressions: The ignore rules and the baseline.
+        fail_on: See `Plan.escalate`. A baseline depends on the final severity.
+        hidden_pods: If the plan is for a selection of pods, the others; see `Plan.without_pods`.
+        place_on_node: Returns the report with the fixes for a node whose kubelet cannot start.
+        locate: Returns the report with the file and line of each finding.
+    """
+    if place_on_node and not plan.kubelet_starts:
+        report = place_on_node(plan)
+    else:
+        report = _place_fixes(plan, config)
+    gates = unchecked_upgrade(plan.config.kubelet, installed_version, plan.config.minor_version)
+    plan = evolve(plan, report=input_report + report + Report(unchecked=gates))
+    if locate and suppressions.baseline:  # Its entries can match by file.
+        plan = evolve(plan, report=locate(plan))
+    if hidden_pods:
+        plan = plan.without_pods(hidden_pods)
+        plan = evolve(plan, summary=summarize_change(plan))
+    plan = _suppress(plan.escalate(fail_on), suppressions, has_all_pods=hidden_pods is None)
+    return _order_preview(plan)
+
+
+def _place_fixes(plan: Plan, current: KubeletConfig | None) -> Report:
+    planned = plan.config.kubelet
+
+    def place(finding: Finding) -> Advice:
+        config = current if finding.evidence.get("config") == "current" else planned
+        return place_fix(finding, config, planned.source.distribution)
+
+    return plan.report.with_advice(place)
+
+
+def _suppress(plan: Plan, suppressions: Suppressions, *, has_all_pods: bool) -> Plan:
+    """Suppress the accepted findings of a plan, and note the suppressions that match nothing."""
+    is_complete = (
+        has_all_pods
+        and (plan.pods or plan.amounts)
+        and plan.has_values
+        and plan.report.is_conclusive
+    )
+    checked = {rule.code for rule in rules.PLAN} if is_complete else ()
+    report = suppress_for_pods(
+        plan.report, plan.objects, rules.CODES, suppressions, checked_codes=checked
+    )
+    return evolve(plan, report=report)
+
+
+def _order_preview(plan: Plan) -> Plan:
+    """If a plan is a preview, move the warnings that must lead it before the other findings."""
+    if plan.changes is None and not plan.what_if:
+        return plan
+
+    def rank(finding: Finding) -> tuple[bool, bool]:
+        risks_oom_kill = finding.rule in (rules.MIN_EQUALS_MAX, rules.RESERVED_PROTECTED)
+        return finding.rule is rules.NOTHING_PREVIEWED, risks_oom_kill
+
+    findings = sorted(plan.report.findings, key=rank, reverse=True)
+    return evolve(plan, report=evolve(plan.report, findings=findings))
