@@ -82,7 +82,7 @@ class Incident:
         is_unlisted: Whether a pod list was supplied, but lacks the victim's pod.
         pinned: A description of the container or cgroup that `OOMEvent.cpuset` names.
         next_kills: The node-level kills that followed within a minute on the same node.
-        min_equals_max: See `explain_oom`.
+        min_equals_max: See `explain_text`.
         names_container: Whether advice includes the container's name and the size of its limit.
         is_blamed: Whether the advice for another event is to limit the victim's program.
     """

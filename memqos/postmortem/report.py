@@ -11,7 +11,6 @@ from attrs import asdict, evolve, frozen
 from memqos._util import counted, join_words
 from memqos.advice import Advice, MissingInput, SkippedCheck
 from memqos.cgroup.paths import find_pod
-from memqos.errors import require_type
 from memqos.findings import Finding, Location, Note, Report
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod
@@ -170,7 +169,7 @@ def _kind(event: OOMEvent) -> str:
     return "OOM kill" if event.outcome is KillOutcome.KILLED else "OOM event"
 
 
-def explain_oom(
+def explain_text(
     text: str,
     pods: Iterable[Pod] = (),
     *,
@@ -178,6 +177,7 @@ def explain_oom(
     is_talos: bool = False,
     min_equals_max: Mapping[str, Advice | None] | None = None,
     pod_objects: PodObjects | None = None,
+    node: KnownNode = UNKNOWN_NODE,
 ) -> OOMAnalysis:
     """Find the OOM kills and evictions in a log, and diagnose their causes.
 
@@ -196,6 +196,7 @@ def explain_oom(
             This can confirm protected page cache, but not rule it out.
         pod_objects: The same pods as Pod objects, by the name of their file. The kills and
             evictions in the statuses of the log's nodes are added, unless the log has them.
+        node: What was read from the node itself.
 
     Returns:
         Every event with its diagnosis, and the events grouped by workload and cause. Without
@@ -205,28 +206,6 @@ def explain_oom(
     Raises:
         InputError: The format is unsupported, or the input cannot show whether a kill occurred.
     """
-    require_type(text, str, "text")
-    return explain_text(
-        text,
-        pods,
-        source=source,
-        is_talos=is_talos,
-        min_equals_max=min_equals_max,
-        pod_objects=pod_objects,
-    )
-
-
-def explain_text(
-    text: str,
-    pods: Iterable[Pod],
-    *,
-    source: str,
-    pod_objects: PodObjects | None,
-    is_talos: bool = False,
-    min_equals_max: Mapping[str, Advice | None] | None = None,
-    node: KnownNode = UNKNOWN_NODE,
-) -> OOMAnalysis:
-    """Do the work of `explain_oom`. `node` is what was read from the node itself."""
     log, pods = parse_log(text), tuple(pods)
     if pod_objects:
         log = add_statuses(log, pods, pod_objects, nodes_of_log(log, pods, pod_objects))
@@ -254,9 +233,9 @@ def explain_log(
     min_equals_max: Mapping[str, Advice | None] | None,
     node: KnownNode = UNKNOWN_NODE,
 ) -> OOMAnalysis:
-    """Diagnose the events of a log that is already parsed. See `explain_oom`.
+    """Diagnose the events of a log that is already parsed. See `explain_text`.
 
-    `pods` is None without a pod list. `node` is what was read from the node itself.
+    `pods` is None without a pod list.
     """
     pod_index = {
         key: pod for pod in pods or () for key in (pod.uid, f"{pod.namespace}/{pod.name}") if key

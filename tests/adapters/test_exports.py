@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from memqos.adapters import read_cgroups, read_validation_input
-from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.oom.reader import read_oom_tree
 
 
@@ -12,12 +12,14 @@ ROOT = Path(__file__).parents[2]
 
 def test_readers_accept_str_and_path(tmp_path: Path) -> None:
     config = tmp_path / "config.yaml"
-    config.write_text("kind: KubeletConfiguration\nmaxPods: 5\n")
+    config.write_text("kind: KubeletConfiguration\nmemoryManagerPolicy: Static\n")
     root = ROOT / "examples/kep-6232"
 
     for kind in (str, Path):
         assert len(read_validation_input(kind(root)).machine.nodes) == 2
-        assert read_kubelet_config(kind(config)) == read_kubelet_config([kind(config)])
+        parsed = KubeletReader(None, [kind(config)]).config
+        assert parsed is not None
+        assert parsed.memory_manager_policy == "Static"
 
 
 def test_cgroup_readers_accept_a_compressed_snapshot() -> None:

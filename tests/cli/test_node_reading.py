@@ -134,7 +134,7 @@ def test_configz_and_own_flags_or_drop_ins_replace_those_of_the_node(
     files = {f"{number}.conf": text for number, text in enumerate(given)}
     write_files(tmp_path, files)
 
-    config = kubelet_config.read_kubelet_config([tmp_path / name for name in files], host=host)
+    config = kubelet_config.KubeletReader(host, [tmp_path / name for name in files]).config
 
     assert config is not None
     assert config.kube_reserved == {"memory": reserved}

@@ -6,8 +6,9 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.errors import InputError
+from memqos.kubelet.config import require_settings
 from memqos.kubelet.sources.loader import parse_kubelet
 from tests.support.boots import EXAMPLE
 from tests.support.program import memqos
@@ -70,7 +71,7 @@ def test_named_drop_in_is_decoded_strictly(names: list[str], tmp_path: Path) -> 
     (tmp_path / names[-1]).write_text(REPEATED)
 
     with pytest.raises(InputError, match="in a drop-in"):
-        read_kubelet_config([tmp_path / name for name in names])
+        _ = KubeletReader(None, [tmp_path / name for name in names]).config
 
 
 def test_drop_in_of_a_node_is_decoded_strictly(tmp_path: Path) -> None:
@@ -80,4 +81,4 @@ def test_drop_in_of_a_node_is_decoded_strictly(tmp_path: Path) -> None:
     (directory / "a.conf").write_text(REPEATED)
 
     with pytest.raises(InputError, match="in a drop-in"):
-        read_kubelet_config(host=Host(str(tmp_path)))
+        require_settings(KubeletReader(Host(str(tmp_path))).config, None)

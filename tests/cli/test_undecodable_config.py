@@ -8,10 +8,11 @@ import pytest
 import yaml
 
 from memqos import plan_cgroups
-from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_sources import FAULTS_RECORD
 from memqos.errors import InputError
 from memqos.formats import goyaml
+from memqos.kubelet.config import require_settings
 from tests.support.cases import CASES
 from tests.support.kubelet_files import (
     ACCEPTED,
@@ -300,7 +301,7 @@ def test_nothing_is_calculated_from_a_setting_that_was_not_decoded(root: Path) -
         assert result.code == 3
         assert "kubeReserved.memory" in result.err
     with pytest.raises(InputError, match=r"kubeReserved\.memory"):
-        read_kubelet_config(file)
+        require_settings(KubeletReader(None, [file]).config, None)
 
 
 def test_doctor_names_the_file_once_and_leaves_the_cgroups_unknown(root: Path) -> None:

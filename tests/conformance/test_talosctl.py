@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.advice import fix
 from memqos.kubelet.config import same_settings
 from memqos.kubelet.distribution_table import TALOS
@@ -144,7 +144,7 @@ def test_patches_give_the_same_result_as_the_merged_file(worker: Path, name: str
 
     merged = merge(*files)
 
-    actual, expected = read_kubelet_config(files), read_kubelet_config(merged)
+    actual, expected = KubeletReader(None, files).config, KubeletReader(None, [merged]).config
     assert actual is not None
     assert expected is not None
     assert same_settings(actual, expected)

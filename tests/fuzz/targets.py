@@ -14,13 +14,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
-from memqos import (
-    duration,
-    parse_iomem,
-    parse_manifests,
-    parse_oom_config,
-    quantity,
-)
+from memqos import duration, parse_iomem, parse_manifests, parse_oom_config, quantity
 from memqos.adapters.fs.archive import Archive, Listing
 from memqos.adapters.oom.reader import read_history
 from memqos.adapters.repository.kustomize import KustomizationLoader
@@ -55,7 +49,7 @@ from memqos.memory_manager.machine import (
 from memqos.memory_qos.plan.usage import parse_summary
 from memqos.oom.action_log import parse_actions
 from memqos.oom.recording import replay
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from tests.support.cel_vectors import outcome
 from tests.support.expressions import INPUTS, random_case
 from tests.support.program import memqos
@@ -139,7 +133,7 @@ def replay_file(name: str) -> None:
 
 def explain_export(data: bytes) -> None:
     """Decode a journal export, and explain the kills in it."""
-    explain_oom(indent_binary_fields(data).decode("utf-8", "replace"))
+    explain_text(indent_binary_fields(data).decode("utf-8", "replace"))
 
 
 def decode_json_log(source: str) -> None:
@@ -148,7 +142,7 @@ def decode_json_log(source: str) -> None:
         for record in log_envelope.unwrap(part):
             record.as_klog()
     list(startup_lines(source))
-    explain_oom(source)
+    explain_text(source)
 
 
 def load_kustomization(data: bytes) -> None:
@@ -365,7 +359,7 @@ TARGETS = (
     ),
     Target(
         "kernel-log",
-        text(explain_oom),
+        text(explain_text),
         files("tests/data/inputs/oom/dmesg*", "tests/data/oom-logs/*"),
     ),
     Target(
@@ -379,7 +373,7 @@ TARGETS = (
     Target("journal-export", explain_export, journal_export),
     Target(
         "oom-objects",
-        text(explain_oom),
+        text(explain_text),
         files(
             "tests/data/reports/explain-oom/*/pod*.json",
             "tests/data/reports/explain-oom/*/events.json",

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from tests.support.guest import Guest
 from tests.support.oom_logs import PROVOKED_CAUSES, certain_causes
 
@@ -22,7 +22,7 @@ def logs(guest: Guest) -> Mapping[str, bytes]:
 
 @pytest.mark.parametrize("scenario", PROVOKED_CAUSES)
 def test_provoked_cause_is_named_from_dmesg(logs: Mapping[str, bytes], scenario: str) -> None:
-    report = explain_oom(logs[f"{scenario}.log"].decode())
+    report = explain_text(logs[f"{scenario}.log"].decode())
 
     assert certain_causes(report.events[0]) == PROVOKED_CAUSES[scenario]
 
@@ -31,7 +31,7 @@ def test_provoked_cause_is_named_from_dmesg(logs: Mapping[str, bytes], scenario:
 def test_leak_is_named_although_others_have_more_rss(
     logs: Mapping[str, bytes], scenario: str
 ) -> None:
-    kill = explain_oom(logs[f"{scenario}.log"].decode()).events[0]
+    kill = explain_text(logs[f"{scenario}.log"].decode()).events[0]
     leak_rss = sum(task.rss_pages for task in kill.event.tasks if task.name == "worker")
 
     assert sum(task.rss_pages for task in kill.event.tasks) > 2 * leak_rss

@@ -7,7 +7,7 @@ from typing import Any
 
 from memqos.errors import InputError
 from memqos.postmortem.explanations import KillExplanation
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 
 
 MIB = 1 << 20
@@ -116,14 +116,14 @@ def log_text(lines: Iterable[str], prefix: str = DMESG_PREFIX) -> str:
 
 
 def explain(*lines: str, prefix: str = DMESG_PREFIX) -> tuple[KillExplanation, ...]:
-    """Run `explain_oom` on log messages."""
-    return explain_oom(log_text(lines, prefix)).events
+    """Run `explain_text` on log messages."""
+    return explain_text(log_text(lines, prefix)).events
 
 
 def assert_no_event(log: str) -> None:
     """Assert that a log has no event. A log of unrelated programs may be rejected instead."""
     with suppress(InputError):
-        assert explain_oom(log).events == (), log
+        assert explain_text(log).events == (), log
 
 
 def pids(kill: KillExplanation) -> list[int]:

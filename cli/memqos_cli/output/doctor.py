@@ -12,12 +12,13 @@ from memqos.advice import MissingInput
 from memqos.cgroup.paths import parent_of
 from memqos.doctor.areas import Area
 from memqos.doctor.diagnosis import NodeDiagnosis
-from memqos.findings import Finding, Severity, Status
+from memqos.findings import Finding, Status
 from memqos.manifests.pod import Pod, workloads_by_pod
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.rules.memory_manager import STAYS_DOWN
 from memqos_cli.output.advice import HINTS
+from memqos_cli.output.headline import status_label
 from memqos_cli.output.memory_qos.findings import describe_finding
 from memqos_cli.output.memory_qos.labels import DisplayName, cgroup_subject, display_names
 from memqos_cli.output.model import NODE_SUBJECT, Output, Screen
@@ -75,10 +76,7 @@ def _rows(area: Area, output: Output) -> Iterator[tuple[str, str, str]]:
 
 
 def _status(area: Area, output: Output) -> str:
-    status = area.status(output.fail_on)
-    if status == Status.OK and area.report.failures([Severity.WARNING]):
-        return "WARNING"
-    return status.replace("_", " ")
+    return (area.omission or status_label(area.report, output.fail_on)).replace("_", " ")
 
 
 def _summary_lines(area: Area, output: Output) -> list[str]:

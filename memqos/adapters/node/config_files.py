@@ -47,7 +47,7 @@ class ConfigFiles:
 
     Attributes:
         host: The node to discover the configuration on if `names` is empty.
-        names: The files that the user supplied, as for `read_kubelet_config`.
+        names: The files that the user supplied, as for `KubeletReader`.
         config: The effective configuration, or None if it is unknown.
         distribution: The node's distribution.
     """

@@ -45,9 +45,14 @@ _NO_CONFIG = "no kubelet configuration was found, so defaults are assumed for un
 class KubeletReader:
     """The configuration and version of a kubelet. Each is read once, on first use.
 
+    Source: ``mergeKubeletConfigurations`` in ``cmd/kubelet/app/server.go``.
+
     Args:
-        host: The node, or None to read only `files`.
-        files: The files that replace the node's configuration file; see `read_kubelet_config`.
+        host: The node, or None to read only `files`, which replace only its configuration file.
+            Its flags, drop-ins and distribution defaults still apply, unless the files are
+            configz, are a platform's node pool configuration, or have their own.
+        files: Files or drop-in directories, in the order that kubelet merges them. ``-`` is
+            standard input. See `parse_fragment` for the formats.
         flags: The fields that additional flags set; see `parse_flags`.
         version: The minor version, such as 37 for 1.37. None detects it.
         validate: How to treat unknown fields.
@@ -74,7 +79,13 @@ class KubeletReader:
 
     @property
     def config(self) -> KubeletConfig | None:
-        """The effective configuration on the node; see `read_kubelet_config`."""
+        """The effective configuration, or None if there are no files and no flags.
+
+        Raises:
+            HostIOError: A file cannot be read, or a directory has no drop-ins.
+            InputError: A file is malformed or in an unsupported format, or a copy of a node lacks
+                kubelet's ``--config-dir``.
+        """
         config = self._node_config
         if config is None or not config.source.flag_faults:
             return config
@@ -241,42 +252,10 @@ def _replace_file(host: Host, given: ConfigFragment) -> ConfigFragment:
     return overrides.replace_eks_pool(given) if is_replaced else overrides.replace_file(given)
 
 
-def read_kubelet_config(
-    names: StrPath | Iterable[StrPath] = (),
-    *,
-    validate: FieldValidation = FieldValidation.WARN,
-    host: Host | None = None,
-) -> KubeletConfig | None:
-    """Read kubelet's configuration files, and merge them with its flags.
-
-    Source: ``mergeKubeletConfigurations`` in ``cmd/kubelet/app/server.go``.
-
-    Args:
-        names: One or more files or drop-in directories, in the order that kubelet merges them.
-            ``-`` is standard input. See `parse_fragment` for the formats.
-        validate: How to treat unknown fields.
-        host: The node to discover the configuration on. `names` replace only its configuration
-            file. Its flags, drop-ins and distribution defaults still apply, unless the files are
-            configz, are a platform's node pool configuration, or have their own.
-
-    Returns:
-        The effective configuration, or None if there are no files and no flags.
-
-    Raises:
-        HostIOError: A file cannot be read, or a directory has no drop-ins.
-        InputError: A file is malformed or in an unsupported format, or a copy of a node lacks
-            kubelet's ``--config-dir``.
-    """
-    files = [names] if isinstance(names, (str, os.PathLike)) else names
-    config = KubeletReader(host, files, validate=validate).config
-    require_settings(config, None)
-    return config
-
-
 def _read_files(
     paths: Sequence[str], host: Host | None, *, follows_talos: bool = False
 ) -> tuple[str, ConfigFragment] | None:
-    """Merge the named files and drop-in directories; see `read_kubelet_config`.
+    """Merge the named files and drop-in directories; see `KubeletReader`.
 
     Returns:
         The name of the source to show in messages, and the configuration. None without names.

@@ -8,7 +8,7 @@ import pytest
 from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_sources import find_node_config
 from memqos.errors import HostIOError
 from memqos.kubelet.config import KubeletConfig
@@ -59,7 +59,7 @@ def test_k3s_drop_in_replaces_arguments_unless_it_appends(
     (directory / "config.yaml.d").mkdir(parents=True)
     for name, text in files.items():
         (directory / name).write_text(text)
-    config = read_kubelet_config(host=Host(str(tmp_path)))
+    config = KubeletReader(Host(str(tmp_path))).config
     assert config is not None
     assert config.memory_manager_policy == policy
 
@@ -106,7 +106,7 @@ def test_nested_drop_ins_are_merged_in_walk_order(fs: FakeFilesystem) -> None:
     fs.create_file("/etc/conf.d/10.conf", contents=f"{header}kubeReserved: {{memory: 2Gi}}")
     fs.create_symlink("/etc/conf.d/loop", "/etc/conf.d")
 
-    for config in (read_kubelet_config(host=Host()), read_kubelet_config("/etc/conf.d")):
+    for config in (KubeletReader(Host()).config, KubeletReader(None, ["/etc/conf.d"]).config):
         assert config is not None
         assert (config.memory_manager_policy, config.kube_reserved["memory"]) == ("Static", "2Gi")
 
@@ -116,7 +116,7 @@ def test_k3s_config_is_read_from_the_path_in_its_unit(fs: FakeFilesystem) -> Non
     fs.create_file("/etc/systemd/system/k3s.service", contents=unit)
     fs.create_file("/etc/custom.yaml", contents="kubelet-arg: [memory-manager-policy=Static]")
 
-    config = read_kubelet_config(host=Host())
+    config = KubeletReader(Host()).config
     assert config is not None
     assert config.memory_manager_policy == "Static"
 
@@ -139,7 +139,7 @@ def read_config(fs: FakeFilesystem, files: dict[str, str]) -> KubeletConfig:
     for name, text in files.items():
         if name != "proc/7/cmdline":
             fs.create_file(f"/{name}", contents=text)
-    config = read_kubelet_config(host=Host())
+    config = KubeletReader(Host()).config
     assert config is not None
     return config
 
@@ -233,8 +233,8 @@ def test_referenced_file_is_not_reported_missing_when_passed(tmp_path: Path) -> 
     (tmp_path / "kubelet.env").write_text("ARGS='--config=/etc/kubelet.yaml --v=2'\n")
     (tmp_path / "kubelet.yaml").write_text(FILE)
 
-    alone = read_kubelet_config(tmp_path / "kubelet.env")
-    both = read_kubelet_config([tmp_path / "kubelet.env", tmp_path / "kubelet.yaml"])
+    alone = KubeletReader(None, [tmp_path / "kubelet.env"]).config
+    both = KubeletReader(None, [tmp_path / "kubelet.env", tmp_path / "kubelet.yaml"]).config
 
     assert alone is not None
     assert both is not None

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from tests.support.frame import check_frame
 from tests.support.oom_logs import (
     ID,
@@ -66,7 +66,7 @@ def test_event_is_an_error_even_if_its_cause_is_unproven(
 def test_library_returns_the_json_document_with_one_error_per_group() -> None:
     log = log_text([*cgroup_report(name="java"), *cgroup_report(name="java", pid=8)])
 
-    document = explain_oom(log).to_dict()
+    document = explain_text(log).to_dict()
 
     assert document == memqos("explain-oom", "-", "-o", "json", stdin=log.encode()).json
     assert [

@@ -10,7 +10,7 @@ from memqos.doctor.kills import NO_PODS_OF_NODE, KillRecords, analyze_kills, oom
 from memqos.findings import Finding, Report, Rule, Severity
 from memqos.kubelet.distribution_table import UPSTREAM
 from memqos.manifests.pod_spec import parse_pod
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from memqos.rules import memory_qos as rules
 from memqos.rules.kubelet import FACTOR_RANGE, NOT_RUNNING
 from tests.support.audit_trees import tree
@@ -30,7 +30,7 @@ def error(rule: Rule) -> Report:
 def kills(log: str, uptime: int) -> dict[str, Finding]:
     """Return the findings about a kernel log, by code."""
     area = oom_area(
-        explain_oom(log), Report(), None, node=None, names=None, now=None, uptime=uptime
+        explain_text(log), Report(), None, node=None, names=None, now=None, uptime=uptime
     )
     return {item.code: item for item in area.report.findings}
 
@@ -68,7 +68,7 @@ def test_single_kill_in_a_removed_container_accounts_for_one_kill_of_its_pod(
         {"/kubepods": {}, "/kubepods/burstable": {}, POD: {"events": f"oom_kill {counter}"}}
     )
 
-    area = cgroups_area(audit_cgroups(cgroups), explain_oom(log_text(cgroup_report())), STARTED)
+    area = cgroups_area(audit_cgroups(cgroups), explain_text(log_text(cgroup_report())), STARTED)
 
     assert [item.code for item in area.report.findings] == codes
 

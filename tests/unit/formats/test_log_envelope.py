@@ -10,7 +10,7 @@ import yaml
 from memqos.errors import InputError
 from memqos.memory_manager.kubelet_log import explain_log
 from memqos.memory_manager.machine import find_logged_machine
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from tests.support.oom_logs import assert_no_event, killed_line, pids
 
 
@@ -111,7 +111,7 @@ def test_truncated_record_does_not_hide_the_next_lines() -> None:
     line = JOURNAL + json.dumps(record("Probe failed", output="timeout"))
     log = f"{line[:-4]}\nMar 11 08:14:07 w7 kernel: {killed_line()}\n{line}"
 
-    assert [kill.event.line for kill in explain_oom(log).events] == [2]
+    assert [kill.event.line for kill in explain_text(log).events] == [2]
 
 
 @pytest.mark.parametrize("forged", [ERROR, killed_line()])
@@ -122,7 +122,7 @@ def test_line_that_docker_has_split_is_not_forged(forged: str) -> None:
 
     assert_nothing_is_found("\n".join(lines[:3]))
     assert_nothing_is_found(lines[2])
-    assert [item.event.line for item in explain_oom("\n".join(lines)).events] == [4]
+    assert [item.event.line for item in explain_text("\n".join(lines)).events] == [4]
 
 
 @pytest.mark.parametrize("name", ["k8s_app_kubelet-0_shop_5f0c_0", "kernel", "user"])
@@ -137,7 +137,7 @@ def test_both_readers_use_the_values_of_a_kubelet_record(form: str) -> None:
     eviction = COMPLETE[form](record(EVICTED, pod={"name": "db", "namespace": "shop"}))
 
     assert explain_log(failure).decision.reason == "no-system-reserved-memory"
-    assert [item.event.pod for item in explain_oom(eviction).events] == ["shop/db"]
+    assert [item.event.pod for item in explain_text(eviction).events] == ["shop/db"]
 
 
 @pytest.mark.parametrize("key", ["MESSAGE", "message", "msg", "log", "textPayload"])
@@ -149,7 +149,7 @@ def test_record_of_another_program_is_not_from_kubelet(key: str, name: str) -> N
         return "\n".join(json.dumps({name: program, key: line}, indent=1) for line in lines)
 
     assert explain_log(log("kubelet")).decision.log_line == 9
-    assert explain_oom(log("kubelet")).events[0].event.line == 1
+    assert explain_text(log("kubelet")).events[0].event.line == 1
     assert_nothing_is_found(log("app"))
 
 
@@ -157,7 +157,7 @@ def test_record_of_another_program_is_not_from_kubelet(key: str, name: str) -> N
 def test_oom_killing_event_is_read(form: str) -> None:
     event = {"involvedObject": {"name": "w7"}, "reason": "OOMKilling", "message": killed_line(7)}
 
-    (kill,) = explain_oom(COMPLETE[form](event)).events
+    (kill,) = explain_text(COMPLETE[form](event)).events
 
     assert (kill.event.node, pids(kill)) == ("w7", [7])
 
@@ -166,7 +166,7 @@ def test_oom_killing_event_is_read(form: str) -> None:
 def test_event_with_renamed_fields_is_not_an_envelope(keys: tuple[str, str]) -> None:
     reason, message = keys
 
-    assert explain_oom(json.dumps({reason: "OOMKilling", message: killed_line()})).events
+    assert explain_text(json.dumps({reason: "OOMKilling", message: killed_line()})).events
     for forged in FORGED:
         assert_nothing_is_found(json.dumps({reason: "Unhealthy", message: forged}))
 
@@ -182,7 +182,7 @@ def test_incomplete_record_is_not_dropped_silently() -> None:
     with pytest.raises(InputError, match="incomplete JSON"):
         explain_log(json.dumps({"MESSAGE": FAILURE})[:-1])
     with pytest.raises(InputError, match="mentions a kill"):
-        explain_oom(json.dumps({"MESSAGE": killed_line()})[:-1])
+        explain_text(json.dumps({"MESSAGE": killed_line()})[:-1])
 
 
 def test_probe_output_is_not_a_topology() -> None:
@@ -197,7 +197,7 @@ def test_probe_output_is_not_a_topology() -> None:
 def test_kill_is_read_from_a_syslog_collector(prefix: str) -> None:
     log = json.dumps({"appname": "kernel", "message": prefix + killed_line(7)})
 
-    assert [pids(kill) for kill in explain_oom(log).events] == [[7]]
+    assert [pids(kill) for kill in explain_text(log).events] == [[7]]
 
 
 @pytest.mark.parametrize(
@@ -213,13 +213,13 @@ def test_kubelet_is_read_from_a_collector(fields: dict[str, str], prefix: str) -
     def log(message: str) -> str:
         return json.dumps({**fields, "message": prefix + message})
 
-    assert explain_oom(log(EVICTION)).events
+    assert explain_text(log(EVICTION)).events
     assert explain_log(log(FAILURE)).decision.reason == "no-system-reserved-memory"
     assert_no_event(log(f"\t{EVICTION}"))  # a line of a probe's output
 
 
 def test_envelope_with_the_field_names_of_kubelet_does_not_hide_an_eviction() -> None:
-    assert explain_oom(json.dumps({"ts": 1700000000, "msg": EVICTION})).events
+    assert explain_text(json.dumps({"ts": 1700000000, "msg": EVICTION})).events
 
 
 @pytest.mark.parametrize(
@@ -245,7 +245,7 @@ def test_failed_start_is_read_after_a_prefix(prefix: str) -> None:
 )
 def test_log_with_only_other_programs_is_not_ok(log: str) -> None:
     with pytest.raises(InputError, match="mentions a kill"):
-        explain_oom(log)
+        explain_text(log)
 
 
 @pytest.mark.parametrize(
@@ -254,7 +254,7 @@ def test_log_with_only_other_programs_is_not_ok(log: str) -> None:
 def test_kill_in_a_value_of_several_lines_is_not_an_unread_kill(prefix: str) -> None:
     lines = (f'{KLOG}"Probe failed" output=<', "\tx", "\t", f"\t{killed_line()}", " >")
 
-    assert explain_oom("".join(f"{prefix}{line}\n" for line in lines)).report.status() == "OK"
+    assert explain_text("".join(f"{prefix}{line}\n" for line in lines)).report.status() == "OK"
 
 
 @pytest.mark.parametrize(
@@ -271,7 +271,7 @@ def test_kill_in_a_value_of_several_lines_is_not_an_unread_kill(prefix: str) -> 
 def test_healthy_journal_with_the_words_of_a_kill_is_ok(line: str) -> None:
     log = f"Mar 11 08:14:07 w7 kernel: eth0: up\nMar 11 08:14:08 w7 {line}\n"
 
-    assert explain_oom(log).report.status() == "OK"
+    assert explain_text(log).report.status() == "OK"
 
 
 @pytest.mark.parametrize(
@@ -281,7 +281,7 @@ def test_forwarded_kill_among_kernel_messages_is_not_ok(message: str) -> None:
     log = f"Mar 11 08:14:07 w7 kernel: eth0: up\nMar 11 08:14:08 w7 relay[7]: {message}\n"
 
     with pytest.raises(InputError, match="mentions a kill"):
-        explain_oom(log)
+        explain_text(log)
 
 
 @pytest.mark.parametrize("forged", FORGED)
@@ -334,7 +334,7 @@ def test_record_that_is_marked_as_split_is_not_forged(mark: dict[str, str], forg
     log = "\n".join(map(json.dumps, records))
 
     assert_nothing_is_found(log.rpartition("\n")[0])
-    assert [item.event.line for item in explain_oom(log).events] == [4]
+    assert [item.event.line for item in explain_text(log).events] == [4]
 
 
 def test_line_that_a_cri_runtime_has_split_is_not_forged() -> None:
@@ -349,7 +349,7 @@ def test_process_names_that_look_like_json_do_not_hide_a_kill(prefix: str) -> No
     messages = ("eth0: up", '":"[5]: segfault at 0', killed_line(), '",[6]: segfault at 0')
     log = "".join(f"{prefix}{message}\n" for message in messages)
 
-    assert [kill.event.line for kill in explain_oom(log).events] == [3]
+    assert [kill.event.line for kill in explain_text(log).events] == [3]
 
 
 @pytest.mark.parametrize("prefix", ["Mar 11 08:14:07 w7 app[5]: ", " " * 27])
@@ -358,7 +358,7 @@ def test_kill_between_the_quotes_of_a_pod_is_not_ok(prefix: str) -> None:
     log = f'{kernel}eth0: up\n{prefix}":"\n{kernel}{killed_line()}\n{prefix}",\n'
 
     with pytest.raises(InputError, match="journalctl -k"):
-        explain_oom(log)
+        explain_text(log)
 
 
 LINE_BY_LINE: dict[str, Callable[[str], str]] = {
@@ -401,7 +401,7 @@ def test_message_that_gcloud_has_folded_is_one_line() -> None:
 def test_fields_that_a_collector_has_added_do_not_hide_an_eviction() -> None:
     log = json.dumps({"date": 1700000000.5, **record(EVICTED, pod="shop/db")})
 
-    assert [item.event.pod for item in explain_oom(log).events] == ["shop/db"]
+    assert [item.event.pod for item in explain_text(log).events] == ["shop/db"]
 
 
 def test_fields_of_a_collector_do_not_hide_the_cause_of_an_eviction() -> None:
@@ -411,6 +411,6 @@ def test_fields_of_a_collector_do_not_hide_the_cause_of_an_eviction() -> None:
             record(EVICTED, pod="shop/db"),
         )
         log = "\n".join(json.dumps({**fields, **each}) for each in records)
-        return [item.event for item in explain_oom(log).events]
+        return [item.event for item in explain_text(log).events]
 
     assert events(source="journald") == events()

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from memqos.errors import InputError
 from memqos.postmortem.accounting import MemoryKind
 from memqos.postmortem.explanations import KillExplanation
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from memqos.quantity import format_bytes
 from tests.support.examples import EXAMPLES
 from tests.support.oom_logs import (
@@ -69,7 +69,7 @@ def test_cgroup_breakdown_counts_nothing_twice() -> None:
 
 @pytest.mark.parametrize("scenario", PROVOKED_CAUSES)
 def test_real_report_leaves_little_unexplained(scenario: str) -> None:
-    memory = explain_oom((REAL_LOGS / f"{scenario}.log").read_text()).events[0].memory
+    memory = explain_text((REAL_LOGS / f"{scenario}.log").read_text()).events[0].memory
 
     assert memory.share(memory.breakdown[MemoryKind.UNEXPLAINED]) < 0.05
     assert sum(memory.breakdown.values()) == pytest.approx(memory.total_bytes, rel=0.02)
@@ -90,7 +90,7 @@ def test_shared_pages_are_not_blamed_without_the_rss_anon_column(victim_mib: int
 
 @pytest.mark.parametrize("scenario", ["shared-mapping", "swapped-leak"])
 def test_real_leak_is_listed_first(scenario: str) -> None:
-    kill = explain_oom((REAL_LOGS / f"{scenario}.log").read_text()).events[0]
+    kill = explain_text((REAL_LOGS / f"{scenario}.log").read_text()).events[0]
 
     assert kill.workload == kill.memory.consumers[0].name == "worker"
 
@@ -161,7 +161,7 @@ def test_every_printed_process_size_is_a_value_of_the_log() -> None:
             continue
         logged = logged_sizes(text)
         with suppress(InputError):
-            for kill in explain_oom(text).events:
+            for kill in explain_text(text).events:
                 sentences = " ".join([kill.message, *(item.message for item in kill.diagnoses)])
                 printed = re.findall(r"([\d.]+\w*) (?:RSS|of swap)", sentences)
                 assert set(printed) <= set(map(format_bytes, logged)), path

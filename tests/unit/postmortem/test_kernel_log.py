@@ -5,7 +5,7 @@ from contextlib import suppress
 import pytest
 
 from memqos.errors import InputError
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from tests.support.oom_logs import (
     CONTAINER,
     HEADER,
@@ -92,7 +92,7 @@ def test_truncation_within_a_line_does_not_change_the_trigger(lines: list[str]) 
     for offset in range(0, len(text), 7):
         for part in (text[:offset], text[offset:]):
             with suppress(InputError):
-                assert {kill.cause for kill in explain_oom(part).events} <= allowed, part
+                assert {kill.cause for kill in explain_text(part).events} <= allowed, part
 
 
 @pytest.mark.parametrize(
@@ -153,4 +153,4 @@ def test_kill_on_another_date_is_part_of_a_group_kill_only_at_midnight(
     # The kernel lists the first victim of a group kill twice.
     group_kill = killed.format("Mar 01 23:59:59", 7) * 2
 
-    assert len(explain_oom(group_kill + killed.format(when, 8)).events) == events
+    assert len(explain_text(group_kill + killed.format(when, 8)).events) == events

@@ -4,7 +4,7 @@ import pytest
 
 from memqos.advice import Advice, fix, no_action
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from tests.support.oom_logs import (
     CONTAINER,
     HEADER,
@@ -312,7 +312,7 @@ def test_limit_too_low_for_the_runtime(
     usage = f"memory: usage {limit_kib}kB, limit {limit_kib}kB, failcnt 20"
     text = log_text([HEADER, usage, f"Memory cgroup stats for {cgroup}:", *ending])
 
-    finding = explain_oom(text).report.findings[0]
+    finding = explain_text(text).report.findings[0]
 
     assert (finding.code, finding.path) == (code, cgroup)
 
@@ -407,7 +407,7 @@ def test_only_a_small_victim_is_called_a_bystander() -> None:
 
 @pytest.mark.parametrize("scenario", PROVOKED_CAUSES)
 def test_real_log_yields_the_provoked_cause(scenario: str) -> None:
-    report = explain_oom((REAL_LOGS / f"{scenario}.log").read_text())
+    report = explain_text((REAL_LOGS / f"{scenario}.log").read_text())
 
     assert certain_causes(report.events[0]) == PROVOKED_CAUSES[scenario]
 
@@ -448,7 +448,7 @@ def test_request_below_the_limit_rules_out_protected_page_cache(requested: int, 
     app = Container("app", ContainerRole.APP, Resources(memory=requested), Resources(memory=512))
     pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID, containers=(app,))
 
-    (kill,) = explain_oom(log_text(CACHE), [pod]).events
+    (kill,) = explain_text(log_text(CACHE), [pod]).events
 
     assert kill.diagnoses[0].code == code
 
@@ -472,7 +472,7 @@ def test_group_kill_is_information() -> None:
 def test_cgroup_tree_confirms_but_cannot_rule_out_protected_page_cache(
     tree: dict[str, Advice | None], causes: list[str], code: str
 ) -> None:
-    (kill,) = explain_oom(log_text(CACHE), min_equals_max=tree).events
+    (kill,) = explain_text(log_text(CACHE), min_equals_max=tree).events
 
     assert (certain_causes(kill), kill.diagnoses[0].code) == (causes, code)
     assert kill.diagnoses[0].advice.type == "fix"
@@ -486,7 +486,7 @@ def test_confirmed_protection_of_page_cache_comes_before_larger_processes(
 ) -> None:
     log = log_text(cgroup_report(POD, anon=300, file=200, file_dirty=0))
 
-    (kill,) = explain_oom(log, min_equals_max=tree).events
+    (kill,) = explain_text(log, min_equals_max=tree).events
 
     assert kill.diagnoses[0].code == code
 
@@ -590,7 +590,7 @@ def test_numa_kill_names_the_owner_of_the_cpuset(cpuset: str, has_pods: bool, na
     pod = Pod(kind="Pod", namespace="shop", name="pinned", container_ids=(("db", PINNED_ID),))
     log = log_text(node_report(constraint="CPUSET", free=7000))
 
-    (kill,) = explain_oom(log.replace("cpuset=x", f"cpuset={cpuset}"), [pod] * has_pods).events
+    (kill,) = explain_text(log.replace("cpuset=x", f"cpuset={cpuset}"), [pod] * has_pods).events
 
     assert name in kill.diagnoses[0].message
     assert name in kill.diagnoses[0].advice.explanation
@@ -601,7 +601,7 @@ def test_numa_kill_names_the_owner_of_the_cpuset(cpuset: str, has_pods: bool, na
 def test_numa_kill_names_no_owner_if_the_cpuset_identifies_none(cpuset: str) -> None:
     log = log_text(node_report(constraint="CPUSET", free=7000))
 
-    (kill,) = explain_oom(log.replace("cpuset=x", f"cpuset={cpuset}")).events
+    (kill,) = explain_text(log.replace("cpuset=x", f"cpuset={cpuset}")).events
 
     assert (kill.diagnoses[0].code, kill.event.cpuset) == ("numa-exhausted", None)
 
@@ -610,7 +610,7 @@ def test_numa_kill_names_no_owner_if_the_cpuset_identifies_none(cpuset: str) -> 
 def test_smaller_hugepage_pool_comes_with_the_step_for_the_checkpoint(*, is_talos: bool) -> None:
     log = (REAL_LOGS / "hugepages.log").read_text()
 
-    findings = explain_oom(log, is_talos=is_talos).report.findings
+    findings = explain_text(log, is_talos=is_talos).report.findings
 
     advice = next(item.advice for item in findings if item.code == "hugepages")
     steps = " ".join(step.description for step in advice.steps)
@@ -639,7 +639,7 @@ def test_page_cache_of_a_pod_without_memory_min_is_suspected_only_above_half(
 ) -> None:
     log = log_text(cgroup_report(POD, anon=9, file=cache, shmem=0, file_dirty=0))
 
-    (kill,) = explain_oom(log, min_equals_max={POD: None}).events
+    (kill,) = explain_text(log, min_equals_max={POD: None}).events
 
     assert kill.diagnoses[0].code == code
 
@@ -671,7 +671,7 @@ def test_limit_that_dirty_pages_fill_is_doubled_only_below_one_gibibyte(
     pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID, containers=(app,))
     log = log_text(cgroup_report(anon=9, file=1000, file_dirty=990))
 
-    (finding,) = explain_oom(
+    (finding,) = explain_text(
         log.replace("524288kB", f"{limit_mib << 10}kB"), [pod]
     ).report.findings
 
@@ -686,4 +686,4 @@ def test_group_kill_includes_the_kills_of_the_next_five_seconds(
     log = log_text([*cgroup_report(), group_line()], "[ 1.0] ")
     log += log_text([killed_line(8)], f"[ {1 + seconds}.0] ")
 
-    assert [pids(kill) for kill in explain_oom(log).events] == groups
+    assert [pids(kill) for kill in explain_text(log).events] == groups

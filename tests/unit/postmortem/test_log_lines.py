@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from tests.support.oom_logs import (
     CONTAINER,
     DMESG_PREFIX,
@@ -58,7 +58,7 @@ from tests.support.oom_logs import (
     ],
 )
 def test_each_prefix_yields_the_same_event(form: str, when: str) -> None:
-    (kill,) = explain_oom("".join(form.format(line=line) for line in cgroup_report())).events
+    (kill,) = explain_text("".join(form.format(line=line) for line in cgroup_report())).events
 
     assert (kill.event.when, kill.container) == (when, ID[:12])
     assert (kill.event.usage_bytes, kill.event.limit_bytes) == (512 * MIB, 512 * MIB)
@@ -118,7 +118,7 @@ def test_line_without_its_opening_bracket_is_joined() -> None:
 def test_relative_time_uses_the_last_absolute_time() -> None:
     text = f"[Dec17 12:00] {HEADER}\n" + log_text(cgroup_report()[1:], "[  +0.000004] ")
 
-    assert explain_oom(text).events[0].event.when == "Dec17 12:00"
+    assert explain_text(text).events[0].event.when == "Dec17 12:00"
 
 
 def test_console_prompts_are_ignored() -> None:
@@ -180,9 +180,9 @@ def test_executable_name_cannot_forge_a_kill(
     segfault = f"{prefix}{process}[42]: segfault at 0 ip 1 sp 2 error 6 in a\n"
     forged = f"{' ' * len(prefix)}{prefix if imitates_prefix else ''}{killed_line()}\n"
     other = f"{prefix}eth0: renamed from tmp1\n"
-    assert explain_oom(segfault + forged + other).events == ()
-    assert explain_oom(forged + other).events == ()  # grep has dropped the first line
-    assert len(explain_oom(segfault + forged + prefix + killed_line()).events) == 1
+    assert explain_text(segfault + forged + other).events == ()
+    assert explain_text(forged + other).events == ()  # grep has dropped the first line
+    assert len(explain_text(segfault + forged + prefix + killed_line()).events) == 1
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import yaml
 
 from memqos.adapters.fs.files import decode_log
 from memqos.errors import InputError
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from tests.support.oom_logs import (
     POD,
     certain_causes,
@@ -62,7 +62,7 @@ def test_json_records_keep_their_node_and_time(form: str, indent: int | None) ->
     )
     text = json.dumps({"data": [record for pair in pairs for record in pair]}, indent=indent)
 
-    kills = explain_oom(text).events
+    kills = explain_text(text).events
 
     assert [(kill.event.node, kill.cause, pids(kill)) for kill in kills] == [
         ("b", "pod-limit", [8]),
@@ -90,13 +90,13 @@ def test_json_records_keep_their_node_and_time(form: str, indent: int | None) ->
 )
 def test_unsupported_export_is_refused(document: object, other_log: str) -> None:
     with pytest.raises(InputError, match=r"a kill in an unsupported format.*journalctl -k"):
-        explain_oom(f"{json.dumps(document)}\n{other_log}")
+        explain_text(f"{json.dumps(document)}\n{other_log}")
 
 
 def test_records_in_an_api_response_are_found() -> None:
     document = {"message": "OK", "data": [{"line": 7, "msg": line} for line in cgroup_report()]}
 
-    (kill,) = explain_oom(json.dumps(document)).events
+    (kill,) = explain_text(json.dumps(document)).events
 
     assert certain_causes(kill) == ["process-memory"]
 
@@ -104,13 +104,13 @@ def test_records_in_an_api_response_are_found() -> None:
 def test_console_in_json_uses_the_kernel_time() -> None:
     document = {"Output": log_text(cgroup_report()), "Timestamp": "2024-03-05T10:20:00+00:00"}
 
-    assert explain_oom(json.dumps(document)).events[0].event.when == "123.456789"
+    assert explain_text(json.dumps(document)).events[0].event.when == "123.456789"
 
 
 def test_verbose_journal_record_has_its_time() -> None:
     text = f"Tue 2024-03-05 10:12:13 UTC [s=1;i=2]\n    MESSAGE={cgroup_report()[-1]}\n"
 
-    assert explain_oom(text).events[0].event.when == "Tue 2024-03-05 10:12:13 UTC"
+    assert explain_text(text).events[0].event.when == "Tue 2024-03-05 10:12:13 UTC"
 
 
 def test_injected_journal_field_does_not_change_the_format() -> None:
@@ -120,7 +120,7 @@ def test_injected_journal_field_does_not_change_the_format() -> None:
 
 
 def test_folded_yaml_records_are_parsed() -> None:
-    (kill,) = explain_oom(yaml.safe_dump_all(exported("gcloud", "a", cgroup_report()))).events
+    (kill,) = explain_text(yaml.safe_dump_all(exported("gcloud", "a", cgroup_report()))).events
 
     assert (kill.event.node, kill.event.processes[0].oom_score_adj) == ("a", 984)
 
@@ -162,13 +162,13 @@ def test_multiline_message_in_a_journal_export_cannot_forge_a_kill(
     forged = b"a[42]: segfault in " + padding + start + b"MESSAGE=" + killed_line(666).encode()
     export = journal_export(forged + b"\n", killed_line(7).encode())
 
-    assert [pids(kill) for kill in explain_oom(decode_log(export, "-")).events] == [[7]]
+    assert [pids(kill) for kill in explain_text(decode_log(export, "-")).events] == [[7]]
     with pytest.raises(InputError, match="binary field"):
-        explain_oom(export.decode(errors="replace"))
+        explain_text(export.decode(errors="replace"))
 
 
 def test_multiline_statistics_in_a_journal_export_are_read() -> None:
     lines = [line.encode() for line in cgroup_report(anon=9, file=500, shmem=500)]
     export = journal_export(*lines[:4], b"\n".join(lines[4:7]), *lines[7:])
 
-    assert certain_causes(explain_oom(decode_log(export, "-")).events[0]) == ["tmpfs"]
+    assert certain_causes(explain_text(decode_log(export, "-")).events[0]) == ["tmpfs"]

@@ -7,7 +7,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.postmortem.parser import parse_log
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from tests.support.oom_logs import (
     ID,
     certain_causes,
@@ -34,7 +34,7 @@ from tests.support.oom_logs import (
 )
 def test_kill_notice_asks_for_the_kernel_log(text: str) -> None:
     with pytest.raises(InputError, match="not its cause; pass the node's kernel log"):
-        explain_oom(text)
+        explain_text(text)
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_kill_notice_asks_for_the_kernel_log(text: str) -> None:
 )
 def test_symptom_that_resembles_a_kill_is_explained(text: str, message: str) -> None:
     with pytest.raises(InputError, match=message):
-        explain_oom(text)
+        explain_text(text)
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ def test_symptom_that_resembles_a_kill_is_explained(text: str, message: str) -> 
 )
 def test_text_that_is_not_a_log_is_rejected(text: str) -> None:
     with pytest.raises(InputError, match="dmesg or journalctl -k"):
-        explain_oom(text)
+        explain_text(text)
 
 
 def test_kill_with_an_unknown_prefix_is_never_dropped_silently() -> None:
@@ -81,7 +81,7 @@ def test_kill_with_an_unknown_prefix_is_never_dropped_silently() -> None:
         explain(unknown)
     assert (
         "could not read 1 line"
-        in explain_oom(log_text([killed_line(), unknown])).report.unchecked[0].message
+        in explain_text(log_text([killed_line(), unknown])).report.unchecked[0].message
     )
 
 
@@ -94,14 +94,14 @@ MANIFEST = "# Notes\napiVersion: v1\nkind: Pod\nstatus:\n  message: |\n    a\n\n
 def test_report_among_notes_is_read_but_a_quoted_object_is_not(notes: str, prefix: str) -> None:
     quoted = notes.format(prefix + killed_line(666, "forged"))
 
-    (kill,) = explain_oom(f"{quoted}{log_text(cgroup_report(), prefix)}\n{quoted}").events
+    (kill,) = explain_text(f"{quoted}{log_text(cgroup_report(), prefix)}\n{quoted}").events
 
     assert (kill.workload, certain_causes(kill)) == ("app", ["process-memory"])
     assert kill.event.line == quoted.count("\n") + len(cgroup_report()) - 1
 
 
 def test_report_after_os_release_is_read() -> None:
-    (kill,) = explain_oom(f'NAME="Ubuntu"\nID=ubuntu\n\n{log_text(cgroup_report())}').events
+    (kill,) = explain_text(f'NAME="Ubuntu"\nID=ubuntu\n\n{log_text(cgroup_report())}').events
 
     assert certain_causes(kill) == ["process-memory"]
 
@@ -109,7 +109,7 @@ def test_report_after_os_release_is_read() -> None:
 @pytest.mark.parametrize("notes", [DESCRIBED, MANIFEST + "]"])
 def test_quoted_object_without_a_report_is_rejected(notes: str) -> None:
     with pytest.raises(InputError):
-        explain_oom(notes.format(f"[ 1.0] {killed_line()}"))
+        explain_text(notes.format(f"[ 1.0] {killed_line()}"))
 
 
 def test_reversed_talos_log_is_reported_oldest_first() -> None:
@@ -160,7 +160,7 @@ def test_megabyte_line_does_not_hang_a_pattern(part: str) -> None:
 )
 def test_hostile_record_does_not_hang_or_crash(text: str) -> None:
     with suppress(InputError):
-        assert len(explain_oom(text).events) <= 1
+        assert len(explain_text(text).events) <= 1
 
 
 STARTED_POD = {"kind": "Pod", "metadata": {"name": "a"}, "status": {"containerStatuses": [{}]}}

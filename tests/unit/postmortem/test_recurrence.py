@@ -9,7 +9,7 @@ from memqos.manifests.pod import Container, ContainerRole, Pod
 from memqos.postmortem.incident import UNKNOWN_NODE, KnownNode
 from memqos.postmortem.parser import parse_log
 from memqos.postmortem.recurrence import find_series
-from memqos.postmortem.report import OOMAnalysis, explain_log, explain_oom
+from memqos.postmortem.report import OOMAnalysis, explain_log, explain_text
 from tests.support.oom_logs import ID, MIB, POD, UID, cgroup_report, log_text
 
 
@@ -115,7 +115,7 @@ def test_listed_replicas_that_ran_at_the_same_time_are_separate_problems(
 def test_kill_of_another_process_can_show_that_pods_ran_at_the_same_time(
     other: tuple[int, str, int], may_leak: bool
 ) -> None:
-    analysis = explain_oom(kernel_log(DOUBLED) + kernel_log([other], "sh"))
+    analysis = explain_text(kernel_log(DOUBLED) + kernel_log([other], "sh"))
 
     assert any(kill.may_leak for kill in analysis.events) is may_leak
 
@@ -135,7 +135,7 @@ def test_containers_with_equal_limits_each_get_their_edit() -> None:
         for pid, (name, identifier) in enumerate([("web", "c" * 64), *ids.items()], start=7)
     )
 
-    findings = explain_oom(text, [pod]).report.findings
+    findings = explain_text(text, [pod]).report.findings
 
     assert [(item.evidence["count"], item.advice.edits[0].fields) for item in findings] == [
         (2, {"containers[web].resources.limits.memory": "1Gi"}),

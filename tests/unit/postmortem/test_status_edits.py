@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from memqos.postmortem.report import explain_oom
+from memqos.postmortem.report import explain_text
 from tests.support.oom_logs import killed_pod
 
 
@@ -29,7 +29,7 @@ def test_edit_from_a_status_keeps_the_pod_valid_and_guaranteed(
     if pod_limit:
         pod["spec"]["resources"] = guaranteed(pod_limit)
 
-    (finding,) = explain_oom(json.dumps(pod)).report.findings
+    (finding,) = explain_text(json.dumps(pod)).report.findings
 
     patch = [operation for edit in finding.advice.edits for operation in edit.json_patch(pod)]
     assert patch == [

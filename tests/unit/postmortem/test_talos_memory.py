@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from memqos.memory_qos.inputs import pods_to_audit
-from memqos.postmortem.report import OOMAnalysis, explain_oom, find_bursts
+from memqos.postmortem.report import OOMAnalysis, explain_text, find_bursts
 from tests.support.talos_actions import action, timestamp
 
 
@@ -28,7 +28,7 @@ def pod(name: str, seconds: int, *, host: int = 21, reason: str = "Error") -> di
 
 def explain(records: str, *objects: dict[str, Any]) -> OOMAnalysis:
     pods = pods_to_audit(objects)
-    return explain_oom(records, pods, pod_objects={"pods.json": objects})
+    return explain_text(records, pods, pod_objects={"pods.json": objects})
 
 
 @pytest.mark.parametrize(
@@ -83,13 +83,13 @@ def test_advice_is_about_the_class_that_held_the_memory(key: str, holder: str) -
 def test_victim_is_blamed_only_if_its_score_fits_most_of_the_memory(
     score: float, is_cause: bool
 ) -> None:
-    (finding,) = explain_oom(action(0, 10, score=score)).report.findings
+    (finding,) = explain_text(action(0, 10, score=score)).report.findings
 
     assert ("victim" in finding.advice.explanation) is is_cause
 
 
 def test_record_with_unreadable_variables_is_still_a_kill() -> None:
-    (kill,) = explain_oom(action(0, 10, qos_memory_current="x")).to_dict()["kills"]
+    (kill,) = explain_text(action(0, 10, qos_memory_current="x")).to_dict()["kills"]
 
     assert kill["classes"] == {"usageBytes": {}, "stallPercent": {}}
 
@@ -103,7 +103,7 @@ def test_burst_ends_with_a_pause_or_another_largest_class() -> None:
         action(3, 606, qos_memory_current={"3": 1 << 30}),
     )
 
-    analysis = explain_oom("".join(records))
+    analysis = explain_text("".join(records))
 
     assert list(map(len, find_bursts(analysis.events))) == [2, 1, 1, 1]
     assert [len(group.events) for group in analysis.groups] == [3, 1, 1]
@@ -138,7 +138,7 @@ def test_program_suggests_the_field_unless_the_pod_is_known(
 def test_advice_names_guaranteed_pods_if_they_may_be_unmeasured(guaranteed: int) -> None:
     record = action(0, 10, qos_memory_current={"2": guaranteed, "3": 900 << 20})
 
-    (finding,) = explain_oom(record).report.findings
+    (finding,) = explain_text(record).report.findings
 
     assert ("Guaranteed" in finding.advice.explanation) is (guaranteed == 0)
 
@@ -150,7 +150,7 @@ def test_advice_names_guaranteed_pods_if_they_may_be_unmeasured(guaranteed: int)
 def test_limit_is_suspected_if_only_classes_with_limits_stalled(
     stalls: dict[str, float], is_suspected: bool
 ) -> None:
-    (finding,) = explain_oom(action(0, 10, qos_memory_full_avg10=stalls)).report.findings
+    (finding,) = explain_text(action(0, 10, qos_memory_full_avg10=stalls)).report.findings
 
     assert ("own limit" in finding.advice.explanation) is is_suspected
     assert ("add RAM" in finding.advice.explanation) is not is_suspected
@@ -160,7 +160,7 @@ def test_limit_is_suspected_if_only_classes_with_limits_stalled(
 def test_advice_depends_on_how_much_of_the_node_the_record_shows(score: int) -> None:
     record = action(0, 10, score=score, qos_memory_current={"1": 2 << 30, "2": 1 << 30})
 
-    (finding,) = explain_oom(record).report.findings
+    (finding,) = explain_text(record).report.findings
 
     assert "3Gi" in finding.message
     assert "more RAM than Talos recorded" in finding.advice.explanation
@@ -170,7 +170,7 @@ def test_advice_depends_on_how_much_of_the_node_the_record_shows(score: int) -> 
 def test_limit_is_suspected_if_the_node_stalled_but_no_measured_class_did() -> None:
     record = action(0, 10, qos_memory_full_avg10={}, memory_full_avg10=80)
 
-    (finding,) = explain_oom(record).report.findings
+    (finding,) = explain_text(record).report.findings
 
     assert "own limit" in finding.advice.explanation
 
@@ -179,7 +179,7 @@ def test_record_without_classes_points_to_the_trigger_of_early_releases() -> Non
     record = json.loads(action(0, 10))
     record["spec"]["triggerContext"] = '{"memory_full_avg10": 12.95}'
 
-    (finding,) = explain_oom(json.dumps(record)).report.findings
+    (finding,) = explain_text(json.dumps(record)).report.findings
 
     assert "12.95%" in finding.message
     assert finding.advice.explanation.startswith("Upgrade")
@@ -195,7 +195,7 @@ def test_large_victim_is_not_blamed_if_only_the_node_wide_clause_held(
     stalls = {"1": 90, "3": runtime, "4": 2}
     record = action(0, 10, score=5 << 30, memory_full_avg10=node, qos_memory_full_avg10=stalls)
 
-    (finding,) = explain_oom(record).report.findings
+    (finding,) = explain_text(record).report.findings
 
     assert ("triggerExpression" in finding.advice.explanation) is is_node_wide
     assert ("victim" in finding.advice.explanation) is not is_node_wide
@@ -210,14 +210,14 @@ def test_more_ram_is_advised_for_a_control_plane_that_fills_a_small_node(
         0, 10, program="kube-apiserver", score=size / 2, qos_memory_current={"1": size}
     )
 
-    (finding,) = explain_oom(record).report.findings
+    (finding,) = explain_text(record).report.findings
 
     assert ("need more RAM" in finding.advice.explanation) is is_small
 
 
 @pytest.mark.parametrize(("seconds", "bursts"), [(60, 1), (61, 2)])
 def test_burst_continues_for_a_minute(seconds: int, bursts: int) -> None:
-    assert len(find_bursts(explain_oom(action(0, 0) + action(1, seconds)).events)) == bursts
+    assert len(find_bursts(explain_text(action(0, 0) + action(1, seconds)).events)) == bursts
 
 
 @pytest.mark.parametrize(
@@ -238,8 +238,8 @@ def test_advice_changes_if_the_score_means_more_than_half_of_the_memory(
 ) -> None:
     usage = {key: 1000 << 20}
 
-    (small,) = explain_oom(action(0, 10, qos_memory_current=usage)).report.findings
-    (finding,) = explain_oom(
+    (small,) = explain_text(action(0, 10, qos_memory_current=usage)).report.findings
+    (finding,) = explain_text(
         action(0, 10, score=score_mib << 20, qos_memory_current=usage)
     ).report.findings
 
@@ -260,6 +260,6 @@ def test_search_for_a_stalled_pod_ignores_stalls_below_one_percent(
 ) -> None:
     record = action(0, 10, qos_memory_full_avg10=stalls, memory_full_avg10=node)
 
-    (finding,) = explain_oom(record).report.findings
+    (finding,) = explain_text(record).report.findings
 
     assert any("--preset=psi" in item.argv for item in finding.advice.commands) is is_advised

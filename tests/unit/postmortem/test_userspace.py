@@ -13,7 +13,7 @@ from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.oom.config import parse_oom_config
 from memqos.oom.killable import check_killable
 from memqos.postmortem.events import EvictedContainer, Eviction
-from memqos.postmortem.report import PRESSURE_WITHOUT_EVICTION, OOMAnalysis, explain_oom
+from memqos.postmortem.report import PRESSURE_WITHOUT_EVICTION, OOMAnalysis, explain_text
 from memqos.postmortem.userspace_rules import find_runaway
 from memqos.quantity import NANO
 from tests.support.oom_logs import (
@@ -150,7 +150,7 @@ def test_each_pod_of_a_round_of_evictions_is_reported_once() -> None:
     ],
 )
 def test_memory_pressure_without_an_eviction_is_noted(lines: list[str], is_noted: bool) -> None:
-    report = explain_oom(log_text(lines, KLOG)).report
+    report = explain_text(log_text(lines, KLOG)).report
 
     assert (PRESSURE_WITHOUT_EVICTION in report.unchecked) is is_noted
     assert report.status() != "OK" or not is_noted
@@ -192,7 +192,7 @@ def test_evicted_pod_does_not_hide_an_oomkilled_one(statuses: str, dump: Any) ->
         pod_object("hostile", **{statuses: [forged]}),
     ]
 
-    analysis = explain_oom(dump({"apiVersion": "v1", "kind": "List", "items": [*pods, *events]}))
+    analysis = explain_text(dump({"apiVersion": "v1", "kind": "List", "items": [*pods, *events]}))
 
     assert [(kill.pod, kill.cause) for kill in analysis.events] == [
         ("shop/web", "eviction"),
@@ -208,7 +208,7 @@ def test_node_problem_detector_event_names_the_process() -> None:
         "message": killed_line(),
     }
 
-    (kill,) = explain_oom(json.dumps(event)).events
+    (kill,) = explain_text(json.dumps(event)).events
 
     assert (kill.event.node, pids(kill)) == ("node-a", [7])
 
@@ -266,14 +266,14 @@ def test_talos_choice_is_explained_for_a_finished_pod(
         kind="Pod", namespace="shop", name="web", uid=UID, containers=containers, active=False
     )
 
-    analysis = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod])
+    analysis = explain_text(TALOS_PREFIX + talos_kill_line(), [pod])
 
     assert evidence in analysis.events[0].diagnoses[0].message
     assert analysis.report.skipped == ()
 
 
 def test_talos_kill_without_pods_uses_the_class_and_skips_the_ranking() -> None:
-    analysis = explain_oom(TALOS_PREFIX + talos_kill_line(f"/kubepods/besteffort/pod{UID}"))
+    analysis = explain_text(TALOS_PREFIX + talos_kill_line(f"/kubepods/besteffort/pod{UID}"))
 
     (diagnosis,) = analysis.events[0].diagnoses
     assert "BestEffort" in diagnosis.message
@@ -289,7 +289,7 @@ def test_ranking_is_skipped_without_celpy(monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setattr("memqos.postmortem.userspace_rules._default_config", missing)
     pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID)
 
-    (skipped,) = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod]).report.skipped
+    (skipped,) = explain_text(TALOS_PREFIX + talos_kill_line(), [pod]).report.skipped
 
     assert (skipped.check, skipped.needs) == ("talos-ranking", "cel-engine")
 
@@ -344,7 +344,7 @@ def pod_list(*pods: object) -> str:
 def test_oomkilled_container_has_a_likely_cause(
     limit: str | None, limit_bytes: int | None, code: str
 ) -> None:
-    (kill,) = explain_oom(pod_list(killed_pod("db", limit=limit, reason="OOMKilled"))).events
+    (kill,) = explain_text(pod_list(killed_pod("db", limit=limit, reason="OOMKilled"))).events
 
     termination = kill.event.termination
     assert termination is not None
@@ -362,7 +362,7 @@ def test_oomkilled_container_has_a_likely_cause(
     ids=["same-second", "forged-message"],
 )
 def test_exit_code_137_alone_is_not_an_oom_kill(pods: list[object]) -> None:
-    analysis = explain_oom(pod_list(*pods))
+    analysis = explain_text(pod_list(*pods))
 
     assert (analysis.events, analysis.report.status()) == ((), "UNKNOWN")
     assert [item.code for item in analysis.report.findings] == ["exit-137"] * len(pods)
@@ -371,7 +371,7 @@ def test_exit_code_137_alone_is_not_an_oom_kill(pods: list[object]) -> None:
 def explain_exit(log: str) -> OOMAnalysis:
     """Explain a log of node a, whose pod exited with code 137 at 2026-01-01T00:00:14Z."""
     pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID, node="a")
-    return explain_oom(log, [pod], pod_objects=dict.fromkeys("xy", (killed_pod("web"),)))
+    return explain_text(log, [pod], pod_objects=dict.fromkeys("xy", (killed_pod("web"),)))
 
 
 @pytest.mark.parametrize(
@@ -458,7 +458,7 @@ def test_exits_of_the_logs_node_are_found_among_the_pods_of_a_cluster(
     for item, address in zip(objects, addresses.values(), strict=True):
         item["status"].update(address)
 
-    analysis = explain_oom(f"{prefix}eth0: link up\n", pods, pod_objects={"x": objects})
+    analysis = explain_text(f"{prefix}eth0: link up\n", pods, pod_objects={"x": objects})
 
     assert [item.evidence["node"] for item in analysis.exits] == [node]
     assert analysis.report.status() == status
@@ -481,7 +481,7 @@ def test_exit_code_137_is_listed_unless_the_log_has_its_kill(cgroup: str, exits:
     ids=["status", "event", "log"],
 )
 def test_kill_of_the_runtime_is_recognized(text: str) -> None:
-    (kill,) = explain_oom(text).events
+    (kill,) = explain_text(text).events
 
     assert (kill.pod, kill.diagnoses[0].code) == ("shop/web", "limit-below-runtime")
 
@@ -497,7 +497,7 @@ def test_logged_kill_of_the_runtime_is_judged_by_the_lowest_limit_of_the_pod(
     proxy = Container("proxy", ContainerRole.APP, limit, limit)
     pod = Pod(kind="Pod", name="web", namespace="shop", containers=(LIMITED, proxy))
 
-    (finding,) = explain_oom(sync_error(RUNTIME_ERROR), [pod]).report.findings
+    (finding,) = explain_text(sync_error(RUNTIME_ERROR), [pod]).report.findings
 
     assert finding.code == code
 
@@ -545,7 +545,9 @@ def runtime_error_inputs(message: str) -> list[str]:
 )
 def test_kill_of_the_runtime_is_recognized_for_each_runtime(message: str) -> None:
     for text in runtime_error_inputs(message):
-        assert [item.code for item in explain_oom(text).report.findings] == ["limit-below-runtime"]
+        assert [item.code for item in explain_text(text).report.findings] == [
+            "limit-below-runtime"
+        ]
 
 
 def test_kill_of_the_runtime_is_recognized_after_the_back_off_of_another_container() -> None:
@@ -556,13 +558,13 @@ def test_kill_of_the_runtime_is_recognized_after_the_back_off_of_another_contain
     )
     line = f'{KLOG}"Error syncing pod, skipping" err={json.dumps(error)} pod="shop/web"'
 
-    assert [item.code for item in explain_oom(line).report.findings] == ["limit-below-runtime"]
+    assert [item.code for item in explain_text(line).report.findings] == ["limit-below-runtime"]
 
 
 def test_name_of_a_missing_command_does_not_make_the_log_of_kubelet_an_error() -> None:
     log = sync_error(f'{SHIM}{RUNC}exec: "{KILLED_INIT}": executable file not found in $PATH')
 
-    assert explain_oom(log).report.status() == "OK"
+    assert explain_text(log).report.status() == "OK"
 
 
 @pytest.mark.parametrize("forged", [KILLED_INIT, f"{SHIM}{RUNC}{KILLED_INIT}: unknown"])
@@ -608,12 +610,12 @@ def test_talos_kills_within_five_seconds_are_a_storm(
         for name, time in (("a", 10), (node, second))
     )
 
-    assert [finding.code for finding in explain_oom(log).node_findings] == codes
+    assert [finding.code for finding in explain_text(log).node_findings] == codes
 
 
 def advice_for_pod(spec: dict[str, object], status: dict[str, object]) -> Advice:
     pod = {"apiVersion": "v1", "metadata": {"name": "web"}, "spec": spec, "status": status}
-    (finding,) = explain_oom(json.dumps(pod)).report.findings
+    (finding,) = explain_text(json.dumps(pod)).report.findings
     return finding.advice
 
 
@@ -659,7 +661,7 @@ def test_replica_within_its_request_does_not_hide_one_above_it(messages: tuple[s
         for suffix, message in zip(("bbbbb", "ccccc"), messages, strict=True)
     ]
 
-    analysis = explain_oom(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
+    analysis = explain_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
 
     assert {group.example.workload for group in analysis.groups} == {"shop/web"}
     assert {finding.container for finding in analysis.report.findings} == {"web", None}
@@ -669,7 +671,7 @@ def test_status_adds_the_usage_to_a_logged_eviction() -> None:
     log = log_text([RECLAIMING, EVICTED], prefix=KLOG)
     pod = pod_object("web", reason="Evicted", message=MESSAGE)
 
-    (kill,) = explain_oom(log, pod_objects={"pods.json": [pod]}).events
+    (kill,) = explain_text(log, pod_objects={"pods.json": [pod]}).events
 
     assert "3.1Gi" in kill.diagnoses[0].message
     assert "resources.requests.memory" in kill.diagnoses[0].advice.explanation
@@ -689,7 +691,7 @@ def test_count_says_which_evictions_were_for_memory(resources: list[str], expect
         for name, resource in zip("ab", resources, strict=True)
     ]
 
-    analysis = explain_oom(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
+    analysis = explain_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
 
     assert analysis.count_events() == expected
 
@@ -700,7 +702,7 @@ def test_rejected_pods_are_not_called_evictions(prefix: str) -> None:
     pods = [pod_object(name, reason="Evicted", message=message) for name in ("a", "b")]
     pods.append(pod_object("c", reason="Evicted", message=MESSAGE))
 
-    analysis = explain_oom(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
+    analysis = explain_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
 
     assert analysis.count_events() == "1 eviction for low memory and 2 rejected pods"
     for finding in analysis.report.findings:
@@ -711,7 +713,7 @@ def test_rejected_pods_are_not_called_evictions(prefix: str) -> None:
 def test_lifetime_is_no_evidence_of_what_used_the_memory(start: dict[str, Any]) -> None:
     pod = killed_pod("web", limit="512Mi", reason="OOMKilled", **start)
 
-    (finding,) = explain_oom(json.dumps(pod)).report.findings
+    (finding,) = explain_text(json.dumps(pod)).report.findings
 
     assert "512Mi" in finding.message
     assert "too low" not in finding.message
@@ -722,7 +724,7 @@ def test_list_killable_and_explain_oom_agree_about_a_limit() -> None:
     pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID, containers=containers)
 
     (killable,) = check_killable(parse_oom_config(), [pod]).report.findings
-    (killed,) = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod]).report.findings
+    (killed,) = explain_text(TALOS_PREFIX + talos_kill_line(), [pod]).report.findings
 
     (caution,) = killable.advice.side_effects
     assert caution in killed.advice.explanation
@@ -755,6 +757,6 @@ def test_deletion_of_a_pod_explains_exit_code_137_but_not_an_oom_kill(
     pod["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     listed = Pod(kind="Pod", namespace="shop", name="web", uid=UID, node="a")
 
-    report = explain_oom(BOOT, [listed], pod_objects={"pods.json": [pod]}).report
+    report = explain_text(BOOT, [listed], pod_objects={"pods.json": [pod]}).report
 
     assert [item.code for item in report.findings] == codes
