@@ -21,6 +21,7 @@ rm -rf "$root/build"
 mkdir "$root/build"
 "$PYTHON" -m hack.release.zipapp "$root/build/memqos.pyz"
 "$PYTHON" -m zipfile -e "$root/build/memqos.pyz" "$root/build/memqos"
+find "$root/build/memqos" -name '*.pyc' -delete # The binary has another version of Python.
 "$PYTHON" -m hack.release.install_cel "$root/build/memqos" 3.9
 
 # Use a private mount namespace, so that the mounts disappear when the command exits.

@@ -50,11 +50,22 @@ def copy_packages(site: Path, directory: Path) -> None:
 
 
 def build(target: Path, site: Path) -> None:
-    """Build a reproducible zipapp from memqos and a directory of packages."""
+    """Build a zipapp from memqos and a directory of packages, reproducibly for one Python."""
     with TemporaryDirectory() as work_dir:
         copy_packages(site, Path(work_dir))
         Path(work_dir, "__main__.py").write_text(_MAIN, encoding="utf-8")
+        _compile(work_dir)
         _pack(Path(work_dir), target)
+
+
+def _compile(directory: str) -> None:
+    """Put bytecode beside each source file, because Python cannot cache it in an archive.
+
+    Other versions of Python ignore it. A new process keeps it independent of this one's state.
+    """
+    command = [sys.executable, "-I", "-m", "compileall", "-q", "-b"]
+    command += ["-s", directory, "-p", "memqos.pyz", "--invalidation-mode", "unchecked-hash"]
+    subprocess.run([*command, directory], check=True)
 
 
 def _pack(directory: Path, target: Path) -> None:

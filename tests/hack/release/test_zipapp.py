@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from zipimport import zipimporter
 
 import pytest
 
@@ -69,6 +70,11 @@ def test_zipapp_validates_a_checkpoint_without_creating_files(archive: Path) -> 
     assert (result.returncode, result.stderr) == (0, "")
     assert result.stdout.startswith("OK: ")
     assert [path.name for path in archive.parent.iterdir()] == [archive.name]
+
+
+@pytest.mark.parametrize("package", ["memqos", "memqos_cli", "click"])
+def test_python_that_built_the_zipapp_loads_its_bytecode(archive: Path, package: str) -> None:
+    assert zipimporter(str(archive)).get_filename(package) == f"{archive}/{package}/__init__.pyc"
 
 
 @pytest.mark.slow
