@@ -1,4 +1,4 @@
-"""Check the project's GitHub workflow, and the example for users."""
+"""Check the project's GitHub workflows, and the example for users."""
 
 import subprocess
 
@@ -10,7 +10,12 @@ from tests.support.tools import conda_program
 
 @pytest.mark.tools
 @pytest.mark.parametrize(
-    "workflow", [".github/workflows/test.yaml", "examples/ci/github-workflow.yaml"]
+    "workflow",
+    [
+        ".github/workflows/release.yaml",
+        ".github/workflows/test.yaml",
+        "examples/ci/github-workflow.yaml",
+    ],
 )
 def test_actionlint_has_no_findings(workflow: str) -> None:
     actionlint = conda_program("actionlint", "actionlint=1.7.12")

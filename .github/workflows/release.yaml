@@ -1,0 +1,55 @@
+name: release
+on:
+  push:
+    tags: ["v*"]
+permissions:
+  contents: read
+jobs:
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      # The build needs root, mounts and Debian's keyring.
+      image: debian:12
+      options: --privileged --init
+    env:
+      LANG: C.UTF-8
+    steps:
+    # Git comes before the checkout, because the build takes its timestamps from the commit.
+    - name: Install the build tools
+      run: |
+        apt-get update
+        apt-get install --yes --no-install-recommends ca-certificates git make python3-venv
+        git config --system --add safe.directory "$GITHUB_WORKSPACE"
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - name: Check that the tag is the package's version
+      run: |
+        version=$(sed -n 's/^__version__ = "\(.*\)"$/\1/p' memqos/__init__.py)
+        if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+          echo "The tag is $GITHUB_REF_NAME, but the package's version is $version."
+          exit 1
+        fi
+    - run: make test
+    - run: make release
+    - uses: actions/upload-artifact@v6
+      with:
+        name: dist
+        path: dist/
+        if-no-files-found: error
+  draft:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+    - uses: actions/download-artifact@v7
+      with:
+        name: dist
+        path: dist
+    - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "$GITHUB_REF_NAME" --notes "" dist/*
+      env:
+        GH_REPO: ${{ github.repository }}
+        GH_TOKEN: ${{ github.token }}
