@@ -123,12 +123,27 @@ def test_help_needs_no_cluster(plugin: Plugin, arguments: str, text: str) -> Non
 def fake_kubectl(monkeypatch: pytest.MonkeyPatch, system: str) -> Mock:
     """Replace kubectl with a mock that knows one node, which runs the given operating system."""
     mock = Mock()
-    mock.get.return_value = node = node_object("node-1")
+    mock.get.return_value = node = node_object("node-1") | {"kind": "Node"}
     node["status"]["nodeInfo"]["operatingSystem"] = system
     mock.run.return_value.stdout = b"yes"
     mock.read.return_value = b'{"metadata": {"uid": "1"}}'
     monkeypatch.setattr("memqos_cli.plugin.inputs.Kubectl", lambda _options: mock)
     return mock
+
+
+@pytest.mark.parametrize("command", ["plan-cgroups", "list-killable"])
+def test_only_the_pods_of_the_named_node_are_requested(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    mock = fake_kubectl(monkeypatch, "linux")
+    mock.read.return_value = json.dumps({"kubeletconfig": TIERED}).encode()
+    pod = {"kind": "Pod", **pod_object("shop/web", "node-1", "1Gi", "2Gi")}
+    mock.items.return_value = iter([pod])
+
+    assert plugin(f"{command} --node node-1").code == 0
+
+    (request,) = mock.items.call_args_list
+    assert {*request.args} == {"pods", "--all-namespaces", "--field-selector=spec.nodeName=node-1"}
 
 
 def test_no_reader_pod_is_created_on_windows(

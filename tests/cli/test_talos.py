@@ -192,6 +192,19 @@ def test_default_reservation_is_mentioned_only_if_used(tmp_path: Path, reserved:
     assert ("384Mi" in str(result["notes"])) == (not reserved)
 
 
+def test_patch_deletes_a_field_that_an_earlier_file_sets(tmp_path: Path) -> None:
+    base = machine(tmp_path, "v1.12.6", extraConfig={"memoryThrottlingFactor": 2})
+    patch = tmp_path / "patch.yaml"
+    fields = {"memoryThrottlingFactor": {"$patch": "delete"}}
+    patch.write_text(yaml.safe_dump({"machine": {"kubelet": {"extraConfig": fields}}}))
+
+    before = report("plan-cgroups", "--kubelet-config", base)
+    after = report("plan-cgroups", "--kubelet-config", base, "--kubelet-config", patch)
+
+    assert "factor-range" in [item["code"] for item in before["findings"]]
+    assert (after["status"], after["findings"]) == ("OK", [])
+
+
 def test_diff_appends_a_patch_to_the_machine_configuration(tmp_path: Path) -> None:
     base = machine(tmp_path, "v1.12.6", extraConfig=STATIC)
     patch = tmp_path / "patch.yaml"

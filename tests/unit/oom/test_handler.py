@@ -8,8 +8,24 @@ from memqos import evaluate_trigger
 from memqos.adapters.oom.reader import read_history
 from memqos.core import OOMClass
 from memqos.oom.config import parse_oom_config
+from memqos.oom.handler import CycleOutcome, run_cycle
 from memqos.oom.recording import replay
 from tests.support.examples import EXAMPLES
+
+
+def test_guaranteed_pod_that_appears_between_cycles_counts_in_the_trigger() -> None:
+    config = parse_oom_config(
+        "apiVersion: v1alpha1\nkind: OOMConfig\n"
+        "triggerExpression: qos_memory_current[Guaranteed] > 6000.0"
+    )
+    tree = {"": {}, "kubepods": {}, "kubepods/pod1": {"memory.current": "4096"}}
+    grown = {**tree, "kubepods/pod2": {"memory.current": "4096"}}
+
+    first = run_cycle(config, tree, 0)
+    second = run_cycle(config, grown, config.interval_ns, before=first)
+
+    assert first.outcome is CycleOutcome.NO_FIRE
+    assert second.outcome is CycleOutcome.FIRE
 
 
 @pytest.mark.sweep

@@ -62,6 +62,15 @@ def test_totals_cover_all_targets(new: Any, expected: list[int]) -> None:
     assert counts(compare({}, new)) == expected
 
 
+def test_empty_target_beside_another_is_ok_and_adds_no_cgroup() -> None:
+    targets = {"staging": {"web": SMALL}}
+
+    plan = compare({}, None, {**targets, "empty": {}})
+
+    assert plan.to_dict()["status"] == "OK"
+    assert plan.cgroups == compare({}, None, targets).cgroups
+
+
 @pytest.mark.parametrize(
     ("old", "new", "code"),
     [

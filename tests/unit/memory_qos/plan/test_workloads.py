@@ -194,3 +194,13 @@ def test_unknown_resources_field_is_a_warning_for_an_unverified_version(
     plan = plan_cgroups({}, NODE, pod(limit={"memory": "1Gi"}), kubelet_version=version)
 
     assert severities(plan) == {"unknown-resources-field": severity}
+
+
+@pytest.mark.parametrize(
+    ("condition", "status", "planned"),
+    [("Complete", "True", 0), ("Failed", "True", 0), ("Failed", "False", 1)],
+)
+def test_finished_job_is_not_planned(condition: str, status: str, planned: int) -> None:
+    job = pod("Job") | {"status": {"conditions": [{"type": condition, "status": status}]}}
+
+    assert len(plan_cgroups(None, NODE, [job]).pods) == planned
