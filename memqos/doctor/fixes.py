@@ -57,8 +57,8 @@ def reconcile_fixes(
     pods: Sequence[Pod],
 ) -> Iterator[Finding]:
     """Apply the three rules. Yield each finding and its symptoms, with only the advice changed."""
-    outside = _free_outside_pods(memory, recent_kills)
     is_short = any(item.rule == rules.EVICTION_HEADROOM for item in expand_findings(findings))
+    outside = _free_outside_pods(memory, recent_kills, is_short=is_short)
     overruled = _overruled_fixes(findings, pods)
     for main in findings:
         for finding in (main, *main.symptoms):
@@ -79,9 +79,15 @@ def _begin_with(remedy: str, advice: Advice) -> Advice:
     return evolve(advice, explanation=f"{remedy} {advice.explanation}")
 
 
-def _free_outside_pods(memory: NodeMemory, kills: Iterable[Incident]) -> str | None:
+def _free_outside_pods(
+    memory: NodeMemory, kills: Iterable[Incident], *, is_short: bool
+) -> str | None:
     """Return the fix for the memory outside the pods, if its excess is larger than theirs."""
     if memory.daemons_bytes is None or memory.reserved_bytes is None:
+        return None
+    unreserved = memory.daemons_bytes - memory.reserved_bytes
+    # An eviction ends a shortage for a while, so enough memory now does not clear the daemons.
+    if not (is_short or memory.lacks_room_for(unreserved)):
         return None
     excess = dict(memory.pod_excess)
     for kill in kills:  # The cgroups no longer show what a victim used.
@@ -90,8 +96,7 @@ def _free_outside_pods(memory: NodeMemory, kills: Iterable[Incident]) -> str | N
             excess[name] = max(excess.get(name, 0), kill.excess_bytes)
         elif kill.excess_bytes > memory.daemons_bytes:
             return None  # The cause was a daemon that is gone, and its kill has the fix.
-    is_cause = memory.daemons_bytes - memory.reserved_bytes > sum(excess.values())
-    return memory.daemons_fix if is_cause else None
+    return memory.daemons_fix if unreserved > sum(excess.values()) else None
 
 
 def _free_in_pods(memory: NodeMemory) -> str:
