@@ -110,6 +110,8 @@ class ParsedLog:
     kubelet_ends: Mapping[str, tuple[str, str]] = field(factory=dict)
     #: Whether any line is from Talos.
     is_talos: bool = False
+    #: Whether the kernel's messages are those of a single boot, from its beginning.
+    starts_at_boot: bool = False
 
 
 def parse_log(text: str) -> ParsedLog:
@@ -231,19 +233,21 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
     )
     failures = (failure for parser in userspace.values() for failure in parser.failures)
     ends = {line.node: line.when for line in lines}
+    kernel_lines = list(filter(_is_from_kernel, lines))
     return ParsedLog(
         tuple(located),
         # Next to a kill that was read, another program probably only repeats it.
         sum(line.may_be_kernel or not events for line in unread),
         failures=tuple(failures),
         hosts=frozenset(filter(None, kernel)),
-        kernel_starts=_kernel_starts(list(filter(_is_from_kernel, lines))),
+        kernel_starts=_kernel_starts(kernel_lines),
         kubelet_ends={
             line.node: (line.when, ends[line.node])
             for line in lines
             if line.program.startswith("kubelet")
         },
         is_talos=bool(talos_nodes),
+        starts_at_boot=_starts_at_boot(kernel_lines),
     )
 
 
@@ -262,6 +266,15 @@ def _kernel_starts(lines: Sequence[LogLine]) -> dict[str, str]:
             elapsed = float(line.when) - float(starts[line.node])
             starts[line.node] = f"{float(clock[1]) - elapsed:.6f}"
     return starts
+
+
+def _starts_at_boot(lines: Sequence[LogLine]) -> bool:
+    boots = [line.when for line in lines if line.text.startswith("Linux version ")]
+    if len(boots) != 1:
+        return False
+    # The version is not always the first message, for example on arm64.
+    elapsed = seconds_between(lines[0].when, boots[0])
+    return lines[0].when == boots[0] if elapsed is None else 0 <= elapsed <= 1
 
 
 def _is_newest_first(lines: Sequence[LogLine]) -> bool:

@@ -68,6 +68,7 @@ LISTED_CONSUMERS = 10
 PRESSURE_WITHOUT_EVICTION = Note(
     "kubelet reported memory pressure, but the input does not show an eviction that followed it"
 )
+_PREVIOUS_BOOT = Note("to check the previous boot, pass the output of 'journalctl -k -b -1'")
 #: The noun for each kind of event, in the order of the output, and the words that follow it.
 _KINDS = {"OOM kill": "", "eviction": "", "rejected pod": "", "OOM event": " without a victim"}
 _SHORT_ID_LENGTH = 12
@@ -220,7 +221,10 @@ def explain_text(
     )
     if analysis.report.failures():
         return analysis
-    gaps = Report(unchecked=unchecked_exits(log, is_talos=is_talos or log.is_talos))
+    is_talos = is_talos or log.is_talos
+    gaps = Report(unchecked=unchecked_exits(log, is_talos=is_talos))
+    if log.starts_at_boot and gaps.is_conclusive and not is_talos:  # Talos has no journal.
+        gaps = Report(notes=[_PREVIOUS_BOOT])
     return evolve(analysis, report=analysis.report + gaps)
 
 

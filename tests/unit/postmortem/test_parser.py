@@ -193,3 +193,21 @@ def test_name_of_a_process_is_not_a_truncated_list() -> None:
     log = f"{prefix}{killed_line()}\n{prefix}oom-kill:constraint=CONSTRAINT_NONE,task={name},pid=7"
 
     assert parse_log(log).events
+
+
+@pytest.mark.parametrize(
+    ("before", "starts_at_boot"),
+    [
+        ("", True),
+        ("Dec 20 03:12:41 node kernel: Booting Linux on physical CPU 0x0\n", True),
+        ("Dec 20 03:02:00 node kernel: eth0: link up\n", False),
+        ("Dec 19 03:12:41 node kernel: eth0: link up\n", False),
+        ("Dec 20 01:00:00 node kernel: Linux version 6.12.9\n", False),
+    ],
+)
+def test_log_starts_at_boot_unless_it_has_the_previous_boot(
+    before: str, starts_at_boot: bool
+) -> None:
+    log = parse_log(f"{before}Dec 20 03:12:41 node kernel: Linux version 6.12.9\n")
+
+    assert log.starts_at_boot is starts_at_boot
