@@ -14,6 +14,8 @@ from memqos.postmortem.events import OOMEvent
 
 # Without one of these Mem-Info counters, the remainder would include known memory.
 _REQUIRED_COUNTERS = {"active_anon", "active_file", "slab_unreclaimable", "shmem", "free", "RAM"}
+# A complete task table lists at least this share of the anonymous memory.
+_LISTED_SHARE = 0.9
 
 
 class MemoryKind(StrEnum):
@@ -80,6 +82,8 @@ class MemoryAccount:
         victim: The victim's entry in `consumers`, or else its size in the "Killed process" line.
             None if the log has neither.
         mapped_bytes: The page cache and shared memory that any process maps; 0 if not logged.
+        group_bytes: The anonymous memory of the processes that a group kill ended, with each
+            shared page counted once; 0 for a single victim, or if the log does not show it.
     """
 
     total_bytes: int | None
@@ -87,6 +91,7 @@ class MemoryAccount:
     consumers: tuple[Consumer, ...]
     victim: Consumer | None
     mapped_bytes: int = 0
+    group_bytes: int = 0
 
     def size_of(self, *kinds: MemoryKind) -> int:
         """Return the combined size of some kinds of memory, in bytes."""
@@ -132,7 +137,24 @@ def account_memory(event: OOMEvent) -> MemoryAccount:
         consumers=consumers,
         victim=victim,
         mapped_bytes=mapped,
+        group_bytes=_group_bytes(event, breakdown.get(MemoryKind.ANON, 0), page_size),
     )
+
+
+def _group_bytes(event: OOMEvent, anon_bytes: int, page_size: int) -> int:
+    """Add up the victims, but to no more than the other tasks leave of the anonymous memory."""
+    killed = {process.pid: process.anon_bytes or 0 for process in event.processes}
+    listed = sum(task.rss_pages for task in event.tasks) * page_size
+    # The table omits the tasks that cannot use the NUMA nodes that were full.
+    is_complete = event.numa_nodes is None and listed >= _LISTED_SHARE * anon_bytes > 0
+    if not (event.is_group and len(killed) > 1 and is_complete):
+        return 0
+    others = page_size * sum(
+        task.rss_pages if task.anon_pages is None else task.anon_pages
+        for task in event.tasks
+        if task.pid not in killed
+    )
+    return max(*killed.values(), min(sum(killed.values()), anon_bytes - others))
 
 
 def _cgroup_breakdown(stats: Mapping[str, int]) -> dict[MemoryKind, int]:

@@ -126,7 +126,14 @@ class Incident:
         if not self.is_shared:
             return 0
         request = to_bytes(pod_request(self.manifest)) if self.manifest else 0
-        return max(0, sum(process.rss_bytes for process in event.processes) - request)
+        usage = self.memory.group_bytes or sum(process.rss_bytes for process in event.processes)
+        return max(0, usage - request)
+
+    @property
+    def victim_bytes(self) -> int:
+        """The least anonymous memory that the killed processes had, or 0 if it is unknown."""
+        victim = self.event.victim
+        return self.memory.group_bytes or (victim.anon_bytes if victim else None) or 0
 
     @property
     def is_own_limit(self) -> bool:

@@ -338,7 +338,8 @@ def _bystander(incident: Incident) -> Finding | None:
     if own is None or largest is None or incident.cause is KillCause.CONTAINER_LIMIT:
         return None
     is_same_container = not incident.is_shared and largest.oom_score_adj == own.oom_score_adj
-    if is_same_container or _private_bytes(incident, largest) < _BYSTANDER_RATIO * own.size_bytes:
+    size = max(own.size_bytes, incident.memory.group_bytes)
+    if is_same_container or _private_bytes(incident, largest) < _BYSTANDER_RATIO * size:
         return None
     advice = remedies.limit_other_process(incident, largest.name, largest.oom_score_adj)
     is_spared = _was_spared_by_score(largest, own)
@@ -400,11 +401,14 @@ def _victim_filled_node(incident: Incident) -> Finding | None:
     own = incident.memory.victim
     if own is None or not incident.is_shared or _bystander_by_next_kill(incident):
         return None
-    advice = remedies.resize(incident)
-    if share := incident.memory.share(own.size_bytes):
+    advice, group = remedies.resize(incident), _blamed_group_bytes(incident)
+    if share := incident.memory.share(group or own.size_bytes):
         if incident.cause is KillCause.PODS_LIMIT and share <= CERTAIN_SHARE:
             # A higher request for the victim alone would move the kill to the next pod.
             advice = remedies.reduce_overcommitment(incident)
+        if group:
+            holder = f"The {len(incident.event.processes)} processes of {incident.subject}"
+            return _by_share(incident, rules.PROCESS_MEMORY, group, holder, advice)
         return _by_process(incident, rules.PROCESS_MEMORY, own, advice)
     if _private_bytes(incident, own) < _LARGE_PROCESS_BYTES:
         return None
@@ -415,6 +419,15 @@ def _victim_filled_node(incident: Incident) -> Finding | None:
         advice,
         certain=False,
     )
+
+
+def _blamed_group_bytes(incident: Incident) -> int:
+    """Return the size of a killed group if it explains a shortage better than one process."""
+    memory = incident.memory
+    own = memory.share(_private_bytes(incident, memory.victim)) if memory.victim else 0
+    group = memory.share(memory.group_bytes)
+    is_better = any(own <= share < group for share in (POSSIBLE_SHARE, CERTAIN_SHARE))
+    return memory.group_bytes if incident.is_shared and is_better else 0
 
 
 def _other_filled_node(incident: Incident) -> Finding | None:
@@ -483,7 +496,8 @@ def _group_kill(incident: Incident, cause: Finding) -> Finding | None:
     if not event.is_group or incident.pod is None or len(event.processes) < 2:
         return None
     processes = counted(len(event.processes), "process")
-    may_be_one_process = cause.rule in (rules.PROCESS_MEMORY, rules.UNDETERMINED)
+    may_be_processes = cause.rule in (rules.PROCESS_MEMORY, rules.UNDETERMINED)
+    may_be_one_process = may_be_processes and not _blamed_group_bytes(incident)
     return diagnosis(
         rules.GROUP_KILL,
         f"The kernel killed the whole container ({processes}), because memory.oom.group is set.",
@@ -543,7 +557,8 @@ def explain_victim_choice(incident: Incident) -> str | None:
     if own is None or (_overcommitted(incident) and own == memory.consumers[0]):
         return None
     # The victim's group must be small even if its processes share nothing.
-    is_small = memory.total_bytes and memory.share(own.count * own.size_bytes) <= POSSIBLE_SHARE
+    size = max(own.count * own.size_bytes, memory.group_bytes)
+    is_small = memory.total_bytes and memory.share(size) <= POSSIBLE_SHARE
     is_minor = incident.is_shared and is_small and incident.event.numa_nodes is None
     if not (is_minor or _bystander(incident) or _bystander_by_next_kill(incident)):
         return None

@@ -266,10 +266,8 @@ def reduce_overcommitment(incident: Incident) -> Advice:
 
 def usage_above_request(incident: Incident) -> int | None:
     """Return the victim's anonymous memory in bytes, if that alone exceeded its pod's request."""
-    pod, victim = incident.manifest, incident.event.victim
-    if pod is None or victim is None or victim.anon_bytes is None:
-        return None
-    return victim.anon_bytes if victim.anon_bytes > to_bytes(pod_request(pod)) else None
+    pod, usage = incident.manifest, incident.victim_bytes
+    return usage if pod and usage > to_bytes(pod_request(pod)) else None
 
 
 def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None) -> Advice:

@@ -687,3 +687,25 @@ def test_group_kill_includes_the_kills_of_the_next_five_seconds(
     log += log_text([killed_line(8)], f"[ {1 + seconds}.0] ")
 
     assert [pids(kill) for kill in explain_text(log).events] == groups
+
+
+@pytest.mark.parametrize(
+    ("others", "victim_mib", "causes"),
+    [
+        ([("db", 2600)], 5000, ["process-memory"]),
+        ([("db", 1900)] * 3, 1900, ["overcommitted"]),
+        ([("db", 1900)] * 5, 1000, ["overcommitted"]),
+        ([], 1000, ["undetermined"]),
+    ],
+    ids=["beside-a-larger-process", "shared-pages", "others-share-too", "incomplete-table"],
+)
+def test_group_kill_is_judged_by_the_whole_container(
+    others: list[tuple[str, int]], victim_mib: int, causes: list[str]
+) -> None:
+    report = node_report(1000, [*[("job", 1000)] * 4, *others], active_anon=7600)
+    jobs = [killed_line(pid, "job", 1000, by_limit=False) for pid in range(9, 13)]
+
+    (kill,) = explain(*report, group_line(), *jobs)
+
+    assert kill.victim_bytes == victim_mib << 20
+    assert [item.code for item in kill.diagnoses] == [*causes, "group-kill"]
