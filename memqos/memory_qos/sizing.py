@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from attrs import evolve, frozen
 
@@ -32,6 +33,13 @@ _MIB = 1 << 20
 _HIGH_HEAP_PERCENT = 90
 
 
+class Peak(NamedTuple):
+    """A workload's usage at another event. It is not certain if only the program is the same."""
+
+    size_bytes: int
+    is_certain: bool
+
+
 @frozen(kw_only=True)
 class ReachedLimit:
     """A memory limit that a workload reached. Unknown values are None.
@@ -46,6 +54,7 @@ class ReachedLimit:
         unnamed: How to describe the container if its name is unknown.
         setting: Where the limit is set, if that is not a pod spec.
         node_bytes: The most memory that the node can give to the workload.
+        peak: The workload's recorded usage, if twice the limit would not hold it.
     """
 
     size_bytes: int | None
@@ -57,6 +66,7 @@ class ReachedLimit:
     unnamed: str = "the container"
     setting: str | None = None
     node_bytes: int | None = None
+    peak: Peak | None = None
 
     @property
     def target(self) -> Pod | str | None:
@@ -115,7 +125,7 @@ class ReachedLimit:
 
 
 def double_limit(limit: ReachedLimit) -> Advice:
-    """Advise twice the limit that was reached, unless the node cannot hold it.
+    """Advise twice the limit that was reached, unless that is too little or does not fit.
 
     The explanation starts with an imperative, so that `only_if` can add a condition. The advice
     has an edit if the names of the pod and the container are known.
@@ -127,11 +137,13 @@ def double_limit(limit: ReachedLimit) -> Advice:
             "another container. An ephemeral container cannot have its own limit, and shares "
             "the memory of its pod.",
         )
-    size = _doubled_bytes(limit)
+    current = limit.pod_level_bytes if limit.edits_pod_level else limit.container_bytes
+    if limit.peak and current < limit.peak.size_bytes:
+        return _raise_limit(limit, _leak_or_need(limit.field, limit.peak), None)
+    size = doubled_bytes(limit)
     if size is None:
         amount = " to twice its value, as a starting point" if limit.size_bytes is None else ""
         return _raise_limit(limit, f"Raise {limit.field}{amount}.", None)
-    current = limit.pod_level_bytes if limit.edits_pod_level else limit.container_bytes
     if current >= size:
         return fix(
             f"Check whether the problem continues, because {limit.field} has already been raised "
@@ -188,7 +200,23 @@ def only_if(condition: str, advice: Advice) -> Advice:
     return evolve(advice, explanation=f"{condition}, {text[:1].lower()}{text[1:]}")
 
 
-def _doubled_bytes(limit: ReachedLimit) -> int | None:
+def _leak_or_need(field: str, peak: Peak) -> str:
+    usage = format_bytes(peak.size_bytes)
+    if peak.is_certain:
+        return (
+            "Look for a memory leak, and keep the limit if you find one. This workload has "
+            f"already used {usage}, so it either leaks or needs at least that much. If it needs "
+            f"that much, raise {field} accordingly, on a node that has room."
+        )
+    return (
+        f"Check whether an earlier pod that used {usage} belonged to this workload. That pod's "
+        "name is unknown, and only its program matches. If it did, the workload either leaks or "
+        "needs at least that much, so keep the limit until you have ruled out a leak. If it did "
+        f"not, double {field}."
+    )
+
+
+def doubled_bytes(limit: ReachedLimit) -> int | None:
     """Return the new limit in whole MiB, or None if the old one is unknown or implausible."""
     size = limit.size_bytes
     if size is None or not _MIB <= size < MAX_INT64 // 4:

@@ -13,6 +13,7 @@ from memqos.findings import Finding, Rule
 from memqos.kubelet.reservation_advice import KubeletSetup
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, pod_request, to_bytes
+from memqos.memory_qos.sizing import Peak
 from memqos.postmortem.accounting import MemoryAccount
 from memqos.postmortem.events import KillCause, OOMEvent, recorded_bytes
 from memqos.qos import QOSClass
@@ -85,6 +86,7 @@ class Incident:
         min_equals_max: See `explain_text`.
         names_container: Whether advice includes the container's name and the size of its limit.
         is_blamed: Whether the advice for another event is to limit the victim's program.
+        peak: See `ReachedLimit`.
     """
 
     event: OOMEvent
@@ -101,6 +103,7 @@ class Incident:
     min_equals_max: Mapping[str, Advice | None] = field(factory=dict)
     names_container: bool = True
     is_blamed: bool = False
+    peak: Peak | None = None
 
     @property
     def is_shared(self) -> bool:

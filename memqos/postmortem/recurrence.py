@@ -1,8 +1,9 @@
-"""Recognize kills that repeat, either at a higher limit or in one new pod after another."""
+"""Recognize kills that repeat, either at a new limit or in one new pod after another."""
 
 from __future__ import annotations
 
-from collections import defaultdict
+import math
+from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple, TypeVar
 
@@ -11,9 +12,10 @@ from attrs import evolve
 from memqos.findings import Finding
 from memqos.formats.timestamps import parse_log_time
 from memqos.manifests.owners import workload_name
-from memqos.memory_qos.sizing import only_if
-from memqos.postmortem.events import KillCause
+from memqos.memory_qos.sizing import Peak, doubled_bytes, only_if
+from memqos.postmortem.events import KillCause, recorded_bytes
 from memqos.postmortem.incident import Incident
+from memqos.postmortem.remedies import reached_limit
 from memqos.quantity import format_bytes
 
 
@@ -29,6 +31,14 @@ class KillsAtLimit(NamedTuple):
 
     limit_bytes: int
     kills: dict[int, Incident]
+
+
+class _User(NamedTuple):
+    """What used memory. The program stands in for a name that the input does not show."""
+
+    workload: str | None = None
+    container: str | None = None
+    program: str | None = None
 
 
 class _Span(NamedTuple):
@@ -50,11 +60,62 @@ def find_rising_limits(
         event, limit = kill.event, kill.event.limit_bytes
         if limit and kill.is_own_limit and (event.victim or parse_log_time(event.when)):
             stages = by_process[event.victim.name if event.victim else ""]
-            workload = kill.owner or (kill.pod_name and workload_name(kill.pod_name))
-            stages.setdefault((workload, limit), KillsAtLimit(limit, {})).kills[index] = kill
+            key = _workload(kill), limit
+            stages.setdefault(key, KillsAtLimit(limit, {})).kills[index] = kill
     spans = _spans(kills)
     for stages in by_process.values():
         yield from (item for item in _histories(list(stages.values()), spans) if len(item) > 1)
+
+
+def _workload(kill: Incident) -> str | None:
+    return kill.owner or (kill.pod_name and workload_name(kill.pod_name))
+
+
+def add_peaks(kills: Sequence[Incident]) -> list[Incident]:
+    """Give each kill at a pod's own limit the earlier usage that twice the limit cannot hold."""
+    times = _times({index: kill for index, kill in enumerate(kills) if kill.event.victim})
+
+    def order(index: int) -> float:
+        # A status has another clock than the kernel, so any usage may have preceded its kill.
+        return times.get(index, -math.inf if kills[index].event.eviction else math.inf)
+
+    peaks: Counter[_User] = Counter()
+    result = list(kills)
+    for index in sorted(range(len(kills)), key=order):
+        kill = kills[index]
+        if kill.is_own_limit and (peak := _find_peak(kill, peaks)):
+            result[index] = evolve(kill, peak=peak)
+        for user, size in _usages(kill):
+            peaks[user] = max(peaks[user], size)
+    return result
+
+
+def _usages(kill: Incident) -> Iterator[tuple[_User, int]]:
+    """Yield the bytes that an event shows a pod's containers to have used."""
+    event, workload = kill.event, _workload(kill) or kill.pod
+    if event.eviction and kill.is_node_shortage:
+        for item in event.eviction.containers:
+            yield _User(workload, container=item.name), recorded_bytes(item.usage)
+    elif kill.pod and event.victim:
+        if kill.has_container_name:
+            yield _User(workload, container=kill.container), kill.victim_bytes
+        else:
+            yield _User(workload, program=event.victim.name), kill.victim_bytes
+        # A kill at another limit is more likely that of another workload.
+        if kill.pod_name is None and kill.is_shared:
+            yield _User(program=event.victim.name), kill.victim_bytes
+
+
+def _find_peak(kill: Incident, peaks: Counter[_User]) -> Peak | None:
+    limit, workload = reached_limit(kill), _workload(kill) or kill.pod
+    program = kill.event.victim.name if kill.event.victim else None
+    same = _User(workload, container=limit.container), _User(workload, program=program)
+    candidates = (
+        Peak(max(peaks[user] for user in same), is_certain=True),
+        Peak(peaks[_User(program=program)], is_certain=False),
+    )
+    doubled = doubled_bytes(limit) or math.inf
+    return next((peak for peak in candidates if peak.size_bytes > doubled), None)
 
 
 def _spans(kills: Sequence[Incident]) -> dict[str | None, _Span]:
@@ -149,16 +210,17 @@ def as_possible_leak(cause: Finding, kill: Incident, earlier: KillsAtLimit) -> F
     subject = "The workload was"
     if old.pod_name is None and old.pod != kill.pod:
         subject = "An earlier pod ran the same program, so the workload was probably"
+    advice = only_if(
+        "Check whether the memory usage keeps growing. If it does, a higher limit will only "
+        "delay the next kill. If the usage levels off",
+        cause.advice,
+    )
     return evolve(
         cause,
         message=f"{cause.message} {subject} killed at a limit of "
         f"{format_bytes(earlier.limit_bytes)} and again at "
         f"{format_bytes(kill.event.limit_bytes or 0)}. It might have a memory leak.",
-        advice=only_if(
-            "Check whether the memory usage keeps growing. If it does, a higher limit will only "
-            "delay the next kill. If the usage levels off",
-            cause.advice,
-        ),
+        advice=cause.advice if kill.peak else advice,
         evidence={**cause.evidence, "earlier_limit_bytes": earlier.limit_bytes},
     )
 

@@ -402,6 +402,7 @@ def reached_limit(incident: Incident) -> ReachedLimit:
         unnamed=unnamed,
         setting=control_plane_limit(manifest) if incident.pod else "the limit",
         node_bytes=incident.node.allocatable_bytes,
+        peak=incident.peak,
     )
 
 

@@ -48,7 +48,7 @@ from memqos.postmortem.pod_statuses import (
     name_likely_victims,
     nodes_of_log,
 )
-from memqos.postmortem.recurrence import as_possible_leak, find_rising_limits
+from memqos.postmortem.recurrence import add_peaks, as_possible_leak, find_rising_limits
 from memqos.postmortem.status_rules import describe_termination
 from memqos.postmortem.summaries import summarize
 from memqos.postmortem.talos_memory import fired_on_node_pressure
@@ -254,7 +254,7 @@ def explain_log(
             evolve(item, is_unlisted=bool(item.pod) and not _has_pod_name(item))
             for item in incidents
         ]
-    incidents = _mark_blamed(incidents)
+    incidents = add_peaks(_mark_blamed(incidents))
     reports = list(map(_diagnose, incidents))
     keyed = _with_group_keys(list(map(_explain, incidents, reports)))
     explanations = tuple(explanation for _, explanation in keyed)

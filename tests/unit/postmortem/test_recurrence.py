@@ -10,7 +10,7 @@ from memqos.postmortem.incident import UNKNOWN_NODE, KnownNode
 from memqos.postmortem.parser import parse_log
 from memqos.postmortem.recurrence import find_series
 from memqos.postmortem.report import OOMAnalysis, explain_log, explain_text
-from tests.support.oom_logs import ID, MIB, POD, UID, cgroup_report, log_text
+from tests.support.oom_logs import ID, MIB, POD, UID, cgroup_report, log_text, node_report
 
 
 Kills = Iterable[tuple[int, str, int]]
@@ -154,3 +154,33 @@ def test_workloads_with_the_same_program_and_limit_each_get_their_edit(
     findings = analyze([(10, A, 64), (20, B, 64)], node).report.findings
 
     assert [item.advice.edits[0].target for item in findings] == targets
+
+
+REPLICAS = {A: "a/web-x2x7k", B: "a/web-b4b9z"}
+
+
+@pytest.mark.parametrize(
+    ("later", "pod_names", "is_certain"),
+    [
+        (kernel_log([(20, B, 128)]), REPLICAS, True),
+        (kernel_log([(20, A, 128)]), {}, True),
+        (kernel_log([(20, B, 128)]), {}, False),
+        (kernel_log([(20, C, 64), (30, B, 128)]), {}, False),
+        (kernel_log([(20, B, 1000)]), REPLICAS, None),
+        (kernel_log([(20, B, 128)]), {A: "a/db", B: "a/web"}, None),
+        (kernel_log([(20, B, 128)], "proxy"), REPLICAS, None),
+        (kernel_log([(5, B, 128)]), {}, None),
+    ],
+    ids=["replica", "resized", "unnamed", "rising", "fits", "other", "sidecar", "before"],
+)
+def test_limit_is_not_doubled_below_the_earlier_usage_of_its_workload(
+    later: str, pod_names: dict[str, str], is_certain: bool | None
+) -> None:
+    log = parse_log(log_text(node_report(2000), "[   10.000000] ").replace(UID, A) + later)
+    node = KnownNode(pod_names=pod_names)
+
+    analysis = explain_log(log, None, source="-", is_talos=False, min_equals_max=None, node=node)
+
+    kill = analysis.events[-1]
+    assert kill.peak == (None if is_certain is None else (2000 * MIB, is_certain))
+    assert ("2.0Gi" in kill.diagnoses[0].advice.explanation) is (is_certain is not None)
