@@ -96,6 +96,7 @@ def analyze_kills(
     from memqos.postmortem.incident import KnownNode  # noqa: PLC0415
     from memqos.postmortem.parser import ParsedLog  # noqa: PLC0415
     from memqos.postmortem.pod_statuses import add_statuses  # noqa: PLC0415
+    from memqos.postmortem.rejections import find_rejections  # noqa: PLC0415
     from memqos.postmortem.report import explain_log  # noqa: PLC0415
 
     log = records.log or ParsedLog((), 0)
@@ -120,6 +121,8 @@ def analyze_kills(
         min_equals_max=min_equals_max(audit) if audit else None,
         node=known,
     )
+    rejections = find_rejections(own, objects, may_be_static=known.kubelet.may_be_static)
+    analysis = evolve(analysis, node_findings=(*analysis.node_findings, *rejections))
     if tree is None:
         return analysis, None, gaps
     uids = logged.pods if records.has_pod_logs else None

@@ -93,6 +93,14 @@ def nodes_by_address(documents: Iterable[Mapping[str, Any]]) -> Iterator[tuple[s
             yield address, node
 
 
+def status_messages(documents: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str, str]]:
+    """Yield the ``namespace/name``, reason and message of each pod whose status has a reason."""
+    for item in _items(documents):
+        status, pod = _mapping(item, "status"), _pod_reference(_mapping(item, "metadata"))
+        if pod and (reason := _text(status, "reason")):
+            yield pod, reason, _text(status, "message")
+
+
 def _items(documents: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
     for document in documents:
         yield from _mappings(document, "items") or [document]

@@ -84,7 +84,7 @@ class OOMAnalysis:
     Attributes:
         events: Every event, oldest first, including those that found no victim.
         groups: The events by workload and cause, most frequent first.
-        node_findings: The problems of a node's OOM handler that no single event shows.
+        node_findings: The problems of a node or its OOM handler that no single event shows.
         exits: The containers that exited with code 137 without an OOM event, as information.
         report: `node_findings`, `exits` and the causes of each group. The main cause is an error,
             so the status is OK only for a log without events.

@@ -264,6 +264,18 @@ EVICTION = CAUSES.add(
     correction="`requests.memory` at the pod's real usage",
     source="https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/",
 )
+NUMA_REJECTION = CAUSES.add(
+    "numa-rejection",
+    severity=Severity.WARNING,
+    summary="kubelet rejected a pod that did not fit on the NUMA nodes.",
+    cause="The scheduler does not know the free memory of each NUMA node, so it can choose a node "
+    "that cannot pin the pod. Only `memqos doctor` reports this finding.",
+    fix="If the pod still does not fit, make it smaller or run it on another node. This warning "
+    "remains until the rejected pods are deleted.",
+    example="`Allocate failed due to [memorymanager] failed to get the default NUMA affinity`",
+    correction="a size that `memqos reserve-memory --pod-size` accepts",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",
+)
 EXIT_137 = CAUSES.add(
     "exit-137",
     severity=Severity.INFO,
