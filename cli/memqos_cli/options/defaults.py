@@ -42,6 +42,7 @@ PRESETS = (
     "source-dir",
     "talos-version",
 )
+_LIST_PRESETS = ("fail-on", "kubelet-config")
 _PATH_PRESETS = ("baseline", "config", "kubelet-config", "node-file", "source-dir")
 _PLUGIN_PRESETS = ("config", "output", "source-dir", "talos-version")
 
@@ -266,7 +267,7 @@ def _parse_value(name: str, value: object) -> object:
         raise InputError(f"{name!r} is not a setting; {hint}", path=path)
     if isinstance(value, float):  # YAML parses 1.30 as 1.3
         raise InputError("expected a string, got a number; quote the value", path=path)
-    if isinstance(value, list):
+    if isinstance(value, list) and name in _LIST_PRESETS:
         text: str | list[str] = list(fields.strings(value, path))
     else:
         text = str(value) if isinstance(value, int) else fields.string(value, path)
