@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
@@ -14,13 +15,15 @@ from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats import fields
 from memqos.manifests.pod import Pod, object_path
-from memqos.rules.manifests import INVALID_IGNORE
+from memqos.rules.manifests import INVALID_IGNORE, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 
 
 #: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.
 FindingKey = tuple[Optional[str], ...]
 Baseline = Mapping[FindingKey, Collection[str]]
-_KEY_FIELDS = ("code", "pod", "container", "path", "file")
+_KEY_FIELDS = ("code", "pod", "container", "path", "file", "field")
+# One container can break these rules in several fields. Other rules do not always name a field.
+_CODES_BY_FIELD = (INVALID_WORKLOAD.code, UNKNOWN_RESOURCES_FIELD.code)
 _UNUSED = "a suppression matches no finding"
 _IGNORED = "findings were ignored"
 
@@ -289,7 +292,8 @@ def _parse_keys(item: object, path: str) -> Iterator[FindingKey]:
     If the finding becomes more severe, it matches no key and is reported again.
     """
     finding = dict(fields.mapping(item, path))
-    finding["file"] = fields.mapping(finding.get("evidence"), f"{path}.evidence").get("file")
+    evidence = fields.mapping(finding.get("evidence"), f"{path}.evidence")
+    finding.update(file=evidence.get("file"), field=evidence.get("field"))
     values = (
         None if finding.get(name) is None else fields.string(finding[name], f"{path}.{name}")
         for name in _KEY_FIELDS
@@ -317,14 +321,22 @@ def _matching_keys(finding: Finding, baseline: Baseline) -> Iterator[FindingKey]
 
 def _key(finding: Finding) -> FindingKey:
     subject = (finding.pod, finding.container, finding.path, finding.file)
-    return (finding.severity, *_identity(finding.code, *subject))
+    return (finding.severity, *_identity(finding.code, *subject, finding.evidence.get("field")))
 
 
 def _identity(
-    code: str | None, pod: str | None, container: str | None, path: str | None, file: str | None
+    code: str | None,
+    pod: str | None,
+    container: str | None,
+    path: str | None,
+    file: str | None,
+    field: str | None,
 ) -> FindingKey:
+    # A list index changes when containers are reordered.
+    field = re.sub(r"\[\d+\]", "", field) if field and code in _CODES_BY_FIELD else None
     # The path identifies a cgroup. Whether its names are known depends on the inputs of a run.
-    return (code, None, None, path, file) if path else (code, pod, container, None, file)
+    subject = (None, None, path) if path else (pod, container, None)
+    return (code, *subject, file, field)
 
 
 def _matching_rule(finding: Finding, label: str, suppressions: Suppressions) -> IgnoreRule | None:
