@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
@@ -55,6 +56,7 @@ class Inventory:
     excluded_inputs: set[str] = Factory(set)
     _excluded: set[str] = Factory(set)  # absolute paths, with the directories of excluded charts
     _names: dict[str, str] = Factory(dict)  # the name that a file is reported under, by real path
+    _outside_tests: set[str] = Factory(set)  # real paths; see `is_for_unit_tests`
 
     def search(self, top: str, ledger: Ledger) -> Iterator[Kustomization]:
         """Add the content of a directory, and record in `ledger` what is skipped or unreadable.
@@ -64,10 +66,10 @@ class Inventory:
         """
         root = repository_root(top)
         loader = KustomizationLoader(root)
-        # Each directory, and whether it is one of the parts of a chart or below one.
-        pending = [(os.path.normpath(top), False)]
+        # Each directory, and whether it is in the parts of a chart, or in its unit tests.
+        pending = [(os.path.normpath(top), False, False)]
         while pending:
-            directory, in_chart = pending.pop()
+            directory, in_chart, in_tests = pending.pop()
             try:
                 entries = {entry.name: entry for entry in os.scandir(directory)}
             except OSError as error:
@@ -82,11 +84,12 @@ class Inventory:
                 self._add_chart(directory, root, ledger)
             if markers.intersection(KUSTOMIZATIONS) and not in_chart:
                 yield from self._add_kustomization(loader.load(directory))
-            subdirectories: list[tuple[str, bool]] = []
+            subdirectories: list[tuple[str, bool, bool]] = []
             for name, entry in sorted(entries.items()):
                 path = os.path.normpath(entry.path)
                 is_directory = entry.is_dir(follow_symlinks=False)
                 is_part = in_chart or (CHART_FILE in markers and name in CHART_PARTS)
+                is_test = _is_unit_test_directory(path) if CHART_FILE in markers else in_tests
                 if name == ".git":
                     continue
                 if self._is_excluded(path):
@@ -94,13 +97,15 @@ class Inventory:
                     self._excluded.add(os.path.abspath(path))
                 elif is_directory and (name.startswith(".") or name in SKIPPED_DIRECTORIES):
                     charts = self._listed_charts(path, root, ledger)
-                    subdirectories += ((chart, is_part) for chart in charts)
+                    subdirectories += ((chart, is_part, False) for chart in charts)
                 elif is_directory:
-                    subdirectories.append((path, is_part))
+                    subdirectories.append((path, is_part, is_test))
                 elif entry.is_symlink() and os.path.isdir(path):
                     ledger.record(path, Fate.DIRECTORY_LINK)
                 elif name.endswith(EXTENSIONS) or (is_part and name in KUSTOMIZATIONS):
                     (self.chart_parts if is_part else self.files)[path] = root
+                    if not is_test:
+                        self._outside_tests.add(os.path.realpath(path))
                 elif name not in KUSTOMIZATIONS and not is_part:
                     ledger.omissions.files.append(path)
             pending += reversed(subdirectories)
@@ -114,6 +119,10 @@ class Inventory:
     def is_left_out(self, file: str) -> bool:
         """Return whether a file is excluded, or is in a directory that the search excluded."""
         return self._is_excluded(file) or is_below(os.path.abspath(file), self._excluded)
+
+    def is_for_unit_tests(self, file: str) -> bool:
+        """Return whether one of `files` was found only among a chart's helm-unittest suites."""
+        return os.path.realpath(file) not in self._outside_tests
 
     @property
     def template_directories(self) -> set[str]:
@@ -153,6 +162,7 @@ class Inventory:
         is_subchart = chart.parent is not None and chart.parent.file in self.chart_parts
         charts = self.subcharts if is_subchart and not listed else self.charts
         for values in listed[0] if listed else [()]:
+            self._outside_tests.update(map(os.path.realpath, values))
             if (variant := Chart(directory, root, values)) not in charts:
                 charts.append(variant)
 
@@ -180,3 +190,10 @@ class Inventory:
             else fnmatchcase(os.path.basename(path), pattern.rstrip("/"))
             for pattern in self.exclude
         )
+
+
+def _is_unit_test_directory(path: str) -> bool:
+    """Return whether helm-unittest finds its suites in this entry of a chart's directory."""
+    return os.path.basename(path) == "tests" and any(
+        glob.iglob(f"{glob.escape(path)}/*_test.yaml")
+    )

@@ -232,7 +232,7 @@ class Scan:
             if is_object and role is FileRole.UNLISTED and is_leftover_patch(entry.document.data):
                 self.ledger.record(file, Fate.UNUSED_PATCH)
                 yield entry._replace(role=Role.AMOUNTS)
-            else:
+            elif is_object or not self.inventory.is_for_unit_tests(file):  # Tests make up sizes.
                 yield entry
 
     def _read_amounts(self, accounted: Container[str]) -> None:
