@@ -25,7 +25,7 @@ from memqos.manifests.chart import is_named_after
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import Workload
-from memqos.memory_qos.plan.pod_edits import edited_container
+from memqos.memory_qos.plan.pod_edits import container_to_edit
 
 
 _AMOUNT_FIELD = re.compile(r"resources\.(requests|limits)\.(cpu|memory)$")
@@ -80,7 +80,7 @@ class SourceMap:
         if finding.pod is None and config:
             return _locate_in_config(config, [*filter(None, [finding.setting]), *fields])
         # A pod-level finding points at the container that its fix changes.
-        container = finding.container or edited_container(finding.advice)
+        container = finding.container or container_to_edit(finding)
         amounts = _amount_fields([finding.evidence.get("field", ""), *fields])
         return self.locate_pod(finding.pod, container, amounts)
 

@@ -225,8 +225,13 @@ def _annotation(body: Mapping[str, object], path: str, name: str) -> str | None:
 
 
 def _lines(spec: Any, path: str, document: Document) -> dict[str, int]:
-    """Return the line of each container's resources in a validated PodSpec."""
+    """Return the line of each container's resources in a validated PodSpec.
+
+    The key "" has the line of the pod-level requests, if there are any.
+    """
     lines = {}
+    if fields.lookup(spec, "resources", "requests"):
+        lines[""] = document.locate(f"{path}.resources.requests") or document.line
     for key in ("initContainers", "containers", "ephemeralContainers"):
         for index, container in enumerate(spec.get(key) or ()):
             line = document.locate(f"{path}.{key}[{index}].resources")

@@ -31,7 +31,7 @@ from memqos.memory_qos.plan.pod_checks import (
     intended_bytes,
     node_wide_fix,
 )
-from memqos.memory_qos.plan.pod_edits import edited_container
+from memqos.memory_qos.plan.pod_edits import container_to_edit
 from memqos.qos import QOSClass
 from memqos.quantity import bytes_quantity, parse_quantity
 from memqos.rules.manifests import INVALID_EMBEDDED_YAML, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
@@ -184,7 +184,7 @@ class _Merger:
             if index is None or key not in rendered.amounts:
                 continue
             planned = self._planned[index]
-            if not planned.advice.edits or edited_container(planned.advice) != rendered.container:
+            if container_to_edit(planned) != rendered.container:
                 continue
             equal = [item for item in values if _texts(item).get(key) == _texts(rendered)[key]]
             problem, *candidates = (

@@ -24,7 +24,7 @@ from memqos.manifests.pod import (
 from memqos.memory_qos.advice import configure, list_resets
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan, PlannedCgroup
-from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
+from memqos.memory_qos.plan.pod_edits import apply_edit, edit_memory, memory_field, scale_requests
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
 from memqos.qos import ADVISED_RATIO, QOSClass, ReservationPolicy
@@ -145,17 +145,9 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
     schedulable = plan.allocatable.status
     if schedulable is None or request <= schedulable:
         return
-    declared = to_bytes(pod_request(pod, pod_level=plan.config.pod_level_resources))
-    device_memory = request - declared
-    overhead = to_bytes(pod.overhead.memory) + device_memory
-    advice = fix("Use a larger node.")
-    if overhead < schedulable:
-        factor = (schedulable - overhead) / (request - overhead)
-        explanation = (
-            "Lower the request to what the pod needs, or use a larger node. This edit shows the "
-            "upper bound for an empty node, not a recommended size."
-        )
-        advice = evolve(scale_requests(pod, explanation, factor), side_effects=(_FILLS_NODE,))
+    container, size = _largest_request(plan, pod)
+    advice = _lower_to_fit(plan, pod, container, size - (request - schedulable))
+    evidence = {"container": container.name} if container else {}
     yield Finding(
         rule=rules.REQUEST_ABOVE_ALLOCATABLE,
         cause=(pod.path, "requests.memory"),
@@ -164,6 +156,7 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
         "is allocatable after reservations, the eviction threshold, and hugepages are "
         "subtracted. The pod cannot be scheduled on this node.",
         pod=pod.path,
+        evidence=evidence,
         advice=advice,
     )
     absolute = plan.allocatable.absolute
@@ -176,8 +169,40 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
             f"{format_bytes(schedulable)} of the node's memory is allocatable.",
             predicate="would protect more memory than is allocatable",
             pod=pod.path,
+            evidence=evidence,
             advice=advice,
         )
+
+
+def _largest_request(plan: Plan, pod: Pod) -> tuple[Container | None, int]:
+    """Return the container with the largest request, or None for the pod level, and the bytes."""
+    own = to_bytes(pod.requests.memory) if pod.requests and plan.config.pod_level_resources else 0
+    # A pod-level request that equals the containers' total is usually the API server's default.
+    if own > to_bytes(largest_phase(pod.containers, requests=True)):
+        return None, own
+    container = max(pod.containers, key=lambda item: item.requests.memory or 0)
+    return container, to_bytes(container.requests.memory)
+
+
+def _lower_to_fit(plan: Plan, pod: Pod, largest: Container | None, size: int) -> Advice:
+    """Advise `size` bytes for the largest request, if it stays the largest and the pod fits."""
+    if size > 0:
+        advice = edit_memory(
+            pod,
+            "Lower the request to what the pod needs, or use a larger node. This edit shows the "
+            "upper bound for an empty node, not a recommended size.",
+            {memory_field(largest): size},
+            side_effects=[_FILLS_NODE],
+        )
+        edited = apply_edit(pod, advice.edits[0])
+        largest_after, _ = _largest_request(plan, edited)
+        if memory_field(largest_after) == memory_field(largest) and fits_node(plan, edited):
+            return advice
+    if not fits_node(plan, evolve(pod, containers=(), requests=None)):  # overhead and devices
+        return fix("Use a larger node.")
+    return edit_memory(
+        pod, "Lower the requests to what the containers need, or use a larger node."
+    )
 
 
 def _check_empty_resources(pod: Pod) -> Iterator[Finding]:

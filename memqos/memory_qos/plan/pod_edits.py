@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from attrs import evolve
 
 from memqos.advice import Advice, Edit, Step, fix
+from memqos.findings import Finding
 from memqos.manifests.owners import STATIC_POD
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, to_bytes
 from memqos.quantity import bytes_quantity, parse_quantity
@@ -31,11 +32,11 @@ def memory_field(container: Container | None, section: str = "requests") -> str:
     return f"{prefix}resources.{section}.memory"
 
 
-def edited_container(advice: Advice) -> str | None:
-    """Return the name of the container in the first field that a fix changes, if there is one."""
-    fields = (name for edit in advice.edits for name in edit.fields)
+def container_to_edit(finding: Finding) -> str | None:
+    """Return the container in the first field that a fix changes, or else in the evidence."""
+    fields = (name for edit in finding.advice.edits for name in edit.fields)
     match = re.match(r"(?:containers|initContainers)\[(.+?)\]", next(fields, ""))
-    return match[1] if match else None
+    return match[1] if match else finding.evidence.get("container")
 
 
 def edit_memory(

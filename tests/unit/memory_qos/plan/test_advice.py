@@ -173,15 +173,13 @@ def advised_values(code: str, workload: Any) -> list[object]:
 
 @pytest.mark.parametrize(
     ("large", "small", "expected"),
-    [("32Gi", "128m", []), ("32Gi", "512Ki", []), ("512Gi", "16Mi", ["1Mi"])],
+    [("32Gi", "128m", "16283Mi"), ("32Gi", "512Ki", "16283Mi"), ("512Gi", "16Mi", "16268Mi")],
 )
-def test_scaling_does_not_lower_a_request_below_one_mebibyte(
-    large: str, small: str, expected: list[str]
-) -> None:
+def test_oversized_pod_keeps_its_small_request(large: str, small: str, expected: str) -> None:
     workload = pod(resources(large), resources(small))
 
-    # 16284Mi is schedulable. The small container needs 1Mi, and the rest is rounded down.
-    assert advised_values("request-above-allocatable", workload) == ["16282Mi", *expected]
+    # 16284Mi is schedulable. What the small container leaves is rounded down.
+    assert advised_values("request-above-allocatable", workload) == [expected]
     assert check_fixes(TIERED, {"pods": [workload]})
 
 

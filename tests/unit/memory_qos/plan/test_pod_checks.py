@@ -123,3 +123,28 @@ def test_node_wide_fix_needs_protection_that_the_platform_can_turn_off(
     step = node_wide_fix(resolve_config(kubelet, minor_version=minor_version))
 
     assert (step is not None) is is_offered
+
+
+# The node has 16Gi, less the default eviction threshold of 100Mi, which leaves 16284Mi.
+@pytest.mark.parametrize(
+    ("workload", "container", "fields"),
+    [
+        (pod(resources("40Gi"), resources("64Mi")), "c0", {REQUEST: "16220Mi"}),
+        (pod(resources("40Gi"), initContainers=INIT), "c0", {REQUEST: "16284Mi"}),
+        (pod(resources("10Gi"), resources("12Gi")), "c1", {}),
+        (pod(resources("20Gi"), resources("30Gi")), "c1", {}),
+        (pod(*[resources("1Gi")] * 16, initContainers=INIT), "large", {}),
+        (
+            pod(resources("1Gi"), resources=resources("40Gi")),
+            None,
+            {"resources.requests.memory": "16284Mi"},
+        ),
+        (pod(resources("9Gi"), resources("9Gi"), resources=resources("40Gi")), None, {}),
+    ],
+)
+def test_oversized_pod_gets_an_edit_only_if_its_largest_request_can_make_it_fit(
+    workload: Any, container: str | None, fields: dict[str, str]
+) -> None:
+    finding = findings({}, workload)["request-above-allocatable"]
+
+    assert (finding.evidence.get("container"), edits(finding)) == (container, fields)
