@@ -111,10 +111,10 @@ class PlanChange:
 
 @frozen
 class FeatureChange:
-    """Throttling or protection before and after a change.
+    """Throttling, protection or hard eviction before and after a change.
 
     Attributes:
-        before: The current factor or policy, or None if the feature is off.
+        before: The current factor, policy or threshold, or None if the feature is off.
         after: The proposed one.
         when: The event that applies the change to running pods. None if nothing changes.
     """
@@ -132,18 +132,23 @@ class BehaviorChange:
         minor_versions: The kubelet minor version before and after the change.
         throttling: The change of ``memoryThrottlingFactor``.
         protection: The change of ``memoryReservationPolicy``.
+        eviction_threshold: The change of ``memory.available`` in ``evictionHard``, if there is
+            one. ``?`` is a threshold that the configuration does not show.
     """
 
     minor_versions: tuple[int, int]
     throttling: FeatureChange
     protection: FeatureChange
+    eviction_threshold: FeatureChange | None
 
     def to_dict(self) -> dict[str, Any]:
         """Convert the change to JSON."""
-        return {
-            "throttling": pick(self.throttling, "before after when"),
-            "protection": pick(self.protection, "before after when"),
+        changes = {
+            "throttling": self.throttling,
+            "protection": self.protection,
+            "evictionThreshold": self.eviction_threshold,
         }
+        return {name: pick(item, "before after when") for name, item in changes.items() if item}
 
 
 @frozen

@@ -14,6 +14,7 @@ from memqos._util import counted, parse_int
 from memqos.advice import Advice, Step, fix
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule
+from memqos.kubelet.config import eviction_threshold_bytes, unknown_reservations
 from memqos.kubelet.edits import edited_fields
 from memqos.memory_qos.advice import configure, list_resets, while_drained
 from memqos.memory_qos.model import (
@@ -25,12 +26,12 @@ from memqos.memory_qos.model import (
     PlanChange,
 )
 from memqos.memory_qos.updates import When, describe_event, update_event
-from memqos.quantity import format_bytes
+from memqos.quantity import MAX_INT64, format_bytes
 from memqos.rules import memory_qos as rules
 
 
 def behavior_change(old: Plan, new: Plan) -> BehaviorChange:
-    """Compare throttling and protection in two plans. The result does not depend on their pods."""
+    """Compare the effective settings of two plans. The result does not depend on their pods."""
     config = new.config
     (old_factor, old_policy), (factor, policy) = _behavior(old), _behavior(new)
     throttling = protection = None
@@ -44,11 +45,26 @@ def behavior_change(old: Plan, new: Plan) -> BehaviorChange:
         # kubelet ends the protection of all pods if it resets the values of kubepods.
         resets = config.is_beta or config.enabled
         protection = When.POD_RECREATE if policy else When.KUBELET_START if resets else When.NEVER
+    (old_threshold, old_size), (threshold, size) = _hard_threshold(old), _hard_threshold(new)
+    eviction = FeatureChange(old_threshold, threshold, When.KUBELET_START)
     return BehaviorChange(
         minor_versions=(old.config.minor_version, config.minor_version),
         throttling=FeatureChange(old_factor, factor, throttling),
         protection=FeatureChange(old_policy, policy, protection),
+        eviction_threshold=None if size == old_size else eviction,
     )
+
+
+def _hard_threshold(plan: Plan) -> tuple[str | None, int | None]:
+    """Return the hard eviction threshold as it is written, and a size to compare it by."""
+    kubelet = plan.config.kubelet
+    if "evictionHard" in unknown_reservations(kubelet):
+        return UNKNOWN, None
+    # Without a capacity, a percentage equals only the same percentage.
+    size = eviction_threshold_bytes(
+        kubelet.memory_available, plan.node.capacity_bytes or MAX_INT64
+    )
+    return kubelet.memory_available if size else None, size
 
 
 def _behavior(plan: Plan) -> tuple[float | None, str | None]:

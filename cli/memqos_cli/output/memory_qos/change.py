@@ -22,6 +22,7 @@ from memqos.memory_qos.updates import When
 from memqos.rules.memory_qos import NOTHING_PREVIEWED
 from memqos.versions import Feature, kubelet_has
 from memqos_cli.output.memory_qos.labels import size_cell
+from memqos_cli.output.memory_qos.preview import threshold_texts
 from memqos_cli.output.replicas import group_by, group_name
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
@@ -69,6 +70,9 @@ def settings_text(plan: Plan, behavior: BehaviorChange, summary: ChangeSummary) 
         rows.append((labels[name], _setting_cell(change.before), proposed, containers))
         if change.when:
             timing += f"The change to memory {name} takes effect {_APPLIES[change.when]}.\n"
+    if eviction := behavior.eviction_threshold:
+        rows.append(("hard eviction threshold", *threshold_texts(eviction), "the node"))
+        timing += "The change to the eviction threshold takes effect when kubelet starts.\n"
     text = table(("EFFECTIVE SETTING", "CURRENT", "PROPOSED", "AFFECTS"), rows) + timing
     if behavior.throttling.when and behavior.throttling.before == behavior.throttling.after:
         text += f"Only kubelet 1.{max(old, new)} also throttles BestEffort pods.\n"

@@ -6,7 +6,13 @@ from collections.abc import Sequence
 
 from memqos._util import counted
 from memqos.memory_qos.config import LEGACY_POLICY
-from memqos.memory_qos.model import BehaviorChange, ContainerUsage, FeatureChange, UsagePreview
+from memqos.memory_qos.model import (
+    UNKNOWN,
+    BehaviorChange,
+    ContainerUsage,
+    FeatureChange,
+    UsagePreview,
+)
 from memqos.memory_qos.plan.usage_checks import HEADROOM
 from memqos.memory_qos.updates import describe_event
 from memqos.quantity import format_bytes
@@ -20,16 +26,28 @@ _MAX_ROWS = 10
 
 
 def behavior_text(change: BehaviorChange, runtime: str | None = None, indent: int = 0) -> str:
-    """Format throttling and protection before and after a change, and when each takes effect."""
+    """Format the effective settings before and after a change, and when each takes effect."""
     old, new = change.minor_versions
     throttling, protection = change.throttling, change.protection
     factors = _factor_text(throttling.before, old), _factor_text(throttling.after, new)
     policies = _policy_text(protection.before), _policy_text(protection.after)
-    lines = (
+    lines = [
         f"Throttling {_change_text(throttling, *factors, runtime)}.",
         f"Protection {_change_text(protection, *policies, runtime)}.",
-    )
+    ]
+    if eviction := change.eviction_threshold:
+        before, after = threshold_texts(eviction)
+        lines.append(
+            f"The hard eviction threshold {_change_text(eviction, before, after, runtime)}."
+        )
     return "".join(paragraph(line, indent, hanging=2) for line in lines)
+
+
+def threshold_texts(change: FeatureChange) -> tuple[str, str]:
+    """Format the hard eviction threshold before and after a change."""
+    values = (change.before, change.after)
+    before, after = ("unknown" if value == UNKNOWN else str(value or "off") for value in values)
+    return before, after
 
 
 def _factor_text(factor: object, minor_version: int) -> str:
