@@ -77,7 +77,8 @@ class ManifestSet:
     @property
     def pod_node(self) -> str | None:
         """The node that all active pods run on. None if one has no node, or another node."""
-        names = {item.pod.node for item in self.definitions.values() if item.pod.active}
+        pods = (workload.pod for workload in self.definitions.values())
+        names = {pod.node for pod in pods if pod.active and not pod.is_new_and_unbound}
         return names.pop() if len(names) == 1 else None
 
     def narrowed_to(self, pods: Sequence[Pod]) -> ManifestSet:

@@ -132,6 +132,8 @@ class Pod:
         runtime_class: ``spec.runtimeClassName``.
         status_qos: ``status.qosClass``, which overrides the computed class.
         active: False if the pod has no cgroup, for example because it has terminated.
+        is_at_admission: Whether it has the status that a validating webhook sees: no scheduler
+            or kubelet has handled it, although it has a UID and the API server's defaults.
         is_being_deleted: Whether it has a ``deletionTimestamp``, so that its cgroups may be gone.
         critical: Whether the pod is static or has system priority. Such pods never swap.
         priority: ``spec.priority``, which the API server sets from the priority class.
@@ -169,6 +171,7 @@ class Pod:
     runtime_class: str | None = None
     status_qos: QOSClass | None = None
     active: bool = True
+    is_at_admission: bool = False
     is_being_deleted: bool = False
     critical: bool = False
     priority: int = 0
@@ -186,6 +189,11 @@ class Pod:
     def is_unscheduled(self) -> bool:
         """Whether the pod was created in a cluster, but has no node and therefore no cgroup."""
         return self.node is None and self.uid is not None and self.mirror_uid is None
+
+    @property
+    def is_new_and_unbound(self) -> bool:
+        """Whether the pod is at admission without a node. It is checked, but is on no node."""
+        return self.is_at_admission and self.is_unscheduled
 
     @property
     def path(self) -> str:

@@ -141,10 +141,19 @@ def _apply_status(pod: Pod, status: Mapping[str, object], path: str) -> Pod:
         containers=containers,
         dra=dra.get("", NO_DRA_MEMORY),
         status_qos=QOSClass(str(qos)) if qos in _QOS_CLASSES else None,
+        is_at_admission=_is_at_admission(status, path),
         runtime=_runtime(status, path),
         container_ids=tuple(running_ids),
         ended_ids=tuple(ended_ids),
     )
+
+
+def _is_at_admission(status: Mapping[str, object], path: str) -> bool:
+    """Return whether a status is still the one from the API server's ``PrepareForCreate``."""
+    if status.get("phase") != "Pending" or any(_container_statuses(status, path)):
+        return False
+    conditions = fields.items(status.get("conditions"), f"{path}.conditions")
+    return all(fields.lookup(item, "reason") == "SchedulingGated" for item in conditions)
 
 
 def _apply_resize(

@@ -364,8 +364,8 @@ class _Collector:
 
     def _needs_search(self, item: APIObject, workload: Workload, embeds_memory: bool) -> bool:
         """Return whether a workload can have a wrong amount. Searching every one is slow."""
-        if "uid" in item.metadata:  # It is in a cluster, and no file states its amounts.
-            return False
+        if "uid" in item.metadata and not workload.pod.is_at_admission:
+            return False  # It is in a cluster, and no file states its amounts.
         if self.source_files or workload.error or workload.unknown_fields:
             return True
         return embeds_memory or not has_type(item.kind) or _has_unusual_amount(workload.pod)

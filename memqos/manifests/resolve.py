@@ -94,7 +94,11 @@ def admit(
             count = workload.replicas if replicas else 1
             is_same = pod is workload.pod and count == workload.replicas
             workloads.append(workload if is_same else evolve(workload, pod=pod, replicas=count))
-    has_pods = any(workload.replicas for workload in workloads)
+    # In a cluster's pod list, a new pod must not hide that the named node has no pods.
+    pod_nodes = manifests.pod_nodes
+    has_pods = any(
+        item.replicas and not (pod_nodes and item.pod.is_new_and_unbound) for item in workloads
+    )
     has_content = has_pods or errors or any(not item.error for item in manifests.amounts)
     report = Report(
         findings=_findings(manifests.definitions, errors),
@@ -102,10 +106,10 @@ def admit(
         notes=(
             *_input_notes(manifests),
             *_left_out_notes(left_out, manifests.superseded),
-            *(_total_notes(manifests.pod_nodes) if has_totals and name is None else ()),
+            *(_total_notes(pod_nodes) if has_totals and name is None else ()),
             *map(Note, _admission_notes(manifests, runtime_classes)),
         ),
-        unchecked=() if has_content else [_no_pods(manifests.pod_nodes, name)],
+        unchecked=() if has_content else [_no_pods(pod_nodes, name)],
     )
     return Admitted(tuple(workloads), report, errors)
 
@@ -135,7 +139,7 @@ def _why_not_running(pod: Pod, node: str | None) -> str | None:
         return "finished, scaled to zero, or only for Windows"
     if pod.node is not None and node not in (None, pod.node):
         return f"bound to other nodes, not to {node}"
-    if node is not None and pod.is_unscheduled:
+    if node is not None and pod.is_unscheduled and not pod.is_at_admission:
         return "not scheduled on any node"
     return None
 

@@ -120,7 +120,7 @@ def pods_of_node(
 ) -> tuple[Pod, ...]:
     """Select the pods that run on the node that a cgroup tree came from.
 
-    If no pod is bound to any node, all pods are selected.
+    If no pod is bound to any node, all pods are selected, except for those at admission.
 
     Args:
         pods: The pods of one or more nodes.
@@ -129,7 +129,7 @@ def pods_of_node(
     """
     present = {item.uid for item in identities.values()}
     if not any(pod.node for pod in pods):
-        return tuple(pods)
+        return tuple(pod for pod in pods if pod.uid in present or not pod.is_new_and_unbound)
     node = node or node_of(pods, identities)
     pods = ignore_false_mirrors(pods, node)
     return tuple(pod for pod in pods if pod.uid in present or (node and pod.node == node))

@@ -69,6 +69,17 @@ def test_webhook_warns_about_a_bad_pod_and_not_about_a_good_one(
     assert apply(good) == ""
     assert control_plane.request("GET", "/api/v1/namespaces/default/pods/good")[0] == 200
 
+    gated = {"schedulingGates": [{"name": "example.com/quota"}]}
+    for placement in ({}, {"nodeName": "node-2"}, gated):
+        tiny = pod | pod_object("default/tiny", "", "256Ki", "512Ki")
+        sound = pod | pod_object("default/sound", "", "256Mi", "512Mi")
+        tiny["spec"] |= placement
+        sound["spec"] |= placement
+
+        (warning,) = apply(tiny, "--dry-run=server").splitlines()
+        assert warning.startswith("Warning: limit-too-small: A memory limit of 512Ki")
+        assert apply(sound, "--dry-run=server") == ""
+
 
 def test_capacity_script_agrees_with_the_plugin_about_a_sidecar(
     control_plane: ControlPlane,

@@ -29,6 +29,7 @@ from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, Planne
 from memqos.memory_qos.paths import Driver, kubepods_path
 from memqos.memory_qos.plan.pod_checks import fits_node
 from memqos.memory_qos.plan.swap_checks import stall_findings, unused_swap_findings
+from memqos.memory_qos.plan.values import counts_on_node
 from memqos.quantity import format_bytes
 from memqos.rules import kubelet as kubelet_rules
 from memqos.rules import memory_qos as rules
@@ -149,7 +150,9 @@ def node_findings(
     yield from stall_findings(plan, pods)
     if plan.config.protects:
         # A pod that is too large by itself has its own finding.
-        schedulable_pods = [pod for pod in pods if fits_node(plan, pod)]
+        schedulable_pods = [
+            pod for pod in pods if fits_node(plan, pod) and counts_on_node(pod, plan.node)
+        ]
         yield from _check_total(
             plan, _requests_on_one_node(plan, schedulable_pods, colocated=colocated)
         )

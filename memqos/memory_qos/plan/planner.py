@@ -47,7 +47,7 @@ from memqos.memory_qos.plan.side_effects import (
     new_findings_caution,
     with_side_effects,
 )
-from memqos.memory_qos.plan.values import plan_files
+from memqos.memory_qos.plan.values import counts_on_node, plan_files
 from memqos.memory_qos.plan.what_if import keep_new_setting
 from memqos.qos import ALPHA_FACTOR
 from memqos.rules import kubelet as kubelet_rules
@@ -348,7 +348,9 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
         yield SkippedCheck("reservation-fits-machine", MissingInput.NUMA_TOPOLOGY)
         if config.kubelet.has_relative_threshold and node.capacity_bytes is None:
             yield SkippedCheck("reserved-memory-total", MissingInput.NODE_CAPACITY)
-    has_unbound_pods = any(not pod.node and pod.kind != "DaemonSet" for pod in pods)
+    has_unbound_pods = any(
+        not pod.node and pod.kind != "DaemonSet" and counts_on_node(pod, node) for pod in pods
+    )
     if config.protects and has_unbound_pods and not colocated:
         yield SkippedCheck("node-totals", MissingInput.POD_PLACEMENT)
 

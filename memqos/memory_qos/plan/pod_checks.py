@@ -286,7 +286,8 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
 def _check_units(plan: Plan, pod: Pod, container: Container) -> Iterator[Finding]:
     limit = to_bytes(container.limits.memory)
     request = to_bytes(container.requests.memory)
-    if pod.uid is None and (finding := implausible_limit(request, limit, plan.node.page_size)):
+    is_new = pod.uid is None or pod.is_at_admission
+    if is_new and (finding := implausible_limit(request, limit, plan.node.page_size)):
         yield evolve(finding, pod=pod.path, container=container.name)
     if 0 < limit < plan.node.page_size:
         rule, message = below_page("limits", limit)
@@ -295,7 +296,7 @@ def _check_units(plan: Plan, pod: Pod, container: Container) -> Iterator[Finding
     else:
         return
     # A pod can run with such a request, and must not fail the check of a healthy cluster.
-    is_warning = pod.uid is not None and rule is rules.REQUEST_BELOW_PAGE
+    is_warning = not is_new and rule is rules.REQUEST_BELOW_PAGE
     yield Finding(
         rule=rule,
         severity=Severity.WARNING if is_warning else rule.severity,

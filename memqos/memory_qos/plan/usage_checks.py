@@ -88,7 +88,9 @@ def preview_usage(plan: Plan, usage: NodeUsage | None, *, current: Plan | None =
     for target in throttling_targets(plan):
         if item := _measure(plan, target, usage):
             measured.append((target, item))
-        elif plan.config.throttles and not _has_finished(target):
+        elif plan.config.throttles and not (
+            _has_finished(target) or target.pod.is_new_and_unbound
+        ):
             unmeasured += "memory.high" in target.cgroup.files or not target.ceiling
     report = Report()
     if unmeasured:

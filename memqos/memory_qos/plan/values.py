@@ -108,6 +108,11 @@ def _calculate_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocata
     )
 
 
+def counts_on_node(pod: Pod, node: NodeFacts) -> bool:
+    """Return whether a planned pod is part of a node's totals."""
+    return not (pod.is_new_and_unbound and node.selected_name)
+
+
 def plan_files(
     config: MemoryQOSConfig, node: NodeFacts, pods: Iterable[Pod], driver: Driver = Driver.SYSTEMD
 ) -> Plan:
@@ -122,7 +127,8 @@ def plan_files(
         key = without_identity(pod)
         if (values := calculated.get(key)) is None:
             values = calculated[key] = _pod_values(config, node, pod, allocatable)
-        requests[values.qos] += values.request_bytes
+        if counts_on_node(pod, node):
+            requests[values.qos] += values.request_bytes
         path = pod_path(values.qos, pod.uid or UNKNOWN, driver, config.kubelet.cgroup_root)
         pod_cgroups += _pod_cgroups(pod.path, path, values)
     guaranteed, burstable = requests[QOSClass.GUARANTEED], requests[QOSClass.BURSTABLE]
