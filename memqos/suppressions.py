@@ -16,6 +16,7 @@ from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats import fields
 from memqos.manifests.pod import Pod, object_path
 from memqos.rules.manifests import INVALID_IGNORE, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
+from memqos.rules.memory_qos import COVERED_RULES
 
 
 #: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.
@@ -113,6 +114,9 @@ def _unused_suppressions(
         suppressions: The rules and the baseline.
         codes: The codes that the check can report. Rules for others are meant for another check.
     """
+    skipped = {item.check for item in report.skipped}
+    skipped |= {rule.code for check in skipped for rule in COVERED_RULES.get(check, ())}
+    codes = set(codes) - skipped
     findings = [*expand_findings(report.findings), *report.suppressed]
     for rule in suppressions.rules:
         alone = Suppressions(rules=(rule,))
@@ -132,7 +136,7 @@ def _unused_suppressions(
                     f"the memqos/ignore annotation for {rule.code} on {pod} matches no finding",
                     cause=_UNUSED,
                 )
-    stale = {key[1:] for key in suppressions.baseline}
+    stale = {key[1:] for key in suppressions.baseline if key[1] not in skipped}
     for finding in findings if stale else ():
         # An entry is not stale if its finding has only become more severe.
         mildest = evolve(finding, severity=Severity.INFO)

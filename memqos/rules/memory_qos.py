@@ -869,3 +869,16 @@ ACTIVE_STALE = frozenset({STALE_HIGH, STALE_PROTECTION_EFFECTIVE})
 STALE = ACTIVE_STALE | {STALE_PROTECTION_NEUTRAL}
 #: The codes that a plan or an audit can report.
 CODES = frozenset(rule.code for rule in (*PLAN, *AUDIT, *REJECTED))
+#: The rules that a skipped check of a plan covers, besides a rule of the same name.
+COVERED_RULES = {
+    "memory-high-without-limit": (BESTEFFORT_THROTTLED, EPHEMERAL_THROTTLED),
+    "node-allocatable": (
+        REQUEST_ABOVE_ALLOCATABLE,
+        PROTECTION_EXCEEDS_ALLOCATABLE,
+        PODS_NOT_ENFORCED,
+    ),
+    "node-totals": (PROTECTION_EXCEEDS_ALLOCATABLE,),
+    "running-pods": (RESIZE_INFEASIBLE, RESIZE_IN_PROGRESS, RESIZE_PENDING),
+    "swap-limits": (NO_SWAP,),
+    "would-stall": (NEAR_MEMORY_HIGH, CACHE_ABOVE_HIGH),
+}

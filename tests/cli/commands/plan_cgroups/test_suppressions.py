@@ -42,3 +42,27 @@ def test_baseline_accepts_only_the_listed_field_after_containers_are_reordered(
     fields = [item["evidence"]["field"] for item in result.json["findings"]]
     assert fields == [f"spec.containers[1].resources.{field}"]
     assert (result.code, result.json["suppressed"]) == (1, 1)
+
+
+@pytest.mark.parametrize(
+    ("code", "option"),
+    [
+        ("request-above-allocatable", "--capacity=16Gi"),
+        ("besteffort-throttled", "--capacity=16Gi"),
+        ("kernel-livelock", "--kernel=6.1.0"),
+    ],
+)
+def test_suppression_is_reported_as_unused_only_if_its_check_ran(code: str, option: str) -> None:
+    Path(".memqos.yaml").write_text(f"ignore: [{{code: {code}, reason: accepted}}]")
+    Path("baseline.json").write_text(json.dumps({"status": "OK", "findings": [{"code": code}]}))
+    metadata = {"name": "web", "annotations": {"memqos/ignore": f"{code}: accepted"}}
+    workload = pod(resources("1Gi")) | {"metadata": metadata}
+
+    def count_notes(*options: str) -> int:
+        result = plan(
+            workload, "--baseline=baseline.json", "--memory-throttling-factor=0.9", *options
+        )
+        return sum(code in note["message"] for note in result.json["notes"])
+
+    assert count_notes() == 0
+    assert count_notes(option) == 3  # the ignore rule, the annotation and the baseline entry
