@@ -467,8 +467,14 @@ def _describe_signal(signal: _Signal) -> str:
     if not signal.threshold:
         return f"{text}."
     threshold = format_bytes(signal.threshold)
+    if signal.is_below_hard:
+        hard = format_bytes(signal.hard_threshold)
+        return f"{text}, which is already below kubelet's eviction threshold of {hard}."
     if signal.headroom < 0:
-        return f"{text}, which is already below kubelet's eviction threshold of {threshold}."
+        return (
+            f"{text}, which is below the soft eviction threshold of {threshold}. kubelet will "
+            "evict pods if that lasts for the grace period."
+        )
     return f"{text}, and kubelet evicts pods when it falls below {threshold}."
 
 

@@ -860,3 +860,15 @@ def test_small_service_is_not_restarted_for_memory_that_no_cgroup_holds() -> Non
     for code in ("eviction-headroom", "reservation-exceeded"):
         (finding,) = found(result, code)
         assert "restart" not in finding.advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("available", "threshold"),
+    [(100, "soft eviction threshold of 2.0Gi"), (99, "kubelet's eviction threshold of 100Mi")],
+)
+def test_message_names_the_lowest_threshold_that_was_crossed(
+    available: int, threshold: str
+) -> None:
+    (finding,) = found(audit({"/": root(10000 - available)}, SOFT), "eviction-headroom")
+
+    assert threshold in finding.message
