@@ -200,6 +200,9 @@ def explain_shortage(
             shortage = shortage or _describe_shortage(memory, node, names)
             needs_eviction = True
             yield shortage.explain(finding)
+        elif shortage and finding.advice == _MOVE_PODS:
+            # The eviction signal follows the stalls, and shows the same shortage.
+            yield evolve(finding, advice=shortage.advice)
         else:
             needs_eviction |= finding.rule == rules.EVICTION_HEADROOM
             yield finding
@@ -287,8 +290,8 @@ class _Shortage(NamedTuple):
     def explain(self, stall: Finding) -> Finding:
         return evolve(
             stall,
-            message=f"{stall.message} The pod is below its limit, but {self.reason}."
-            + self.details,
+            message=f"{stall.message} The pod has not reached a limit of its own, but "
+            f"{self.reason}.{self.details}",
             summary=f"a pod is stalled because {self.reason}",
             predicate=f"is stalled because {self.reason}",
             evidence={**stall.evidence, "pods": [pod.name for pod in self.pods]},
