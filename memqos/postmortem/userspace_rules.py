@@ -117,10 +117,10 @@ def diagnose_talos_nodes(
         if early := [later for kill, later in zip(series, series[1:]) if _is_early(kill, later)]:
             yield Finding(
                 rule=rules.TALOS_KILL_STORM,
-                message=f"On {node or 'the node'}, {len(early)} of {len(series)} kills came less "
-                f"than {_TALOS_WAIT_SECONDS} seconds after the previous one, before the memory "
-                "pressure could fall. Either the node runs an older Talos release, or its OOM "
-                "trigger waits less than that between kills.",
+                message=f"On {node or 'the node'}, {len(early)} of {len(series)} OOM actions came "
+                f"less than {_TALOS_WAIT_SECONDS} seconds after the previous one, before the "
+                "memory pressure could fall. Either the node runs an older Talos release, or its "
+                "OOM trigger waits less than that between kills.",
                 location=Location(source, early[0].line),
                 evidence={"node": node, "count": len(early)},
             )
