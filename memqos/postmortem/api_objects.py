@@ -125,6 +125,10 @@ def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
         yield evolve(event, killer=Killer.KUBELET, eviction=eviction, when=_eviction_time(status))
     # kubelet itself sends SIGKILL to a pod that it stops, when the grace period ends.
     is_stopping = bool(eviction or metadata.get("deletionTimestamp") or status.get("reason"))
+    # Each change to the spec raises the generation, and so does a deletion.
+    generation = metadata.get("generation")
+    unchanged = 2 if metadata.get("deletionTimestamp") else 1
+    may_be_resized = isinstance(generation, int) and generation > unchanged
     for status_key, spec_key in _STATUS_LISTS.items():
         specs = {_text(item, "name"): item for item in _mappings(_mapping(pod, "spec"), spec_key)}
         for container in _mappings(status, status_key):
@@ -135,7 +139,8 @@ def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
             limit = _memory_limit(container, specs.get(name), _mapping(pod, "spec"))
             has_limit = None if limit is None or name not in specs else limit > 0
             named = evolve(event, container=name, limit_bytes=limit or None)
-            for kill in _parse_states(named, container, Termination(has_limit=has_limit)):
+            termination = Termination(has_limit=has_limit, may_be_resized=may_be_resized)
+            for kill in _parse_states(named, container, termination):
                 if not (is_stopping and kill.killer is Killer.UNKNOWN):
                     yield kill
 

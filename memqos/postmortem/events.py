@@ -107,6 +107,7 @@ class Termination:
         restarts: The container's restart count.
         lifetime_seconds: How long the container ran.
         is_during_start: Whether the runtime was killed while it created the container or sandbox.
+        may_be_resized: Whether the pod's spec has changed since the pod was created.
     """
 
     has_limit: bool | None = None
@@ -114,6 +115,7 @@ class Termination:
     restarts: int | None = None
     lifetime_seconds: int | None = None
     is_during_start: bool = False
+    may_be_resized: bool = False
 
 
 @frozen

@@ -9,6 +9,7 @@ from memqos.advice import Advice
 from memqos.duration import describe_duration
 from memqos.findings import Finding, Rule
 from memqos.manifests.pod import to_bytes
+from memqos.memory_qos.sizing import only_if
 from memqos.postmortem import remedies
 from memqos.postmortem.events import Termination
 from memqos.postmortem.incident import Incident, diagnosis
@@ -29,6 +30,8 @@ def diagnose_termination(incident: Incident) -> Finding | None:
         rule, advice, evidence = _failed_start(incident)
     elif termination.has_limit:
         rule, advice = rules.PROCESS_MEMORY, remedies.resize(incident)
+        if termination.may_be_resized:
+            advice = only_if("Check whether the limit was raised after the kill. If not", advice)
         evidence = (
             "The container or its pod reached its memory limit. The pod's status does not show "
             "what used the memory."
