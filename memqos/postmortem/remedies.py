@@ -489,20 +489,23 @@ def _raise_other_limit(incident: Incident) -> Advice:
             "Reserve its memory with kubeReserved instead.",
         )
         return change_unit(advice, "MemoryMax=infinity", cgroup)
+    size, usage = event.combined_limit_bytes or event.limit_bytes, event.usage_bytes
+    earlier_usage = ""
+    if size and usage and usage > size * _LOWERED_LIMIT_RATIO:
+        earlier_usage = f", which already used {format_bytes(usage)} when it got this limit"
     if incident.is_blamed:
         return fix(
-            f"Look for a memory leak in {incident.subject}. Keep the limit, because the same "
-            "program also used up memory that other processes need. If the kill stopped the "
-            "program, start it again."
+            f"Look for a memory leak in {incident.subject}{earlier_usage}. Keep the limit, "
+            "because the same program also used up memory that other processes need. If the kill "
+            "stopped the program, start it again."
         )
     setting = _limit_setting(cgroup)
     if event.combined_limit_bytes:
         setting = "memory.memsw.limit_in_bytes (--memory-swap of docker or podman)"
-    size, usage = event.combined_limit_bytes or event.limit_bytes, event.usage_bytes
-    if size and usage and usage > size * _LOWERED_LIMIT_RATIO:
+    if earlier_usage:
         advice = fix(
-            f"Look for a memory leak in {name}, which already used {format_bytes(usage)} when it "
-            f"got this limit. If that usage is normal, set {setting} above it."
+            f"Look for a memory leak in {name}{earlier_usage}. If that usage is normal, set "
+            f"{setting} above it."
         )
     else:
         limit = ReachedLimit(
