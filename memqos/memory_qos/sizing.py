@@ -181,7 +181,8 @@ def raise_request(limit: ReachedLimit, explanation: str, usage_bytes: int | None
     container, sizes = _edited_container(limit), {}
     has_pod_level = limit.manifest and (limit.manifest.requests or limit.manifest.limits)
     if usage_bytes and container and not has_pod_level:
-        size = min(usage_bytes, limit.container_bytes or MAX_INT64)
+        # kubelet evicts a pod early even if it is only slightly above its request.
+        size = min(_round_up_to_mib(usage_bytes), limit.container_bytes or MAX_INT64)
         if size - to_bytes(container.requests.memory) >= _MIB:
             sizes[memory_field(container)] = size
             explanation += " The recorded usage is a starting point for the request."
@@ -225,7 +226,11 @@ def doubled_bytes(limit: ReachedLimit) -> int | None:
     stated = limit.pod_level_bytes if limit.edits_pod_level else limit.container_bytes
     if limit.is_pod_cgroup and stated:
         size = min(size, stated)
-    return -(-2 * size // _MIB) * _MIB
+    return _round_up_to_mib(2 * size)
+
+
+def _round_up_to_mib(size: int) -> int:
+    return -(-size // _MIB) * _MIB
 
 
 def _total_bytes(limit: ReachedLimit, size: int) -> int:

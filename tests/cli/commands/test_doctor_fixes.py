@@ -42,7 +42,7 @@ def test_eviction_frees_the_tmpfs_before_its_edit_and_warns_of_the_rollout() -> 
 
     assert advice["explanation"].index("tmpfs") < advice["explanation"].index("requests.memory")
     assert advice["explanation"].count("/system.slice") == 1
-    assert advice["fields"] == {"containers[api].resources.requests.memory": "155Mi"}
+    assert advice["fields"] == {"containers[api].resources.requests.memory": "156Mi"}
     assert [step["command"] for step in advice["steps"]] == [None]
     assert ROLLOUT_NEEDS_ROOM in advice["sideEffects"]
 
