@@ -9,6 +9,7 @@ from attrs import evolve
 from memqos.advice import Advice, fix, no_action
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Severity
+from memqos.manifests.pod import is_resizing
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.headroom import kubelet_setup
@@ -265,6 +266,8 @@ def _burstable_effects(node: AuditedNode) -> Iterator[str]:
 
 def _check_overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     if node.is_resizing and cgroup.role in (KUBEPODS, BURSTABLE):
+        return
+    if (pod := node.pods.get(cgroup.pod or "")) and is_resizing(pod):
         return
     for file in PROTECTION:
         setting = cgroup.sizes[file]
