@@ -11,6 +11,7 @@ from memqos.manifests.names import is_object_name
 
 
 MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
+_SOURCE_ANNOTATION = "kubernetes.io/config.source"
 #: The `Owner.kind` of a static pod. No owner reference can have it.
 STATIC_POD = "static-pod"
 # The alphabet of generated suffixes (apimachinery, util/rand). It has no vowels.
@@ -48,6 +49,13 @@ def controller_of(metadata: Mapping[str, object]) -> Owner:
     return Owner()
 
 
+def is_static_pod(annotations: object) -> bool:
+    """Return whether a pod's annotations are those of a static pod or of its mirror."""
+    return isinstance(annotations, dict) and (
+        MIRROR_ANNOTATION in annotations or annotations.get(_SOURCE_ANNOTATION, "api") != "api"
+    )
+
+
 def owner_of(metadata: Mapping[str, object]) -> Owner:
     """Decide which workload a pod belongs to, and therefore where its spec is changed.
 
@@ -55,7 +63,7 @@ def owner_of(metadata: Mapping[str, object]) -> Owner:
     """
     kind, name = controller_of(metadata)
     if name is None or kind == "Node":
-        is_static = fields.lookup(metadata.get("annotations"), MIRROR_ANNOTATION) is not None
+        is_static = is_static_pod(metadata.get("annotations"))
         return Owner(STATIC_POD, str(metadata.get("name"))) if is_static else Owner()
     stem, _, suffix = name.rpartition("-")
     labels = metadata.get("labels")

@@ -15,7 +15,7 @@ from memqos.formats import fields
 from memqos.manifests.affinity import parse_node_affinity
 from memqos.manifests.jvm import max_ram_percentage
 from memqos.manifests.names import parse_name
-from memqos.manifests.owners import MIRROR_ANNOTATION, owner_of
+from memqos.manifests.owners import MIRROR_ANNOTATION, is_static_pod, owner_of
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,
     NO_RESOURCES,
@@ -41,7 +41,6 @@ NULL_AMOUNT_HINT = (
 SIGKILL_EXIT_CODE = 137
 #: The API server rounds every amount up to a thousandth, which is this many 10^-9 units.
 _MILLI = 10**6
-_SOURCE_ANNOTATION = "kubernetes.io/config.source"
 _TALOS_ANNOTATION = "talos.dev/config-version"
 _CRITICAL_PRIORITY = 2_000_000_000
 _CRITICAL_CLASSES = ("system-node-critical", "system-cluster-critical")
@@ -329,9 +328,7 @@ def _is_critical(spec: Mapping[str, object], annotations: object) -> bool:
         return True
     if spec.get("priorityClassName") in _CRITICAL_CLASSES:
         return True
-    return isinstance(annotations, dict) and (
-        MIRROR_ANNOTATION in annotations or annotations.get(_SOURCE_ANNOTATION, "api") != "api"
-    )
+    return is_static_pod(annotations)
 
 
 def _parse_containers(spec: Mapping[str, object], path: str) -> tuple[Container, ...]:
