@@ -527,7 +527,7 @@ def _skipped_checks(incident: Incident) -> Iterator[SkippedCheck]:
         yield SkippedCheck("memory-breakdown", MissingInput.KERNEL_LOG)
     elif incident.event.killer is Killer.KERNEL:
         yield from missing_statistics(incident)
-    if (incident.pod or incident.event.programs) and not _has_pod_name(incident):
+    if (incident.pod or incident.event.programs) and not incident.pod_name:
         yield SkippedCheck("pod-names", MissingInput.PODS)
 
 
