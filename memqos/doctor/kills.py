@@ -340,7 +340,10 @@ def _age(when: str, now: float | None, uptime: float | None) -> float | None:
 
 def _with_age(finding: Finding, age: float | None, group: KillGroup) -> Finding:
     count = group.count
-    subject = "This happened" if count == 1 else f"This happened {count} times, most recently"
+    pods = f" in {len(group.pods)} pods" if finding.pod and len(group.pods) > 1 else ""
+    subject = (
+        "This happened" if count == 1 else f"This happened {count} times{pods}, most recently"
+    )
     if age is None:
         when = "at an unknown time"
     elif age <= RECENT_SECONDS:
