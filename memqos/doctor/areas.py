@@ -10,7 +10,7 @@ from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum, counted, sentence
 from memqos.advice import Command, MissingInput, Step
-from memqos.cgroup.paths import parent_of
+from memqos.cgroup.paths import find_pod, parent_of
 from memqos.doctor.fixes import urgency
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.kubelet.distribution_table import Distribution
@@ -209,7 +209,9 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None, startup: Area) -> A
 
     def is_accounted_for(counter: Finding) -> bool:
         in_status = counter.pod in restarted and counter.container is None
-        return in_status or logged[counter.path or ""] >= counters[counter.path]
+        path = counter.path or ""
+        # One logged kill gives a pod its cause. A slice's counter can cover unrelated services.
+        return in_status or logged[path] >= (1 if find_pod(path) else counters[path])
 
     report = audit.report.select(
         lambda item: item.rule != rules.OOM_KILL or not is_accounted_for(item)

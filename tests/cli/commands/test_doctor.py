@@ -389,18 +389,11 @@ def test_calendar_time_is_compared_with_the_time_of_the_snapshot(
     assert run(node, "--kernel-log", log).code == code
 
 
-@pytest.mark.parametrize(
-    ("counter", "is_reported"), [(1, False), (2, False), (3, True), (37, True)]
-)
-def test_counter_is_reported_only_if_the_log_lacks_kills(
-    node: Path, counter: int, is_reported: bool
-) -> None:
-    """The log has one group kill, whose victim the kernel can count twice."""
-    (node / KILLED_POD / "memory.events").write_text(f"oom_kill {counter}\n")
+def test_counter_of_a_pod_is_reported_only_if_no_log_explains_its_kills(node: Path) -> None:
+    (node / KILLED_POD / "memory.events").write_text("oom_kill 37\n")
 
-    result = run(node, "--kernel-log", KILL_LOG)
-
-    assert (("oom-kill", "warning") in problems(result)) is is_reported
+    assert ("oom-kill", "warning") in problems(run(node))
+    assert ("oom-kill", "warning") not in problems(run(node, "--kernel-log", KILL_LOG))
 
 
 def test_group_kill_that_the_kernel_counts_twice_is_reported_once(

@@ -60,15 +60,19 @@ def test_error_of_the_audit_remains_one_only_if_something_happens_to_the_node(
     ] == severities
 
 
-@pytest.mark.parametrize(("counter", "codes"), [(1, []), (2, ["oom-kill"])])
-def test_single_kill_in_a_removed_container_accounts_for_one_kill_of_its_pod(
-    counter: int, codes: list[str]
+@pytest.mark.parametrize(
+    ("path", "counter", "codes"),
+    [(POD, 1, []), (POD, 2, []), ("/system.slice", 1, []), ("/system.slice", 2, ["oom-kill"])],
+)
+def test_logged_kill_accounts_for_all_kills_of_a_pod_but_only_one_of_a_slice(
+    path: str, counter: int, codes: list[str]
 ) -> None:
     cgroups = tree(
-        {"/kubepods": {}, "/kubepods/burstable": {}, POD: {"events": f"oom_kill {counter}"}}
+        {"/kubepods": {}, "/kubepods/burstable": {}, path: {"events": f"oom_kill {counter}"}}
     )
+    log = log_text(cgroup_report()).replace(POD, path)
 
-    area = cgroups_area(audit_cgroups(cgroups), explain_text(log_text(cgroup_report())), STARTED)
+    area = cgroups_area(audit_cgroups(cgroups), explain_text(log), STARTED)
 
     assert [item.code for item in area.report.findings] == codes
 
