@@ -220,7 +220,8 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None, startup: Area) -> A
     findings = _lower_differences(report, is_kubelet_down=is_down)
     report = evolve(report, findings=map(_raise_thrashing, findings))
     # The area for kubelet's startup describes a rejected configuration.
-    problems = [item for item in report.failures([Severity.WARNING]) if not item.prevents_startup]
+    worst = report.failures() or report.failures([Severity.WARNING])
+    problems = [item for item in worst if not item.prevents_startup]
     if problems:
         summary = sentence(max(problems, key=urgency).summary)
     elif report.failures():
