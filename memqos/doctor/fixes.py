@@ -127,10 +127,13 @@ def _overruled_fixes(findings: Sequence[Finding], pods: Sequence[Pod]) -> dict[i
                 "have a higher request."
             )
         elif winner := next((item for item in rivals if _contradicts(finding, item)), None):
+            outlook = "Then run memqos doctor again."
+            if finding.rule == rules.MIN_EQUALS_MAX and _sets_request_to_limit(winner):
+                outlook = "This warning will remain until you set the request below the new limit."
             overruled[id(finding)] = evolve(
                 fix(
                     f"Apply the other fix for this workload [{winner.code}], which changes the "
-                    "same field. Then run memqos doctor again."
+                    f"same field. {outlook}"
                 ),
                 alternative=finding.advice.alternative,
             )
@@ -168,6 +171,14 @@ def _contradicts(finding: Finding, other: Finding) -> bool:
         return other.advice.raises_request and bool(other.advice.edits)
     sizes = _sizes(other)
     return any(sizes.get(field, size) != size for field, size in _sizes(finding).items())
+
+
+def _sets_request_to_limit(finding: Finding) -> bool:
+    sizes = _sizes(finding)
+    limits = (field for field in sizes if ".limits." in field)
+    return any(
+        sizes.get(field.replace(".limits.", ".requests.")) == sizes[field] for field in limits
+    )
 
 
 def _sizes(finding: Finding) -> dict[str, int]:
