@@ -89,12 +89,14 @@ class Edit:
         as_flags: Whether to write `fields` as kubelet flags instead of configuration fields.
         flag_prefix: What precedes the name of a flag. Empty in a setting such as ``kubelet-arg``,
             whose tool adds the dashes.
+        accepts_null: Whether setting a field to null in the target removes that field.
     """
 
     target: str
     fields: Mapping[str, object] = field(hash=False)
     as_flags: bool = False
     flag_prefix: str = "--"
+    accepts_null: bool = True
 
     def json_patch(self, pod: ManifestInput) -> list[dict[str, Any]]:
         """Return the JSON Patch operations (RFC 6902) that apply this edit to a workload.

@@ -246,6 +246,8 @@ def _pin_reservation(advice: Advice, config: KubeletConfig | None, setting: str)
 
 def with_rollout_caution(advice: Advice, distribution: Distribution) -> Advice:
     """Add what the platform will do when a setting changes."""
+    if distribution == TALOS:
+        advice = evolve(advice, steps=tuple(map(_without_null, advice.steps)))
     patch_cautions = _talos_patch_cautions(advice) if distribution == TALOS else ()
     effects = filter(None, (*patch_cautions, *advice.side_effects, distribution.rollout_caution))
     return evolve(advice, side_effects=tuple(dict.fromkeys(effects)))
@@ -263,8 +265,14 @@ def _talos_patch_cautions(advice: Advice) -> Iterator[str]:
                     "edit with 'talosctl patch'. Use 'talosctl edit machineconfig', or merge the "
                     "edited files again and use 'talosctl apply-config'."
                 )
-            elif value is None:
-                yield f"A Talos patch with '{name}: null' will fail, so delete that field instead."
+
+
+def _without_null(step: Step) -> Step:
+    """Make a step say to delete a field, because a Talos patch that sets it to null fails."""
+    if step.edit is None or None not in step.edit.fields.values():
+        return step
+    description = step.description.replace("Set in", "Edit", 1)
+    return evolve(step, description=description, edit=evolve(step.edit, accepts_null=False))
 
 
 def _with_platform_flags(steps: list[Step], distribution: Distribution) -> Iterator[Step]:

@@ -147,7 +147,12 @@ def edit_lines(edit: Edit) -> list[str]:
         return [f"{name}={value}" for name, value in edit.fields.items()]
     if edit.as_flags:
         return [_flag_line(edit.flag_prefix, name, value) for name, value in edit.fields.items()]
-    return [f"{name}: {json.dumps(value)}" for name, value in edit.fields.items()]
+    return [
+        f"(delete {name})"
+        if value is None and not edit.accepts_null
+        else f"{name}: {json.dumps(value)}"
+        for name, value in edit.fields.items()
+    ]
 
 
 def _flag_line(prefix: str, field: str, value: object) -> str:
