@@ -19,7 +19,7 @@ from memqos.adapters.node.cgroups import (
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_flags import find_root_dir
-from memqos.adapters.node.memory import locate_checkpoint, read_checkpoint
+from memqos.adapters.node.memory import is_live_node, locate_checkpoint, read_checkpoint
 from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.advice import MissingInput, MissingInputError
 from memqos.cgroup.tree import CgroupTree
@@ -31,6 +31,7 @@ from memqos.kubelet.edits import place_fixes
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod, ignore_false_mirrors
+from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_qos.audit.auditor import Audit, shown_distribution
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import name_cgroups
@@ -139,7 +140,11 @@ def _add_checkpoint(host: Host, inputs: AuditInput) -> AuditInput:
         root_dir = find_root_dir(host, inputs.config.root_dir if inputs.config else None)
         location = locate_checkpoint(root_dir)
         data = read_checkpoint(host, location=location, directory_required=False)
-        return inputs if data is None else inputs.with_checkpoint(data, host.display(location))
+        if data is None:
+            return inputs
+        is_live = is_live_node(host, root_dir)
+        data, _ = extract_checkpoint(data, has_other_name=False, is_live=is_live)
+        return inputs.with_checkpoint(data, host.display(location))
     except MemqosError as error:
         return inputs.with_checkpoint_gap(describe_error(error))
 

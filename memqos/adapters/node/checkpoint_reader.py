@@ -37,6 +37,7 @@ from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
     has_topology,
+    is_live_node,
     locate_checkpoint,
     read_checkpoint,
     read_image,
@@ -375,7 +376,7 @@ def _may_be_node(host: Host, root_dir: str) -> bool:
 def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
     """Return whether the checkpoint is in kubelet's root directory on a live node."""
     if checkpoint is None:
-        return host.root == "/" or host.exists(f"{root_dir}/pods".lstrip("/"))
+        return is_live_node(host, root_dir)
     return checkpoint != "-" and os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
 
 

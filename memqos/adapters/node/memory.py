@@ -36,6 +36,11 @@ CHECKPOINT_LIMIT = 4 * 1024 * 1024
 _GONE = (errno.ENOENT, errno.ENODEV, errno.ENOTDIR)
 
 
+def is_live_node(host: Host, root_dir: str) -> bool:
+    """Return whether `root_dir` is kubelet's own directory, and not a copy of some files."""
+    return host.root == "/" or host.exists(f"{root_dir}/pods".lstrip("/"))
+
+
 def locate_checkpoint(root_dir: str) -> str:
     """Return the path of the checkpoint in `root_dir`, which is kubelet's ``--root-dir``.
 
