@@ -63,7 +63,7 @@ def test_k3s_wants_the_rebaseline_unit_and_starts_after_it(results: dict[str, An
     assert "memqos-rebaseline.service" in after
 
 
-@pytest.mark.parametrize("method", ["unit", "root-dir", "drop-in"])
+@pytest.mark.parametrize("method", ["unit", "gke", "root-dir", "drop-in"])
 def test_checkpoint_is_rebaselined_before_kubelet_starts(
     results: dict[str, Any], method: str
 ) -> None:
@@ -82,16 +82,29 @@ def test_checkpoint_is_rebaselined_before_kubelet_starts(
     assert "\nmemqos_kubelet_starts 1" in result["textfile"]
 
 
-def test_sandboxed_rebaseline_unit_succeeds(results: dict[str, Any]) -> None:
-    result = results["rebaseline"]["state"]
+@pytest.mark.parametrize("method", ["unit", "gke"])
+def test_sandboxed_rebaseline_unit_succeeds(results: dict[str, Any], method: str) -> None:
+    result = results["rebaseline"][method]["state"]
     assert (result["Result"], result["ExecMainStatus"]) == ("success", "0")
 
 
-def test_validation_unit_finds_no_drift_after_rebaseline(results: dict[str, Any]) -> None:
-    result = results["rebaseline"]
+@pytest.mark.parametrize("method", ["unit", "gke"])
+def test_validation_unit_finds_no_drift_after_rebaseline(
+    results: dict[str, Any], method: str
+) -> None:
+    result = results["rebaseline"][method]
     assert result["validate"] == ""
     (drift,) = re.findall(DRIFT_METRIC, result["validated"], re.MULTILINE)
     assert float(drift) == 0
+
+
+def test_units_see_nothing_in_home_without_the_files_of_gke(results: dict[str, Any]) -> None:
+    assert results["rebaseline"]["unit"]["home"] == ["", ""]
+
+
+def test_units_see_only_two_read_only_files_in_home_on_gke(results: dict[str, Any]) -> None:
+    listing = "/home/kubernetes/bin/kubelet rx\n/home/kubernetes/kubelet-config.yaml r\n"
+    assert results["rebaseline"]["gke"]["home"] == [listing, listing]
 
 
 def test_watcher_notifies_systemd_and_serves_metrics(watch: dict[str, Any]) -> None:

@@ -49,6 +49,17 @@ UNPACK = """\
 [Service]
 ExecStartPre=/bin/bash -ec 'cd $${TMPDIR:-/tmp}; cp /usr/bin/true .; ./true'
 """
+GKE = Path("/home/kubernetes")
+# Runs in a unit's sandbox, and prints each file in /home with what the unit may do to it.
+LIST_HOME = """\
+shopt -s globstar nullglob dotglob
+for path in /home/**/*; do
+  test -d "$path" && continue
+  echo -n "$path "
+  for access in r w x; do test -$access "$path" && echo -n $access; done
+  echo
+done > "$1"
+"""
 KUBELET_CONFIG = """\
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
@@ -175,10 +186,12 @@ def watch() -> dict[str, Any]:
     return answer
 
 
-def start_kubelet(root_dir: Path = KUBELET) -> dict[str, Any]:
+def start_kubelet(
+    root_dir: Path = KUBELET, config: Path = KUBELET / "config.yaml"
+) -> dict[str, Any]:
     """Start a stub kubelet.service with a drifted checkpoint."""
     systemctl("stop", "kubelet.service")
-    command = f"/run/kubelet --root-dir={root_dir} --config={KUBELET}/config.yaml"
+    command = f"/run/kubelet --root-dir={root_dir} --config={config}"
     (UNITS / "kubelet.service").write_text(f"[Service]\nExecStart={command}\n")
     systemctl("daemon-reload")
     CHECKPOINT.unlink(missing_ok=True)
@@ -197,6 +210,42 @@ def start_kubelet(root_dir: Path = KUBELET) -> dict[str, Any]:
     }
 
 
+def watch_home() -> None:
+    """Put secrets in /home, and make both units record what they see there."""
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "none", "/home"], check=True)
+    for secret in (GKE / "containerized_mounter/token", GKE / "bin/token", Path("/home/a/token")):
+        secret.parent.mkdir(parents=True)
+        secret.touch()
+    Path("/run/list-home").write_text(LIST_HOME)
+    for unit in (REBASELINE, VALIDATE):
+        (UNITS / f"{unit}.d").mkdir(exist_ok=True)
+        (UNITS / f"{unit}.d/home.conf").write_text(
+            f"[Service]\nExecStartPre=/bin/bash /run/list-home {TEXTFILE.with_name(unit)}\n"
+        )
+
+
+def run_units(config: Path) -> dict[str, Any]:
+    """Start kubelet with the rebaseline unit, and then run the validation unit."""
+    answer = {**start_kubelet(config=config), "state": state(REBASELINE)}
+    TEXTFILE.unlink(missing_ok=True)
+    return {
+        **answer,
+        "validate": systemctl("start", VALIDATE),
+        "validated": TEXTFILE.read_text() if TEXTFILE.exists() else "",
+        "home": [TEXTFILE.with_name(unit).read_text() for unit in (REBASELINE, VALIDATE)],
+    }
+
+
+def run_units_on_gke() -> dict[str, Any]:
+    """Run the units while kubelet's only configuration file is where GKE keeps it."""
+    config = GKE / "kubelet-config.yaml"
+    shutil.move(KUBELET / "config.yaml", config)
+    shutil.copy("/run/kubelet", GKE / "bin")
+    answer = run_units(config)
+    shutil.move(config, KUBELET / "config.yaml")
+    return answer
+
+
 def rebaseline() -> dict[str, Any]:
     """Start kubelet with the unit, with a custom root directory, and with the drop-in."""
     (KUBELET / "config.yaml").write_text(KUBELET_CONFIG)
@@ -205,10 +254,8 @@ def rebaseline() -> dict[str, Any]:
     subprocess.run(["mount", "-t", "tmpfs", "-o", "noexec", "none", "/tmp"], check=True)  # noqa: S108 - the guest's
     (UNITS / f"{REBASELINE}.d").mkdir()
     (UNITS / f"{REBASELINE}.d" / "unpack.conf").write_text(UNPACK)
-    answer: dict[str, Any] = {"unit": start_kubelet(), "state": state(REBASELINE)}
-    TEXTFILE.unlink(missing_ok=True)
-    answer["validate"] = systemctl("start", VALIDATE)
-    answer["validated"] = TEXTFILE.read_text() if TEXTFILE.exists() else ""
+    watch_home()
+    answer = {"unit": run_units(KUBELET / "config.yaml"), "gke": run_units_on_gke()}
     shutil.copy(INPUTS / "root-dir.conf", UNITS / f"{REBASELINE}.d")
     answer["root-dir"] = start_kubelet(Path("/scratch/kubelet"))
     systemctl("disable", REBASELINE)
