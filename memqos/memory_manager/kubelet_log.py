@@ -486,7 +486,7 @@ def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
             f"another error; {migration}"
         )
     if re.search("(?m)\\S[>\N{HORIZONTAL ELLIPSIS}]$", text):
-        return "has truncated lines; use 'journalctl -u kubelet --no-pager'"
+        return "has truncated lines; use 'journalctl -u kubelet -n 5000 --no-pager'"
     if has_json_fragment(text):
         return "has incomplete JSON records, which memqos cannot read; pass the unfiltered log"
     return "contains no Memory Manager error"
@@ -630,7 +630,7 @@ def _advice(
     if _is_truncated(cause):
         return _Recommendation(
             "the log line is truncated, so it does not show the cause",
-            "Save the log again with 'journalctl --no-pager'.",
+            "Save the log again with 'journalctl -u kubelet -n 5000 --no-pager'.",
         )
     if cause.reason is not Reason.TOTAL_DIFFERS or drift_bytes is None:
         return _NO_CAUSE

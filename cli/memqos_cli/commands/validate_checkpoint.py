@@ -54,7 +54,7 @@ def command(output: Output, textfile: MetricsFile | None, node: CheckpointOption
       memqos validate-checkpoint
       memqos validate-checkpoint --drift-tolerance auto -o json
       memqos validate-checkpoint state.json --machine-info machine.json --iomem iomem.txt
-      journalctl -u kubelet | memqos validate-checkpoint -
+      journalctl -u kubelet -n 5000 | memqos validate-checkpoint -
     """
     node = node.open_snapshot()
     needs_metrics = textfile is not None or output.format == "prometheus"

@@ -31,7 +31,9 @@ _MAGIC_NUMBERS = {
     b"\x28\xb5\x2f\xfd": "the file is zstd-compressed; decompress it first",
     b"BZh": "the file is bzip2-compressed; decompress it first",
     b"PK\x03\x04": "the file is a zip archive; extract it first",
-    b"LPKSHHRH": "the file is a binary journal; convert it with journalctl --file FILE -u kubelet",
+    b"LPKSHHRH": (
+        "the file is a binary journal; convert it with journalctl --file FILE -u kubelet -n 5000"
+    ),
 }
 
 

@@ -121,7 +121,10 @@ def test_root_without_kubelet_files_suggests_a_snapshot(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("start", "message"),
-    [(b"\xfd7zXZ\0\0\4", "xz-compressed"), (b"LPKSHHRH\0", "journalctl --file FILE -u kubelet")],
+    [
+        (b"\xfd7zXZ\0\0\4", "xz-compressed"),
+        (b"LPKSHHRH\0", "journalctl --file FILE -u kubelet -n 5000"),
+    ],
 )
 def test_binary_file_exits_3_and_names_its_format(
     start: bytes, message: str, tmp_path: Path
