@@ -53,6 +53,18 @@ def test_option_without_its_gate_is_fixed_by_the_gate(command: str, tmp_path: Pa
     assert check(command, root)["status"] == "OK"
 
 
+@pytest.mark.parametrize(
+    ("gates", "codes"), [({}, ["manager-policy-invalid"]), ({DRIFT_GATE: True}, [])]
+)
+def test_reserve_memory_accepts_the_option_only_with_its_gate(
+    gates: dict[str, bool], codes: list[str], tmp_path: Path
+) -> None:
+    root = copytree(NODE, tmp_path / "node")
+    configure(root / CONFIG, featureGates=gates)
+
+    assert [finding["code"] for finding in check("reserve-memory", root)["findings"]] == codes
+
+
 def test_conformance_queries_include_the_tolerance_vectors() -> None:
     queries, earlier = dict(vector_queries(MINOR)), dict(vector_queries(MINOR - 1))
     verdicts = {

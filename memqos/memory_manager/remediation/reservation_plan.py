@@ -43,7 +43,12 @@ from memqos.memory_manager.remediation.reserved_memory import (
     reserve_memory,
 )
 from memqos.memory_manager.remediation.steps import default_access, plan_steps
-from memqos.memory_manager.validate import ValidationInput, evaluate, seen_state_files
+from memqos.memory_manager.validate import (
+    ValidationInput,
+    evaluate,
+    seen_state_files,
+    uses_kep_6232,
+)
 from memqos.quantity import format_bytes
 from memqos.rules import memory_manager as rules
 from memqos.rules.kubelet import GATE_INVALID
@@ -326,7 +331,7 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
     if inputs.config is None or reservation.refusal:
         return Report()
     config, version = reservation.config, inputs.minor_version
-    has_kep = inputs.drift_assumption is not None
+    has_kep = inputs.drift_assumption is not None or uses_kep_6232(inputs)
     report = validate_config(config, version, kep_6232=has_kep)
     if not report.findings:
         report += manager_errors(config, version, kep_6232=has_kep)
