@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple
 
@@ -21,13 +22,18 @@ from memqos.kubelet.distribution_table import (
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import is_drop_in
-from memqos.rules.kubelet import DECODING_ERRORS
+from memqos.rules.kubelet import DECODING_ERRORS, FLAG_INVALID
 
 
 #: Observed with ``kubeadm upgrade node`` 1.34.
 INSTALLER_CAUTION = (
     "An installer can rewrite kubelet's main configuration file, so make the change in the "
     "installer too. For kubeadm, use the kubelet-config ConfigMap or patches."
+)
+_RANCHER_FILE = re.compile(r"(?<![^/ ])50-rancher\.yaml$")
+_RANCHER_CAUTION = (
+    "Rancher will rewrite 50-rancher.yaml, so make the change in the cluster's configuration in "
+    "Rancher. Each node that gets the change will need the same steps."
 )
 _FLAGS = "kubelet's flags"
 _RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHard")
@@ -151,6 +157,8 @@ def place_fix(
 ) -> Advice:
     """Like `place_advice`, but also cover the fix for an undecodable file, which has no edit."""
     advice = finding.advice
+    if finding.rule is FLAG_INVALID and finding.location:  # Its fix has no edit either.
+        advice = _with_rancher_caution(advice, [finding.location.file])
     distribution = _distribution_of(config, distribution)
     if finding.rule not in DECODING_ERRORS or not _is_generated(config, distribution):
         return place_advice(advice, config, distribution, file_steps)
@@ -204,8 +212,15 @@ def place_advice(
     advice = evolve(advice, explanation=explanation, steps=tuple(steps))
     if distribution == UPSTREAM and config and fields.keys() & config.source.main_file_fields:
         advice = evolve(advice, side_effects=(*advice.side_effects, INSTALLER_CAUTION))
+    advice = _with_rancher_caution(advice, [edit.target for edit in advice.edits])
     is_possible = any(map(distribution.can_change, fields))
     return with_rollout_caution(advice, distribution) if is_possible else advice
+
+
+def _with_rancher_caution(advice: Advice, files: Collection[str]) -> Advice:
+    if not any(map(_RANCHER_FILE.search, files)):
+        return advice
+    return evolve(advice, side_effects=(*advice.side_effects, _RANCHER_CAUTION))
 
 
 def _distribution_of(config: KubeletConfig | None, of_node: Distribution) -> Distribution:
