@@ -127,6 +127,11 @@ class KernelImage:
         return None
 
 
+def omits_kernel(image: KernelImage | None) -> bool:
+    """Return whether ``/proc/iomem`` was read and does not list the kernel, as on IBM POWER."""
+    return image is not None and image.status is ImageStatus.ABSENT and not image.is_incomplete
+
+
 def why_size_is_unknown(image: KernelImage) -> str | None:
     """Return a clause that says why ``/proc/iomem`` gives no size, or None if it gives one."""
     if image.is_incomplete and image.segments:

@@ -14,6 +14,8 @@ from memqos.cgroup.paths import find_pod, parent_of
 from memqos.doctor.fixes import urgency
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.kubelet.distribution_table import Distribution
+from memqos.memory_manager.remediation.steps import service_limit
+from memqos.memory_manager.remediation.tolerances import repair_tolerance
 from memqos.memory_qos.audit.headroom import NodeMemory
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
@@ -180,6 +182,8 @@ def reboot_area(
             "memqos-rebaseline.service (or an equivalent drop-in) is enabled, and will update "
             "the Memory Manager checkpoint before kubelet starts."
         )
+        if inputs and (tolerance := repair_tolerance(inputs)):
+            measure += f" {service_limit(tolerance)} Check that its command has that option."
     caution = (
         "kubelet can still fail to start if pinned pods fill a NUMA node that then loses memory."
     )

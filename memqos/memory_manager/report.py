@@ -52,6 +52,7 @@ from memqos.memory_manager.remediation.steps import (
     plan_steps,
     reboot_advice,
 )
+from memqos.memory_manager.remediation.tolerances import repair_tolerance
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.state_comparison import Difference
 from memqos.memory_manager.validate import RESERVATION_FITS, ValidationInput, seen_state_files
@@ -263,6 +264,8 @@ def report_validation(
     """
     if node is None:
         node = NodeContext(access=default_access(inputs))
+    access = evolve(node.access, repair_tolerance=repair_tolerance(inputs))
+    node = evolve(node, access=access)
     skipped = result.skipped
     hidden = hidden_excess(inputs, result)
     is_other_machine = any(note.needs is MissingInput.MATCHING_MACHINE for note in node.notes)

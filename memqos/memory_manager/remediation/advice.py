@@ -45,6 +45,7 @@ from memqos.memory_manager.remediation.config_fixes import (
     restorable_total,
 )
 from memqos.memory_manager.remediation.rebaseline import try_rebaseline, unknown_field_refusal
+from memqos.memory_manager.remediation.tolerances import repair_tolerance
 from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MEMORY, memory_map
 from memqos.memory_manager.state_comparison import Difference
@@ -126,9 +127,8 @@ class Remedy:
             ``memory_manager_state``.
         needs_drain: Whether the node must be drained before `state_files` are moved. False if
             there are none.
-        tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small.
-        suggests_boot_unit: For `REBASELINE`, whether to also suggest enabling
-            memqos-rebaseline.service for future boots.
+        tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small
+            or unknown.
         needs_recheck: Whether the user should repeat the check as root on the node.
         earlier_total_bytes: The total reservation to restore instead, if nothing else changed.
     """
@@ -142,7 +142,6 @@ class Remedy:
     state_files: tuple[str, ...] = Factory(_usual_state_files, takes_self=True)
     needs_drain: bool = Factory(lambda remedy: bool(remedy.state_files), takes_self=True)
     tolerance: str | None = None
-    suggests_boot_unit: bool = True
     needs_recheck: bool = False
     earlier_total_bytes: int | None = None
 
@@ -446,11 +445,13 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
             )
         return Remedy(action=Action.REBASELINE, explanation=cause)
     is_crash_kernel = is_crash_kernel_loss(decision.drifts, inputs.kernel_image)
+    tolerance = repair_tolerance(configured)
+    why = f"The kernel's size is unknown, but a tolerance of {tolerance} is safe for any kernel"
     if is_crash_kernel:
         tolerance = str(bytes_quantity(abs(decision.largest_drift_bytes)))
-        if try_rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint is not None:
-            cause += ". This is more than memqos repairs by default, so the fix raises that limit"
-            return Remedy(action=Action.REBASELINE, explanation=cause, tolerance=tolerance)
+        why = "This is more than memqos repairs by default, so the fix raises that limit"
+    if tolerance and try_rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint:
+        return Remedy(action=Action.REBASELINE, explanation=f"{cause}. {why}", tolerance=tolerance)
     auto = _with_tolerance(inputs, "auto")
     has_gate = configured.resolved.settings.drift_tolerance_gate
     if inputs.config is not None and has_gate and auto.verdict in STARTING:
@@ -588,18 +589,26 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     auto_bytes = inputs.kernel_image.tolerance_bytes if inputs.kernel_image else None
     is_broken = cause.reason is Reason.MEMORY_TABLE_INCONSISTENT
     if cause.resource == MEMORY and auto_bytes is None and not is_broken and not too_large:
-        return Remedy(
-            action=Action.INVESTIGATE,
-            explanation="memqos cannot tell why the size changed, because it could not read the "
-            "kernel image size from /proc/iomem",
-            needs_recheck=True,
-        )
+        return _unknown_drift(inputs, drift_bytes)
     if cause.resource == MEMORY and not too_large:
         # The exact comparison stops at the drift, before it finds that a pod no longer fits.
         later = _with_tolerance(inputs, "auto").cause
         if isinstance(later, AssignmentFailure):
             return _reset(inputs, _lost_assignment(later))
     return _reset(inputs, _describe_difference(inputs, cause, too_large))
+
+
+def _unknown_drift(inputs: ValidationInput, drift_bytes: int) -> Remedy:
+    explanation = (
+        "memqos cannot tell why the size changed, because it could not read the kernel image size "
+        "from /proc/iomem"
+    )
+    if repair_tolerance(inputs) and abs(drift_bytes) > KernelImage.GRACE_BYTES:
+        explanation += (
+            ". If no memory has failed, run rebaseline-checkpoint with a drift tolerance that "
+            "covers the change"
+        )
+    return Remedy(action=Action.INVESTIGATE, explanation=explanation, needs_recheck=True)
 
 
 def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> tuple[str, str] | None:

@@ -113,6 +113,7 @@ class NodeAccess:
         talos: What decides the steps if that is Talos.
         program: The command that starts memqos.
         arguments: The arguments with which memqos reads the same inputs again.
+        repair_tolerance: The tolerance without which memqos-rebaseline.service repairs nothing.
     """
 
     name: str | None = None
@@ -129,6 +130,7 @@ class NodeAccess:
     talos: TalosNode = Factory(TalosNode)
     program: tuple[str, ...] = ("memqos",)
     arguments: tuple[str, ...] = ()
+    repair_tolerance: str | None = None
 
     @property
     def is_talos(self) -> bool:
@@ -388,13 +390,24 @@ def _save_piped_input(node: NodeAccess) -> Iterator[Step]:
             yield Step(f"Save the piped input to a file, and use its name instead of '{name}'.")
 
 
+def service_limit(tolerance: str) -> str:
+    """Say what memqos-rebaseline.service needs on a node that has no automatic tolerance."""
+    return (
+        "/proc/iomem does not list the kernel, so the service needs --drift-tolerance "
+        f"{tolerance}, and repairs no more than that."
+    )
+
+
 def _install_unit(node: NodeAccess) -> Step:
-    command = Command((*node.program, _REBASELINE, "--print-unit"))
+    tolerance = ("--drift-tolerance", node.repair_tolerance) if node.repair_tolerance else ()
+    command = Command((*node.program, _REBASELINE, *tolerance, "--print-unit"))
+    limit = f" {service_limit(node.repair_tolerance)}" if node.repair_tolerance else ""
     if node.distribution.boot_service is BootService.PROVISIONED:
         return Step(
             "To update the checkpoint at every boot, have the node's provisioning install and "
             "enable memqos-rebaseline.service before kubelet starts, because /etc does not "
             f"survive a reboot on this {node.distribution.name} node. '{command}' prints the unit."
+            f"{limit}"
         )
     # The step has no command of its own, because printing the unit does not install it.
     # With runc 1.1.5, a reload of systemd resets memory.oom.group in every running container.
@@ -402,7 +415,7 @@ def _install_unit(node: NodeAccess) -> Step:
         "To update the checkpoint at every boot, install a systemd service. As root on the node, "
         f"save the output of '{command}' as /etc/systemd/system/memqos-rebaseline.service, and "
         "run 'systemctl enable --no-reload memqos-rebaseline'. The service will take effect at "
-        "the next boot, so a kubelet that is already down needs the manual repair."
+        f"the next boot, so a kubelet that is already down needs the manual repair.{limit}"
     )
     if node.distribution.rollout_resets_checkpoints:
         text += (
@@ -447,7 +460,7 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         # replacements with UnexpectedAdmissionError (observed with 1.34).
         uncordon = Command(("kubectl", "uncordon", name))
         yield Step("Uncordon the node once none of its pods is Terminating.", uncordon)
-    if is_rebaseline and remedy.suggests_boot_unit and node.distribution.advises_boot_service:
+    if is_rebaseline and node.distribution.advises_boot_service:
         yield _install_unit(node)
 
 

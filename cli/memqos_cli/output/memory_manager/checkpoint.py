@@ -67,7 +67,7 @@ def validation_screen(
         caveat=assumption_text(result.assumption),
         body=sections(
             drift_table(result, wide=wide),
-            tolerance_text(result, validation.image) if validation.inputs else "",
+            tolerance_text(result, validation.inputs),
             allocation_text(allocation) if allocation and allocation.nodes else "",
             _details(inputs, result, validation.remedy) if is_detailed else "",
             _settled_text(validation, cautions) if is_settled else "",

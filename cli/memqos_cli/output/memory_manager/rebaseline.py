@@ -31,7 +31,7 @@ def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide:
         caveat=_caveat(result, inputs),
         body=sections(
             drift_table(update.decision, wide=wide, is_repair=True),
-            tolerance_text(update.decision, inputs.image),
+            tolerance_text(update.decision, inputs.validation),
             _changes_table(update) if wide and update.changes else "",
             _files_text(inputs, update, outcome),
         ),

@@ -8,7 +8,9 @@ from memqos.advice import MissingInput
 from memqos.core import KernelImage
 from memqos.core.iomem import ImageStatus
 from memqos.memory_manager.reasons import Reason
+from memqos.memory_manager.remediation.tolerances import repair_tolerance
 from memqos.memory_manager.result import ValidationResult
+from memqos.memory_manager.validate import ValidationInput
 from memqos.quantity import format_bytes
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.model import Screen
@@ -23,8 +25,11 @@ NO_TOLERANCE = (
 )
 
 
-def tolerance_text(result: ValidationResult, image: KernelImage | None) -> str:
+def tolerance_text(result: ValidationResult, inputs: ValidationInput | None) -> str:
     """Say how to set a tolerance if the node has drifted and the automatic one is unknown."""
+    if inputs is None or repair_tolerance(inputs):  # The finding says what to do instead.
+        return ""
+    image = inputs.kernel_image
     has_drifted = result.reason is Reason.TOTAL_DIFFERS and result.largest_drift_bytes
     is_known = image is not None and image.tolerance_bytes is not None
     return paragraph(sentence(NO_TOLERANCE)) if has_drifted and not is_known else ""

@@ -32,7 +32,8 @@ STEPS = {
 def follow(fix: dict[str, Any], config: Path, checkpoint: Path) -> None:
     """Apply a fix from the JSON output to a copied checkpoint, skipping its kubectl commands."""
     commands = [step["argv"] for step in fix["steps"] if step["argv"]]
-    assert fix["command"] is None  # a copy does not show how to stop and start kubelet
+    # A copy does not show how to stop and start kubelet. A re-baseline changes only the copy.
+    assert fix["command"] is None or fix["action"] == "rebaseline"
     if fix["fields"] is not None:
         config.write_text(json.dumps(json.loads(config.read_text()) | fix["fields"]))
     for program, *arguments in commands:

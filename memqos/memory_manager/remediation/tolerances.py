@@ -1,0 +1,33 @@
+"""Choose the drift tolerance to advise, for a repair by memqos or for kubelet (KEP-6232)."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from memqos.core.iomem import KernelImage, omits_kernel
+from memqos.memory_manager.config import Tolerance, ToleranceSource, resolve_tolerance
+from memqos.memory_manager.validate import ValidationInput
+from memqos.quantity import bytes_quantity
+
+
+#: Every automatic tolerance includes this much, whatever the size of the kernel is.
+_MARGIN = str(bytes_quantity(KernelImage.GRACE_BYTES))
+
+
+def repair_tolerance(inputs: ValidationInput) -> str | None:
+    """Return the tolerance that a repair needs because the node has no automatic one, if any."""
+    if not omits_kernel(inputs.kernel_image):
+        return None
+    own = _own_tolerance(inputs)
+    if own and (own.source is ToleranceSource.OFF or own.bytes >= KernelImage.GRACE_BYTES):
+        return None
+    return _MARGIN
+
+
+def _own_tolerance(inputs: ValidationInput) -> Tolerance | None:
+    """Return kubelet's own tolerance. None if its gate is off, or its options are invalid."""
+    if inputs.drift_tolerance is not None:  # A simulated tolerance also turns on the gate.
+        inputs = evolve(inputs, drift_tolerance=None)
+    settings = inputs.resolved.settings
+    own = resolve_tolerance(settings.policy_options, gate=True, image=inputs.kernel_image)
+    return own if settings.drift_tolerance_gate and isinstance(own, Tolerance) else None

@@ -1,0 +1,93 @@
+"""Follow the advice on a copy of a node, until kubelet starts and a reboot is safe."""
+
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.adapters.node.kubelet_state import REBASELINED
+from tests.support.archives import extract_archive
+from tests.support.cases import CASES
+from tests.support.fixes import first_fix
+from tests.support.kubelet_1_38 import DRIFT_GATE, configure, run
+from tests.support.program import memqos
+
+
+pytestmark = pytest.mark.usefixtures("as_root", "workstation")
+
+CONFIG = "var/lib/kubelet/config.yaml"
+NO_KERNEL = "00100000-7ffd6fff : System RAM\n"
+HIDDEN = "00000000-00000000 : Kernel code\n"
+UNKNOWN_KERNEL = "unknown-kernel-size-leads-to-a-repair"
+
+
+def unpack(case: str, root: Path, iomem: str | None = None) -> None:
+    extract_archive(CASES / "validate-checkpoint" / case / "node.tar.gz", root)
+    if iomem is not None:
+        (root / "proc/iomem").write_text(iomem)
+
+
+def validate(root: Path, *options: str) -> Any:
+    return memqos("validate-checkpoint", "--root", root, "-o", "json", *options).json
+
+
+def options(tolerance: str | None) -> dict[str, Any]:
+    return {"memoryManagerPolicyOptions": tolerance and {"memory-drift-tolerance": tolerance}}
+
+
+def enable_kep(root: Path, tolerance: str | None) -> None:
+    (root / "memqos/kubelet-release").write_text("Kubernetes v1.99.0\n")
+    configure(root / CONFIG, featureGates={DRIFT_GATE: True}, **options(tolerance))
+
+
+def enable_service(root: Path) -> None:
+    (root / REBASELINED).parent.mkdir(parents=True)
+    (root / REBASELINED).touch()
+
+
+def lose_memory(root: Path, kib: int) -> None:
+    file = root / "sys/devices/system/node/node1/meminfo"
+    total = re.compile(r"(MemTotal: +)(\d+)")
+    file.write_text(total.sub(lambda old: f"{old[1]}{int(old[2]) - kib}", file.read_text()))
+
+
+def repair(root: Path) -> None:
+    (argv,) = (step["argv"] for step in first_fix(validate(root))["steps"] if step["argv"])
+    assert memqos(*argv[1:]).code == 0
+
+
+@pytest.mark.parametrize("lost_kib", [0, 64 << 10])
+def test_repair_without_a_kernel_size_starts_kubelet(lost_kib: int, tmp_path: Path) -> None:
+    unpack(UNKNOWN_KERNEL, tmp_path)
+    lose_memory(tmp_path, lost_kib)
+
+    repair(tmp_path)
+
+    assert validate(tmp_path)["kubeletStarts"] is True
+
+
+@pytest.mark.parametrize(
+    ("iomem", "tolerance", "lost_kib"),
+    [(NO_KERNEL, None, (64 << 10) + 4), (NO_KERNEL, "off", 0), (HIDDEN, None, 0), ("", None, 0)],
+)
+def test_other_unexplained_drift_gets_no_repair(
+    iomem: str, tolerance: str | None, lost_kib: int, tmp_path: Path
+) -> None:
+    unpack(UNKNOWN_KERNEL, tmp_path, iomem)
+    enable_kep(tmp_path, tolerance)
+    lose_memory(tmp_path, lost_kib)
+
+    assert first_fix(validate(tmp_path))["action"] == "look"
+
+
+def test_boot_service_gets_a_tolerance_without_a_kernel_size(tmp_path: Path) -> None:
+    unpack(UNKNOWN_KERNEL, tmp_path)
+    command = "rebaseline-checkpoint --drift-tolerance 64Mi --print-unit"
+
+    assert command in run("validate-checkpoint", tmp_path)[1]
+    repair(tmp_path)
+    assert command in run("validate-checkpoint", tmp_path)[1]
+    assert command in run("doctor", tmp_path)[1]
+    enable_service(tmp_path)
+    assert "needs --drift-tolerance 64Mi, and repairs no more" in run("doctor", tmp_path)[1]
