@@ -41,8 +41,9 @@ from memqos.memory_manager.reasons import (
 from memqos.memory_manager.remediation.config_fixes import (
     explain_reservation,
     loses_pinning,
+    recorded_total,
     repair_config,
-    restorable_total,
+    with_total,
 )
 from memqos.memory_manager.remediation.rebaseline import try_rebaseline, unknown_field_refusal
 from memqos.memory_manager.remediation.tolerances import repair_tolerance
@@ -130,7 +131,8 @@ class Remedy:
         tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small
             or unknown.
         needs_recheck: Whether the user should repeat the check as root on the node.
-        earlier_total_bytes: The total reservation to restore instead, if nothing else changed.
+        earlier_total_bytes: The total reservation to restore instead, if that avoids a drain.
+        repair_after_undo: The update that the checkpoint then needs, if the node also drifted.
     """
 
     action: Action
@@ -144,6 +146,7 @@ class Remedy:
     tolerance: str | None = None
     needs_recheck: bool = False
     earlier_total_bytes: int | None = None
+    repair_after_undo: Remedy | None = None
 
 
 def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
@@ -181,8 +184,23 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     elif remedy.fields or decision.other_failures:
         remedy = complete_remedy(inputs, remedy)
     if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and "reservedMemory" in remedy.fields:
-        remedy = evolve(remedy, earlier_total_bytes=restorable_total(inputs))
+        remedy = _with_undo(inputs, remedy)
     return evolve(remedy, what_if=_try_tolerances(inputs))
+
+
+def _with_undo(inputs: ValidationInput, remedy: Remedy) -> Remedy:
+    """Add the total that the checkpoint records, if kubelet then needs at most a re-baseline."""
+    total = recorded_total(inputs)
+    if inputs.config is None or not total:
+        return remedy
+    # The real kubelet must start, and it does not have a simulated tolerance.
+    restored = evolve(inputs, config=with_total(inputs.config, total), drift_tolerance=None)
+    if evaluate(restored).starts:
+        return evolve(remedy, earlier_total_bytes=total)
+    remaining = _remaining_remedies(restored)
+    if [item.action for item in remaining] == [Action.REBASELINE]:
+        return evolve(remedy, earlier_total_bytes=total, repair_after_undo=remaining[0])
+    return remedy
 
 
 def advise_with_excess(inputs: ValidationInput) -> Remedy:

@@ -140,8 +140,7 @@ def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> Kubelet
             config = without_reservation(config, resource)
     if excess_reservation(config, inputs.machine):
         # The recorded total keeps the checkpoint valid, which avoids a drain.
-        recorded = recorded_reservations(inputs.resolved.loaded).values()
-        total = sum(amounts.get(MEMORY, 0) for amounts in recorded)
+        total = recorded_total(inputs)
         is_static = config.memory_manager_policy == "Static"
         fields = smaller_reservations(
             config, inputs.machine.capacity_bytes, total if is_static else 0
@@ -183,21 +182,21 @@ def keep_reserved_memory(
     return matching_reservations(config, machine.capacity_bytes)
 
 
-def restorable_total(inputs: ValidationInput) -> int | None:
-    """Return the reserved bytes in the checkpoint, if that total alone makes kubelet start."""
-    config = inputs.config
+def recorded_total(inputs: ValidationInput) -> int:
+    """Return the bytes of memory that the checkpoint reserves on all NUMA nodes."""
     recorded = recorded_reservations(inputs.resolved.loaded).values()
-    total = sum(amounts.get(MEMORY, 0) for amounts in recorded)
-    if config is None or not total:
-        return None
+    return sum(amounts.get(MEMORY, 0) for amounts in recorded)
+
+
+def with_total(config: KubeletConfig, total: int) -> KubeletConfig:
+    """Return a configuration whose memory reservations add up to `total` bytes."""
     # The checkpoint does not record which setting changed, and only their sum matters.
-    restored = evolve(
+    return evolve(
         config,
         system_reserved={**config.system_reserved, MEMORY: str(total)},
         kube_reserved={**config.kube_reserved, MEMORY: "0"},
         eviction_hard={**(config.eviction_hard or {}), MEMORY_AVAILABLE: "0%"},
     )
-    return total if evaluate(evolve(inputs, config=restored)).starts else None
 
 
 def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:

@@ -11,7 +11,7 @@ from attrs import Factory, evolve, frozen
 from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM, BootService, Distribution, Rollout
 from memqos.kubelet.edits import INSTALLER_CAUTION, with_rollout_caution
-from memqos.kubelet.sources.flags import format_flag
+from memqos.kubelet.sources.flags import flag_name, format_flag
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.advice import Action, Remedy
@@ -176,7 +176,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
     elif remedy.action is Action.CONFIGURE or (
         (remedy.fields or node.is_draft) and node.distribution.rollout_resets_checkpoints
     ):
-        return _offer_undo(remedy, _configure(remedy, node))
+        return _offer_undo(remedy, node, _configure(remedy, node))
     elif node.is_talos and node.talos.method(remedy) is Method.RESTORE:
         return Advice(AdviceType.WORKAROUND, _TALOS_RESTORE)
     else:
@@ -188,7 +188,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
             effects += (INSTALLER_CAUTION,)
         if node.is_talos:
             effects += tuple(_talos_cautions(remedy, node.talos))
-    return _offer_undo(remedy, Advice(remedy.type, summary, tuple(steps), effects))
+    return _offer_undo(remedy, node, Advice(remedy.type, summary, tuple(steps), effects))
 
 
 def flag_check(flags: Mapping[str, Any], names: InputNames, node: NodeAccess) -> Advice:
@@ -223,15 +223,31 @@ def reboot_advice(node: NodeAccess) -> Advice:
     return Advice(AdviceType.FIX, summary, (_install_unit(node),))
 
 
-def _offer_undo(remedy: Remedy, advice: Advice) -> Advice:
-    if remedy.earlier_total_bytes is None:
+def _offer_undo(remedy: Remedy, node: NodeAccess, advice: Advice) -> Advice:
+    repair = remedy.repair_after_undo
+    if remedy.earlier_total_bytes is None or (repair and node.is_talos):
         return advice
     undo = (
         "To start kubelet without a drain, restore systemReserved, kubeReserved and evictionHard "
-        f"to their earlier total of {bytes_quantity(remedy.earlier_total_bytes)}. You need the "
-        "rest of this fix only to keep the new total."
+        f"to their earlier total of {bytes_quantity(remedy.earlier_total_bytes)}."
     )
-    return evolve(advice, explanation=f"{undo} {advice.explanation}")
+    then = _describe_repair(repair, node) if repair else ()
+    rest = "You need the rest of this fix only to keep the new total."
+    return evolve(advice, explanation=" ".join((undo, *then, rest, advice.explanation)))
+
+
+def _describe_repair(repair: Remedy, node: NodeAccess) -> Iterator[str]:
+    """Yield a re-baseline as sentences, because the numbered steps belong to another fix."""
+    unit = node.unit or "kubelet"
+    user = " as root" if node.needs_root else ""
+    copy = f"copy {node.local_copy} to {node.checkpoint} on the node, " if node.local_copy else ""
+    yield (
+        f"Then stop {unit}, run '{_rebaseline_command(repair, node)}'{user} to update the sizes "
+        f"in the checkpoint, {copy}and start {unit}."
+    )
+    if node.edits_copy or any(f"--{flag_name(name)}" in node.arguments for name in OPTION_FIELDS):
+        yield "Pass the restored values to that command."
+    yield from (step.description for step in _save_piped_input(node))
 
 
 def _configure(remedy: Remedy, node: NodeAccess) -> Advice:

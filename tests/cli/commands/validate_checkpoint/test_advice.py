@@ -451,7 +451,7 @@ def test_piped_input_is_saved_before_kubelet_is_stopped() -> None:
         ("before-reboot", "memory: 1", "memory: 3", False),  # reservedMemory changes too.
         ("before-reboot", "memory: 150Mi", "memory: 1Gi", False),
         ("before-reboot", "available: 100Mi", "available: 1Gi\ncpuManagerPolicy: x", False),
-        ("nodes/drifted", "available: 100Mi", "available: 1Gi", False),
+        ("nodes/drifted", "available: 100Mi", "available: 1Gi", True),
     ],
 )
 def test_earlier_total_is_offered_only_if_it_starts_kubelet(

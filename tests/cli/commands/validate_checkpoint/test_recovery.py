@@ -1,6 +1,7 @@
 """Follow the advice on a copy of a node, until kubelet starts and a reboot is safe."""
 
 import re
+import shlex
 from pathlib import Path
 from typing import Any
 
@@ -91,3 +92,30 @@ def test_boot_service_gets_a_tolerance_without_a_kernel_size(tmp_path: Path) -> 
     assert command in run("doctor", tmp_path)[1]
     enable_service(tmp_path)
     assert "needs --drift-tolerance 64Mi, and repairs no more" in run("doctor", tmp_path)[1]
+
+
+@pytest.mark.parametrize("iomem", [None, NO_KERNEL])
+def test_undo_and_repair_start_kubelet(iomem: str | None, tmp_path: Path) -> None:
+    unpack("undo-is-offered-after-a-reboot", tmp_path, iomem)
+    explanation = first_fix(validate(tmp_path))["explanation"]
+    (command,) = re.findall(r"total of 600Mi\. Then .* run '(.*?)'", explanation)
+
+    configure(tmp_path / CONFIG, systemReserved={"memory": "200Mi"})
+    assert validate(tmp_path)["kubeletStarts"] is False
+    assert memqos(*shlex.split(command)[1:]).code == 0
+
+    assert validate(tmp_path)["kubeletStarts"] is True
+
+
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [("memqos/distribution", "talos\n"), ("var/lib/kubelet/cpu_manager_state", "{")],
+)
+def test_undo_is_not_offered_if_it_needs_other_steps(file: str, text: str, tmp_path: Path) -> None:
+    unpack("undo-is-offered-after-a-reboot", tmp_path)
+    (tmp_path / file).write_text(text)
+
+    fix = first_fix(validate(tmp_path))
+
+    assert fix["action"] == "reset"
+    assert "without a drain" not in fix["explanation"]

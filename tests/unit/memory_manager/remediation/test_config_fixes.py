@@ -7,13 +7,13 @@ import pytest
 
 from memqos.memory_manager.config import placeholder_machine
 from memqos.memory_manager.machine import Machine
+from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.remediation.config_fixes import (
     explain_reservation,
     loses_pinning,
     repair_config,
-    restorable_total,
 )
-from memqos.memory_manager.validate import with_coverage
+from memqos.memory_manager.validate import evaluate, with_coverage
 from tests.support.static_node import (
     GIB,
     MIB,
@@ -221,7 +221,8 @@ def test_invalid_tolerance_is_corrected_and_keeps_its_gate() -> None:
     ("changes", "expected"),
     [
         ({}, GIB),
-        ({"machine": machine((MIB, 0))}, None),
+        ({"machine": machine((MIB, 0))}, GIB),
+        ({"machine": machine((GIB, 0))}, None),
         ({"checkpoint": None}, None),
         ({"config": None}, None),
     ],
@@ -229,7 +230,9 @@ def test_invalid_tolerance_is_corrected_and_keeps_its_gate() -> None:
 def test_recorded_total_is_offered_only_if_kubelet_starts_with_it(
     changes: dict[str, Any], expected: int | None
 ) -> None:
-    assert restorable_total(static_node(system("2Gi"), **changes)) == expected
+    inputs = static_node(system("2Gi"), **changes)
+
+    assert advise(inputs, evaluate(inputs)).earlier_total_bytes == expected
 
 
 def test_pinning_is_lost_only_if_the_node_had_it() -> None:
@@ -268,7 +271,9 @@ def test_drift_tolerance_gate_is_no_reason_to_remove_reserved_memory() -> None:
 
 
 def test_recorded_total_is_not_offered_if_another_threshold_is_invalid() -> None:
-    assert restorable_total(static_node({"evictionHard": {"nodefs.available": "110%"}})) is None
+    inputs = static_node({"evictionHard": {"nodefs.available": "110%"}})
+
+    assert advise(inputs, evaluate(inputs)).earlier_total_bytes is None
 
 
 def test_policy_none_drops_a_reserved_memory_that_kubelet_rejects() -> None:
