@@ -107,12 +107,6 @@ class Distribution:
         """Whether a changed setting takes effect on a drained node that has no checkpoints."""
         return self.rollout in (Rollout.NEW_NODES, Rollout.AUTOMATIC)
 
-    @property
-    def advises_boot_service(self) -> bool:
-        """Whether memqos-rebaseline.service can run, and has a checkpoint to update."""
-        is_supported = self.boot_service is not BootService.UNSUPPORTED
-        return is_supported and not self.deletes_checkpoints_at_boot
-
     def place_of(self, setting: str, *, as_flag: bool = False) -> str | None:
         """Return where to change a KubeletConfiguration field, or None if it is not offered."""
         if setting in self.unavailable:

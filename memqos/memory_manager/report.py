@@ -52,11 +52,15 @@ from memqos.memory_manager.remediation.steps import (
     plan_steps,
     reboot_advice,
 )
-from memqos.memory_manager.remediation.tolerances import repair_tolerance
+from memqos.memory_manager.remediation.tolerances import (
+    is_too_small,
+    kubelet_tolerance,
+    repair_tolerance,
+)
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.state_comparison import Difference
 from memqos.memory_manager.validate import RESERVATION_FITS, ValidationInput, seen_state_files
-from memqos.quantity import bytes_quantity
+from memqos.quantity import bytes_quantity, format_bytes
 from memqos.rules import memory_manager as rules
 from memqos.rules.kubelet import CONFIG_DIR_MISSING, FLAG_INVALID, GATE_INVALID
 from memqos.serialize import document, pick
@@ -264,7 +268,11 @@ def report_validation(
     """
     if node is None:
         node = NodeContext(access=default_access(inputs))
-    access = evolve(node.access, repair_tolerance=repair_tolerance(inputs))
+    access = evolve(
+        node.access,
+        repair_tolerance=repair_tolerance(inputs),
+        kubelet_tolerance=kubelet_tolerance(inputs),
+    )
     node = evolve(node, access=access)
     skipped = result.skipped
     hidden = hidden_excess(inputs, result)
@@ -428,11 +436,14 @@ def _drift_risk(
     if node.access.distribution.deletes_checkpoints_at_boot:
         return None
     tolerance, image = result.tolerance, inputs.kernel_image
-    if tolerance is None or tolerance.bytes:
+    if tolerance is None:
+        return None
+    if tolerance.bytes and (inputs.drift_tolerance or not is_too_small(tolerance, inputs)):
         return None
     if tolerance.source is ToleranceSource.UNDERIVABLE and (not image or image.is_inconclusive):
         return None  # kubelet can read /proc/iomem, although memqos could not.
-    if refusal := unknown_field_refusal(inputs):
+    refusal = unknown_field_refusal(inputs)
+    if refusal and not node.access.kubelet_tolerance:
         return Finding(
             rule=rules.STAYS_DOWN,
             message="kubelet might fail to start after a reboot, and memqos-rebaseline.service "
@@ -440,15 +451,28 @@ def _drift_risk(
             advice=fix("Upgrade memqos to a version that knows every field of this checkpoint."),
             location=node.state_location(),
         )
-    if inputs.coverage.is_rebaselined:
+    # By default, the service repairs no more than kubelet's own tolerance.
+    if inputs.coverage.is_rebaselined and not (refusal or tolerance.bytes):
         return None
     return Finding(
         rule=rules.STAYS_DOWN,
         message="A reboot can change the size of a NUMA node, and kubelet will not start if a "
-        "size differs from its Memory Manager checkpoint. This does not apply if the node "
-        "deletes the checkpoint at boot.",
+        f"size differs from its Memory Manager checkpoint{_small_limit(tolerance.bytes, image)}. "
+        "This does not apply if the node deletes the checkpoint at boot.",
         advice=reboot_advice(node.access),
         location=node.state_location(),
+    )
+
+
+def _small_limit(tolerance_bytes: int, image: KernelImage | None) -> str:
+    if not tolerance_bytes:
+        return ""
+    bound = f"the kernel's size plus {format_bytes(KernelImage.GRACE_BYTES)}"
+    if image and image.tolerance_bytes:
+        bound = format_bytes(image.tolerance_bytes)
+    return (
+        f" by more than the configured tolerance of {format_bytes(tolerance_bytes)}. The change "
+        f"can be as large as {bound}"
     )
 
 

@@ -355,11 +355,13 @@ STAYS_DOWN = REBOOT.add(
     severity=Severity.WARNING,
     summary="kubelet might fail to start after this node reboots.",
     cause="The Static policy requires each NUMA node to keep its exact size, which a reboot can "
-    "change. The node has neither a drift tolerance nor `memqos-rebaseline.service`. This does "
-    "not apply if the node deletes the checkpoint at boot, as OpenShift does. A percentage for "
+    "change. The node has neither a drift tolerance nor `memqos-rebaseline.service`, or it "
+    "has several NUMA nodes and a tolerance below the automatic one. This does not apply if the "
+    "node deletes the checkpoint at boot, as OpenShift does. A percentage for "
     "`memory.available` in `evictionHard` is a risk on every node with the Static policy, "
     "because the required `reservedMemory` then changes with the node's size.",
-    fix="Enable `memqos-rebaseline.service`, and use a fixed size in `evictionHard`.",
+    fix="Enable `memqos-rebaseline.service`, or set `memory-drift-tolerance` if kubelet has that "
+    "option. Use a fixed size in `evictionHard`.",
     example="`memoryManagerPolicy: Static` without `memqos-rebaseline.service`",
     correction="`systemctl enable --no-reload memqos-rebaseline.service`",
     source="https://github.com/kubernetes/kubernetes/issues/131253",

@@ -63,10 +63,11 @@ def diagnosis_screen(
 
 def _with_installation(finding: Finding) -> Finding:
     """Show how to install memqos-rebaseline.service as the fix, since brief text omits a step."""
-    if finding.rule is not STAYS_DOWN or finding.setting or not finding.advice.steps:
+    advice = finding.advice
+    if finding.rule is not STAYS_DOWN or finding.setting or advice.edits or not advice.steps:
         return finding
-    (step,) = finding.advice.steps
-    return evolve(finding, advice=evolve(finding.advice, explanation=step.description, steps=()))
+    (step,) = advice.steps
+    return evolve(finding, advice=evolve(advice, explanation=step.description, steps=()))
 
 
 def _rows(area: Area, output: Output) -> Iterator[tuple[str, str, str]]:

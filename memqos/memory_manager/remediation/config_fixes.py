@@ -22,7 +22,7 @@ from memqos.kubelet.reservations import (
 )
 from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
 from memqos.kubelet.validation.memory_manager import memory_manager_errors, whole_reservations
-from memqos.kubelet.validation.policy_options import repair_options
+from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD, repair_options
 from memqos.kubelet.validation.rejections import VALIDATION_STAGES
 from memqos.memory_manager.config import (
     excess_reservation,
@@ -34,6 +34,7 @@ from memqos.memory_manager.config import (
 from memqos.memory_manager.machine import Machine, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
+from memqos.memory_manager.remediation.tolerances import usual_tolerance
 from memqos.memory_manager.state import MEMORY
 from memqos.memory_manager.validate import ValidationInput, evaluate, uses_kep_6232
 from memqos.quantity import bytes_quantity
@@ -125,7 +126,10 @@ def _fix_policy(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig
 def _fix_options(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     if not uses_kep_6232(inputs):
         return config
-    return config.with_fields(repair_options(config, inputs.minor_version))
+    fields = repair_options(config, inputs.minor_version)
+    if fields.get(OPTIONS_FIELD) == {DRIFT_TOLERANCE: "auto"}:
+        fields[OPTIONS_FIELD] = {DRIFT_TOLERANCE: usual_tolerance(inputs)}
+    return config.with_fields(fields)
 
 
 def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:

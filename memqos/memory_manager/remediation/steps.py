@@ -12,6 +12,7 @@ from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Ed
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM, BootService, Distribution, Rollout
 from memqos.kubelet.edits import INSTALLER_CAUTION, with_rollout_caution
 from memqos.kubelet.sources.flags import flag_name, format_flag
+from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.advice import Action, Remedy
@@ -40,6 +41,10 @@ _TALOS_RESTORE = (
     "Restore the policies and the reservations with which kubelet last ran, because "
     "Talos before 1.13 cannot change the checkpoint while kubelet is down. Once kubelet runs, "
     f"make the change in the order that {_TALOS_GUIDE} describes."
+)
+_SET_TOLERANCE = (
+    "Before the next reboot, set kubelet's own drift tolerance as follows. It will take effect "
+    "when kubelet next starts."
 )
 _REBASELINE = "rebaseline-checkpoint"
 #: The fields whose kubelet flag is replaced by the same option of ``validate-checkpoint``.
@@ -114,6 +119,7 @@ class NodeAccess:
         program: The command that starts memqos.
         arguments: The arguments with which memqos reads the same inputs again.
         repair_tolerance: The tolerance without which memqos-rebaseline.service repairs nothing.
+        kubelet_tolerance: The ``memory-drift-tolerance`` to advise instead of that service.
     """
 
     name: str | None = None
@@ -131,6 +137,7 @@ class NodeAccess:
     program: tuple[str, ...] = ("memqos",)
     arguments: tuple[str, ...] = ()
     repair_tolerance: str | None = None
+    kubelet_tolerance: str | None = None
 
     @property
     def is_talos(self) -> bool:
@@ -210,6 +217,8 @@ def check_node(name: str, *, is_talos: bool) -> Step:
 
 def reboot_advice(node: NodeAccess) -> Advice:
     """Return how to keep the drift of a reboot from stopping kubelet."""
+    if node.kubelet_tolerance:
+        return Advice(AdviceType.FIX, _SET_TOLERANCE, (_set_tolerance(node.kubelet_tolerance),))
     if node.distribution.boot_service is BootService.UNSUPPORTED:
         summary = (
             f"{node.distribution.name} cannot update the checkpoint at boot. Check that kubelet "
@@ -406,6 +415,11 @@ def _save_piped_input(node: NodeAccess) -> Iterator[Step]:
             yield Step(f"Save the piped input to a file, and use its name instead of '{name}'.")
 
 
+def _set_tolerance(value: str) -> Step:
+    edit = Edit(KUBELET_CONFIGURATION, {OPTIONS_FIELD: {DRIFT_TOLERANCE: value}})
+    return Step("Set this field.", edit=edit)
+
+
 def service_limit(tolerance: str) -> str:
     """Say what memqos-rebaseline.service needs on a node that has no automatic tolerance."""
     return (
@@ -476,7 +490,11 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         # replacements with UnexpectedAdmissionError (observed with 1.34).
         uncordon = Command(("kubectl", "uncordon", name))
         yield Step("Uncordon the node once none of its pods is Terminating.", uncordon)
-    if is_rebaseline and node.distribution.advises_boot_service:
+    if not is_rebaseline or node.distribution.deletes_checkpoints_at_boot:
+        return
+    if node.kubelet_tolerance:
+        yield from (Step(_SET_TOLERANCE), _set_tolerance(node.kubelet_tolerance))
+    elif node.distribution.boot_service is not BootService.UNSUPPORTED:
         yield _install_unit(node)
 
 

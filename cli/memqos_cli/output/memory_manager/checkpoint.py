@@ -153,6 +153,8 @@ def _settled_text(validation: CheckpointValidation, cautions: Sequence[Note]) ->
     if risk := validation.reboot_risk:
         steps = " ".join(step.description for step in risk.advice.steps)
         prevention = paragraph(steps or risk.advice.explanation)
+        if risk.advice.edits:
+            prevention = advice_text(risk.advice)
         return sections(text + paragraph(explanation), paragraph(risk.message) + prevention)
     return text + advice_text(no_action(explanation))
 

@@ -6,7 +6,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from attrs import evolve
 
+from memqos import validate_checkpoint
+from memqos.adapters import validate_node
+from memqos.adapters.node.checkpoint_reader import read_validation_input
 from memqos.adapters.node.kubelet_state import REBASELINED
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
@@ -119,3 +123,78 @@ def test_undo_is_not_offered_if_it_needs_other_steps(file: str, text: str, tmp_p
 
     assert fix["action"] == "reset"
     assert "without a drain" not in fix["explanation"]
+
+
+@pytest.mark.parametrize(
+    ("iomem", "tolerance", "advised"),
+    [
+        (None, None, "auto"),
+        (None, "107Mi", "auto"),
+        (HIDDEN, "16Mi", "auto"),
+        (NO_KERNEL, None, "64Mi"),
+        (NO_KERNEL, "16Mi", "64Mi"),
+    ],
+)
+def test_advised_option_of_kubelet_ends_the_risk_of_a_reboot(
+    iomem: str | None, tolerance: str | None, advised: str, tmp_path: Path
+) -> None:
+    unpack("own-tolerance-is-offered", tmp_path, iomem)
+    enable_kep(tmp_path, tolerance)
+
+    _, screen = run("doctor", tmp_path)
+    enable_kep(tmp_path, advised)
+
+    assert f'"memory-drift-tolerance": "{advised}"' in screen
+    assert "memqos-rebaseline" not in screen
+    assert validate_node(tmp_path).reboot_risk is None
+
+
+@pytest.mark.parametrize(
+    ("tolerance", "is_safe"), [(None, True), ("16Mi", False), ("108Mi", True)]
+)
+def test_boot_service_does_not_make_up_for_a_small_tolerance(
+    tolerance: str | None, tmp_path: Path, *, is_safe: bool
+) -> None:
+    unpack("own-tolerance-is-offered", tmp_path)
+    enable_kep(tmp_path, tolerance)
+    enable_service(tmp_path)
+
+    assert (validate_node(tmp_path).reboot_risk is None) is is_safe
+
+
+def test_small_tolerance_is_enough_for_one_numa_node(tmp_path: Path) -> None:
+    unpack("small-tolerance-is-not-safe", tmp_path)
+    inputs = read_validation_input(tmp_path)
+    assert inputs.config is not None
+    reserved = {"reservedMemory": [{"numaNode": 0, "limits": {"memory": "1Gi"}}]}
+    machine = evolve(inputs.machine, nodes=inputs.machine.nodes[:1])
+    inputs = evolve(inputs, machine=machine, config=inputs.config.with_fields(reserved))
+
+    validation = validate_checkpoint(inputs.with_new_checkpoint())
+
+    assert (validation.starts, validation.reboot_risk) == (True, None)
+
+
+@pytest.mark.parametrize(
+    ("iomem", "tolerance", "advised"),
+    [(None, None, "auto"), (NO_KERNEL, None, "64Mi"), (NO_KERNEL, "yes", "64Mi")],
+)
+def test_fix_for_a_drifted_node_sets_the_option_of_kubelet(
+    iomem: str | None, tolerance: str | None, advised: str, tmp_path: Path
+) -> None:
+    unpack("own-tolerance-is-offered", tmp_path, iomem)
+    enable_kep(tmp_path, tolerance)
+    lose_memory(tmp_path, 12)
+
+    fix = first_fix(validate(tmp_path))
+
+    assert fix["fields"] == options(advised)
+    assert "memqos-rebaseline" not in str(fix)
+
+
+def test_simulated_tolerance_does_not_give_kubelet_the_option(tmp_path: Path) -> None:
+    unpack(UNKNOWN_KERNEL, tmp_path)
+
+    fix = first_fix(validate(tmp_path, "--drift-tolerance=4Ki"))
+
+    assert (fix["action"], fix["fields"]) == ("rebaseline", None)
