@@ -159,6 +159,16 @@ def test_status_diff_fails_nodes_whose_kubelet_would_not_start(cluster: ControlP
     assert [node["status"] for node in result.json["nodes"]] == ["FAIL", "FAIL", "OK"]
 
 
+def test_status_shows_a_new_eviction_threshold(cluster: ControlPlane) -> None:
+    patch = "kind: KubeletConfiguration\nevictionHard: {memory.available: 1Gi}"
+    command = "status --node node-1 --diff -"
+
+    (node,) = plugin(cluster, f"{command} -o json", stdin=patch).json["nodes"]
+
+    assert node["proposed"]["behavior"]["evictionThreshold"]["after"] == "1Gi"
+    assert "threshold changes from 100Mi to 1Gi" in plugin(cluster, command, stdin=patch).out
+
+
 def test_status_diff_removes_a_feature_gate_that_is_null(
     cluster: ControlPlane, monkeypatch: pytest.MonkeyPatch
 ) -> None:
