@@ -231,6 +231,7 @@ class Advice:
         alternative: Another remedy, to use instead. `steps` and `side_effects` do not apply to it.
         setting: The kubelet field to change, if the advice has no exact edit for it.
         raises_request: Whether it advises a higher memory request, with or without an edit.
+        is_conditional: Whether a person must first confirm that the steps apply.
     """
 
     type: AdviceType
@@ -241,6 +242,7 @@ class Advice:
     alternative: Step | None = None
     setting: str | None = None
     raises_request: bool = field(default=False, repr=False)
+    is_conditional: bool = field(default=False, repr=False)
 
     @property
     def commands(self) -> tuple[Command, ...]:
@@ -266,8 +268,8 @@ class Advice:
         }
 
     def _command_line(self) -> str:
-        if self.edits:  # running only the commands would restart or drain a node for nothing
-            return ""
+        if self.edits or self.is_conditional:
+            return ""  # running only the commands would restart or drain a node for nothing
         positions = [index for index, step in enumerate(self.steps) if step.command]
         if positions and positions[-1] - positions[0] >= len(positions):
             return ""  # the line would skip a manual step, such as stopping kubelet
@@ -307,7 +309,9 @@ class MissingInput(StrEnum):
     MEMORY_STATISTICS = "memory-statistics"
     KERNEL_LOG = "kernel-log"
     KERNEL_REPORT = "kernel-report"
+    KUBELET_COMMAND = "kubelet-command"
     KUBELET_CONFIG = "kubelet-config"
+    KUBELET_EXECUTABLE = "kubelet-executable"
     KUBELET_VERSION = "kubelet-version"
     NODE_CAPACITY = "node-capacity"
     NODE_MEMORY = "node-memory"

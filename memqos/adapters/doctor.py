@@ -100,7 +100,7 @@ def diagnose_node(
         startup = with_process_age(startup, age)
     inputs = audit = names = tree = None
     try:
-        inputs = _read_cgroups(host, kubelet, pods)
+        inputs = _read_cgroups(host, kubelet.for_audit(), pods)
         require_node(host, inputs)
         audit = inputs.audit(hidden_pods=hidden_pods, suppressions=suppressions)
         names, tree = inputs.names, inputs.tree

@@ -19,7 +19,7 @@ from memqos.formats.api_fields import (
     unknown_fields,
 )
 from memqos.kubelet.distribution_table import TALOS, UPSTREAM, Distribution
-from memqos.kubelet.faults import DecodeFault, FlagFault
+from memqos.kubelet.faults import DecodeFault, FlagFault, NextStart
 from memqos.quantity import Quantity, bytes_quantity, parse_quantity
 from memqos.versions import NEWEST_KUBELET, TalosVersion
 
@@ -95,7 +95,8 @@ class SourceFacts:
         faults: The reasons why kubelet cannot decode the files.
         flag_faults: The reasons why the kubelet of a node rejects its flags.
         running_gates: The feature gates on the command line of the running kubelet. None if the
-            flags do not come from its process.
+            flags are not those of a node on which it runs.
+        next_start: How the files of that kubelet compare with its process.
     """
 
     minor_version: int | None = None
@@ -114,6 +115,7 @@ class SourceFacts:
     faults: tuple[DecodeFault, ...] = ()
     flag_faults: tuple[FlagFault, ...] = ()
     running_gates: Mapping[str, bool] | None = None
+    next_start: NextStart | None = None
 
     @property
     def is_talos(self) -> bool:

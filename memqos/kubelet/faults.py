@@ -91,6 +91,7 @@ class FlagFault:
         affects_checkpoint: Whether a correction could change the Memory Manager's checkpoint.
         is_running: Whether kubelet runs with the flag, so that only an upgrade can reject it.
         needs_version: Whether the rejection depends on kubelet's version, which is unknown.
+        needs_executable: Whether it is unknown if the running program is still the installed one.
     """
 
     problem: FlagProblem
@@ -101,6 +102,7 @@ class FlagFault:
     affects_checkpoint: bool = False
     is_running: bool = False
     needs_version: bool = False
+    needs_executable: bool = False
 
     def to_error(self) -> InputError:
         """Return the fault as an error, for a caller that cannot work without the setting."""
@@ -109,6 +111,52 @@ class FlagFault:
             "memqos validate-checkpoint"
         )
         return InputError(message, source=self.file or None, line=self.line)
+
+
+@frozen
+class EditedFlag:
+    """A flag that memqos knows, and that kubelet's next start will add, change or remove.
+
+    Attributes:
+        flag: The name, without the dashes.
+        values: The new values. None unless they are valid settings, which hold no secret.
+        file: The name of the file that has the flag, or else of the unit.
+        line: The 1-based line, or None if it is unknown.
+    """
+
+    flag: str
+    values: tuple[str, ...] | None
+    file: str
+    line: int | None
+
+    @property
+    def is_deleted(self) -> bool:
+        """Whether only the process has the flag."""
+        return self.values == ()
+
+
+@frozen(kw_only=True)
+class NextStart:
+    """How the files of a running kubelet compare with its process.
+
+    Attributes:
+        is_whole: Whether they show the whole command. Otherwise, the running flags are checked.
+        may_need_reload: Whether that command differs, so that systemd may not have loaded it.
+        edits: The flags that are known to differ.
+        missing_file: A required environment file that does not exist, or an empty string.
+        unread_file: A file that could not be read or parsed, or an empty string.
+    """
+
+    is_whole: bool = False
+    may_need_reload: bool = False
+    edits: tuple[EditedFlag, ...] = ()
+    missing_file: str = ""
+    unread_file: str = ""
+
+    @property
+    def is_doubtful(self) -> bool:
+        """Whether the next start has a visible change that is not checked."""
+        return not self.is_whole and bool(self.edits or self.missing_file)
 
 
 def encode_faults(main: Iterable[DecodeFault], drop_ins: Iterable[DecodeFault]) -> bytes:

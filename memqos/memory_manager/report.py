@@ -17,9 +17,9 @@ from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes
 from memqos.kubelet.edits import place_fix, place_fixes
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates
-from memqos.kubelet.sources.command_line import EditedFlag
-from memqos.kubelet.sources.flags import FLAGS, flag_form, parse_flag
+from memqos.kubelet.sources.command_line import flag_setting
 from memqos.kubelet.validation import misspellings
+from memqos.kubelet.validation.next_start import explain_failures, new_value, report_next_start
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, POOL_ASSUMPTION, state_caution
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
@@ -80,14 +80,14 @@ class NodeContext:
         source: The checkpoint or log that findings point to. ``-`` is standard input.
         pod_names: The known ``namespace/name`` of each pod, by UID.
         notes: Problems found while reading the node.
-        simulated: The fields that the caller has set with additional flags.
+        names: The files and settings that the caller passed, if it read a node.
     """
 
     access: NodeAccess = field(factory=NodeAccess)
     source: str = NodeAccess().checkpoint
     pod_names: Mapping[str, str] = field(factory=dict)
     notes: tuple[Note, ...] = ()
-    simulated: Collection[str] = ()
+    names: InputNames | None = None
 
     def with_remedy(self, finding: Finding, remedy: Remedy, *, explains: bool) -> Finding:
         """Give a finding the steps of its remedy.
@@ -303,7 +303,7 @@ def report_validation(
     if inputs.config is not None:
         is_node = inputs.coverage.is_node or inputs.checkpoint is not None
         findings += misspellings(inputs.config, inputs.minor_version, is_node=is_node)
-    findings += node.access.talos.flag_warnings(node.simulated)
+    findings += node.access.talos.flag_warnings(node.names.flags if node.names else ())
     threshold_risk = _threshold_risk(inputs, result, risk if result.starts else None)
     # The cause of a wrong total already explains the percentage.
     if threshold_risk and not any(failed.reason in WRONG_TOTAL for failed, _ in failures):
@@ -313,13 +313,14 @@ def report_validation(
         notes += state_notes(inputs)
     if result.assumption:
         notes.append(result.assumption.note)
+    report = Report(
+        findings=findings,
+        skipped=skipped,
+        notes=notes,
+        unchecked=(*_unchecked(inputs), *result.unchecked),
+    )
     return CheckpointValidation(
-        report=Report(
-            findings=findings,
-            skipped=skipped,
-            notes=notes,
-            unchecked=(*_unchecked(inputs), *result.unchecked),
-        ),
+        report=explain_failures(report, inputs.config) + _next_start(inputs, report, node),
         result=result,
         remedy=remedy,
         inputs=inputs,
@@ -476,36 +477,18 @@ def _small_limit(tolerance_bytes: int, image: KernelImage | None) -> str:
     )
 
 
-def edited_flag_warnings(
-    edits: Iterable[EditedFlag], names: InputNames, node: NodeAccess
-) -> Iterator[Finding]:
-    """Warn about each edited flag, unless `names` show that its new value was checked."""
-    checked = {**names.flags, "featureGates": names.feature_gates}
-    findings, values = [], {}
-    for edit in edits:
-        setting, _ = FLAGS[edit.flag]
-        value = parse_flag(edit.flag, edit.values or ()).get(setting)
-        if value and value == checked.get(setting):
-            continue
-        values[setting] = value
-        if edit.values is None:
-            problem = f"--{edit.flag} in this file is not in the form {flag_form(edit.flag)}"
-        elif edit.values:
-            problem = f"--{edit.flag} in this file has a value that kubelet does not use yet"
-        else:
-            problem = f"kubelet runs with --{edit.flag}, which its unit no longer passes"
-        findings.append(
-            Finding(
-                rule=rules.FLAG_EDITED,
-                message=f"{problem}. memqos checked the running flags, so a restart can fail.",
-                setting=setting,
-                location=Location(edit.file, edit.line),
-            )
-        )
+def _next_start(inputs: ValidationInput, checks: Report, node: NodeContext) -> Report:
+    """Run `report_next_start`, and advise the command that checks the edits if there is one."""
+    start = inputs.config.source.next_start if inputs.config else None
+    if start is None or not inputs.coverage.is_node or inputs.coverage.is_repair:
+        return Report()
+    report = report_next_start(start, checks)
+    values = {flag_setting(edit.flag): new_value(edit) for edit in start.edits}
     # The flags depend on each other, so one command must check all of them.
-    has_options = all(values.values()) and OPTION_FIELDS.issuperset(values)
-    for finding in findings:
-        yield evolve(finding, advice=flag_check(values, names, node)) if has_options else finding
+    if not (node.names and all(values.values()) and OPTION_FIELDS.issuperset(values)):
+        return report
+    advice = flag_check(values, node.names, node.access)
+    return report.with_advice(lambda finding: advice if finding.setting else finding.advice)
 
 
 def _unchecked(inputs: ValidationInput) -> Iterator[Note]:

@@ -82,6 +82,9 @@ def _scenario(inputs: ValidationInput) -> Scenario:
         return Scenario(
             evaluate(inputs), error.reason
         )  # the drift is known even without a verdict
+    start = inputs.config.source.next_start if inputs.config else None
+    if result.starts and start and start.is_doubtful:
+        return Scenario(result, UnknownReason.EDITED_FLAGS)
     doubt = startup_doubt(inputs) or next(iter(result.unchecked), None)
     if not result.starts or doubt is None:
         return Scenario(result)

@@ -328,11 +328,12 @@ FLAG_EDITED = CHECKPOINT.add(
     severity=Severity.WARNING,
     summary="kubelet will restart with edited flags that were not checked.",
     cause="A flag in kubelet's systemd unit, its environment files or `kubelet-arg` differs from "
-    "that of the running kubelet. memqos checks the running flags.",
+    "that of the running kubelet, or a required environment file is missing. These files do not "
+    "show the whole command, so memqos checks the running flags.",
     fix="Before you restart kubelet, save all of its new flags in a file. Run "
     "`memqos validate-checkpoint` with `--kubelet-config` for that file, and for kubelet's "
     "configuration file if it has one.",
-    example="a new `--system-reserved` in `/etc/default/kubelet`",
+    example="a new `--system-reserved` for a script that starts kubelet",
     correction="a restart of kubelet, after the new value has passed the check",
     source="memqos",
 )

@@ -1,4 +1,4 @@
-"""The answer of each command for a node whose flags were edited while kubelet runs."""
+"""Flags that were edited while kubelet runs, if the files do not show the whole command."""
 
 import shlex
 import shutil
@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from memqos.adapters.node.kubelet_flags import EDITED_FLAGS_RECORD
+from memqos.adapters.node.kubelet_sources import NEXT_START_RECORD
 from tests.support.cases import CASES
 from tests.support.kubelet_files import MAIN
 from tests.support.kubelet_flags import COMMAND, ENVIRONMENT, UNIT, node_with_flags
@@ -24,6 +24,7 @@ RKE2_FILE = "etc/rancher/rke2/config.yaml"
 
 def edited_node(directory: Path, running: str, edited: str, command: str = COMMAND) -> Path:
     root = node_with_flags(directory / "node", edited, command=command)
+    # The unit names another program, which could be a script.
     add_process(root, 900, "kubelet", f"--config=/{MAIN}", *running.split())
     return root
 
@@ -41,7 +42,6 @@ def warnings(root: Path, command: str = "validate-checkpoint") -> list[Any]:
         (OLD, NEW, "/opt/start-kubelet.sh", ENVIRONMENT),
         (OLD, "--system-reserved=cpu=1", WRAPPED, ENVIRONMENT),
         (OLD, "--system-reserved=SECRET", COMMAND, ENVIRONMENT),
-        (OLD, "", f"{COMMAND} $UNSET", UNIT),
     ],
 )
 def test_node_and_its_snapshot_name_the_flag_and_its_file(
@@ -55,7 +55,7 @@ def test_node_and_its_snapshot_name_the_flag_and_its_file(
     assert (live["severity"], live["setting"]) == ("warning", "systemReserved")
     assert (live["location"]["file"], saved["location"]["file"]) == (str(root / file), f"/{file}")
     assert saved["message"] == live["message"]
-    assert "SECRET" not in (snapshot / EDITED_FLAGS_RECORD).read_text()
+    assert "SECRET" not in (snapshot / NEXT_START_RECORD).read_text()
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,9 @@ def test_rke2_may_add_flags_and_its_unread_file_is_a_note(
 def test_arguments_of_k3s_are_compared_with_its_unit(tmp_path: Path) -> None:
     root = node_with_flags(tmp_path / "node", "", command=f"/bin/k3s agent --kubelet-arg={NEW}")
     (root / UNIT).rename((root / UNIT).with_name("k3s-agent.service"))
-    add_process(root, 900, "k3s", "agent", f"--kubelet-arg={OLD}")
+    add_process(
+        root, 900, "k3s", "agent", f"--kubelet-arg={OLD}", cgroup="0::/k3s-agent.service\n"
+    )
 
     assert [item["setting"] for item in warnings(root)] == ["systemReserved"]
 

@@ -106,14 +106,14 @@ def test_commands_get_the_same_configuration_and_version(
     assert config.source.flag_fields == (set() if name == "drop-ins" else {"kubeReserved"})
 
 
-def test_doctor_reads_the_configuration_and_the_version_once() -> None:
+def test_doctor_reads_the_version_and_each_configuration_once() -> None:
     with (
         patch.object(kubelet_config, "read_kubelet_version", return_value=None) as version,
         patch.object(kubelet_config, "find_node_config", return_value=None) as config,
     ):
         memqos("doctor", NODE)
 
-    assert (version.call_count, config.call_count) == (1, 1)
+    assert (version.call_count, config.call_count) == (1, 2)  # the next start, and the audit
 
 
 @pytest.mark.parametrize(

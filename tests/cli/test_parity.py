@@ -170,7 +170,6 @@ def answer(document: Any) -> Any:
     findings = [
         (item["code"], item["severity"], edits(item["advice"]), item["advice"]["sideEffects"])
         for item in sorted(document["findings"], key=lambda item: item["code"])
-        if item["code"] != "flag-edited"  # No function takes the flags of the next start.
     ]
     return document["status"], findings
 

@@ -105,7 +105,7 @@ def test_nothing_is_calculated_from_a_rejected_value(root: Path) -> None:
     [
         f"/usr/local/bin/wrapper {COMMAND} word",
         f"/bin/sh -c '{COMMAND} word'",
-        f"{COMMAND} $UNSET word",
+        f"{COMMAND} $UNSET word\nEnvironmentFile=-/unseen/kubelet.env",
         f"{COMMAND} ${{UNSET}}",
         f"{COMMAND} %i",
         f"@/usr/bin/kubelet name --config=/{MAIN}",

@@ -29,7 +29,7 @@ from memqos.formats.json_stream import JSONStream
 from memqos.kubelet.faults import decode_faults
 from memqos.kubelet.sources import flags as kubelet_flags
 from memqos.kubelet.sources import loader as kubelet
-from memqos.kubelet.sources.command_line import CommandLine, check_flags, decode_edited_flag
+from memqos.kubelet.sources.command_line import CommandLine, check_flags, decode_next_start
 from memqos.kubelet.sources.node_file import parse_node_file
 from memqos.kubelet.sources.overrides import decode_overrides
 from memqos.kubelet.sources.systemd import parse_unit
@@ -336,8 +336,11 @@ TARGETS = (
     ),
     Target(
         "edited-flag",
-        plain(lambda value: decode_edited_flag(value, "$")),
-        words('{"flag": "kube-reserved", "values": ["memory=1Gi"], "file": "/a", "line": 3}'),
+        plain(decode_next_start),
+        words(
+            '{"isWhole": false, "missingFile": "/b", "edits": '
+            '[{"flag": "kube-reserved", "values": ["memory=1Gi"], "file": "/a", "line": 3}]}'
+        ),
     ),
     Target(
         "overrides",

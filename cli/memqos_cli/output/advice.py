@@ -73,7 +73,10 @@ HINTS: Final = {
     "when run as root.",
     MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log, which has these details unless "
     "kills were very frequent or vm.oom_dump_tasks is 0.",
+    MissingInput.KUBELET_COMMAND: "Needs a systemd unit whose files show the whole command.",
     MissingInput.KUBELET_CONFIG: "Pass --kubelet-config.",
+    MissingInput.KUBELET_EXECUTABLE: "Run as root on the node, to see whether kubelet's program "
+    "was replaced.",
     MissingInput.KUBELET_VERSION: "Pass --kubelet-version.",
     MissingInput.MANIFESTS_WITH_PODS: "Render them with 'helm template' or 'kustomize build' and "
     "pipe the result into '-f -', or pass --allow-empty.",

@@ -316,6 +316,11 @@ class Archive(Host):
         """Return whether the last component of a path is a link."""
         return isinstance(self._entry_at(path), _Link)
 
+    def link_target(self, path: str) -> str | None:
+        """Return the text of a link, or None if there is no such link."""
+        entry = self._entry_at(path)
+        return entry.target if isinstance(entry, _Link) else None
+
     def is_directory(self, path: str) -> bool:
         """Return whether a path is a directory. A link to a directory does not count."""
         return self._entry_at(path) is None

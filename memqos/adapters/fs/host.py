@@ -94,6 +94,13 @@ class Host:
         """Return whether the last component of a path is a symbolic link."""
         return os.path.islink(self._resolve_parent(path))
 
+    def link_target(self, path: str) -> str | None:
+        """Return the text of a symbolic link, or None if it cannot be read."""
+        try:
+            return os.readlink(self._resolve_parent(path))
+        except OSError:
+            return None
+
     def writable_path(self, path: str) -> str | None:
         """Return the local path for replacing a file, or None if the host is an archive.
 

@@ -73,6 +73,7 @@ def read_audit_input(
     has_node = cgroup_root is None
     if has_node:
         host.check()
+    kubelet = kubelet.for_audit()
     is_replaced = config is not None
     config, gap = (config, None) if is_replaced else kubelet.config_or_gap()
     require_settings(config, kubelet.version)

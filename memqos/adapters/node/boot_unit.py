@@ -13,9 +13,10 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.ownership import is_replaceable, traverse
 from memqos.adapters.node.access import read_node_access
 from memqos.adapters.node.distribution import read_distribution
-from memqos.adapters.node.kubelet_flags import DEFAULT_ROOT_DIR, DISTRIBUTION_UNITS
+from memqos.adapters.node.kubelet_flags import DISTRIBUTION_UNITS
 from memqos.errors import InputError
 from memqos.kubelet.distribution_table import BootService
+from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
 
 
 #: The executable in the unit as it is shipped.

@@ -27,7 +27,6 @@ from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_flags import (
-    DEFAULT_ROOT_DIR,
     find_root_dir,
     read_recorded_root_dir,
 )
@@ -53,8 +52,10 @@ from memqos.core import KernelImage
 from memqos.errors import HostIOError, InputError, UnreadSettingError
 from memqos.findings import Note
 from memqos.formats.documents import parse_documents
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.distribution_table import Distribution
+from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
+from memqos.kubelet.validation.next_start import without_checked
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.config import placeholder_machine
 from memqos.memory_manager.machine import Machine, find_logged_machine, parse_machine_info
@@ -310,6 +311,9 @@ def _read_node(
         is_live=origin.is_live,
     )
     config, config_gap = _read_config(kubelet, origin, has_checkpoint=content is not None)
+    if config and (start := config.source.next_start):
+        passed = {**kubelet.flags, "featureGates": options.feature_gates}
+        config = with_source(config, next_start=without_checked(start, passed))
     is_unrelated = host.root == "/" and origin.is_copy and fails_on_any_machine(content, config)
     machine, warnings = _find_machine(
         host, options.machine_info, config, has_kubelet=origin.has_kubelet and not is_unrelated

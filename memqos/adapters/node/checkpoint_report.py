@@ -12,17 +12,15 @@ from memqos.adapters.node.checkpoint_reader import NodeInputs, ReadOptions, read
 from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.distribution import read_talos_version
 from memqos.adapters.node.kubelet_config import KubeletReader, includes_copy
-from memqos.adapters.node.kubelet_flags import read_edited_flags
 from memqos.adapters.program import find_program
-from memqos.errors import InputError, MemqosError, require_optional
-from memqos.findings import Note, Report
+from memqos.errors import InputError, require_optional
+from memqos.findings import Report
 from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.remediation.talos import TalosNode
 from memqos.memory_manager.report import (
     CheckpointValidation,
     NodeContext,
-    edited_flag_warnings,
     report_log,
     report_validation,
 )
@@ -88,7 +86,7 @@ def report_node(
         source="-" if inputs.names.checkpoint == "-" else inputs.checkpoint_path,
         pod_names=inputs.pod_names,
         notes=inputs.notes,
-        simulated=inputs.names.flags,
+        names=inputs.names,
     )
     if inputs.validation is None:
         from memqos.memory_manager.kubelet_log import explain_log  # noqa: PLC0415  # startup time
@@ -100,8 +98,6 @@ def report_node(
         return report_log(diagnosis, inputs.image, node)
     result = result or predict_startup(inputs.validation, first_start=first_start)
     validation = report_validation(inputs.validation, result, node)
-    edits = _report_edited_flags(inputs, node.access)
-    validation = evolve(validation, report=validation.report + edits)
     files = ConfigFiles(
         inputs.host, inputs.names.config_files, inputs.validation.config, inputs.distribution
     )
@@ -109,21 +105,6 @@ def report_node(
         (risk,) = files.add_locations(Report(findings=[validation.reboot_risk])).findings
         validation = evolve(validation, reboot_risk=risk)
     return evolve(validation, report=files.add_locations(validation.report))
-
-
-def _report_edited_flags(inputs: NodeInputs, access: NodeAccess) -> Report:
-    """Report the flags that were edited, if those of the running kubelet were validated."""
-    validation = inputs.require_validation()
-    coverage, source = validation.coverage, validation.resolved.config.source
-    is_running = source.running_gates is not None or source.shows_defaults
-    if not (is_running and coverage.is_node) or coverage.is_repair:
-        return Report()
-    try:
-        edits = read_edited_flags(inputs.host)
-        return Report(findings=edited_flag_warnings(edits, inputs.names, access))
-    except MemqosError as error:  # A healthy node can keep its files private, or repeat a key.
-        note = Note(f"memqos could not read the flags of kubelet's next start: {error}")
-        return Report(notes=[note])
 
 
 def validate_node(

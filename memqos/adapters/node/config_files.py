@@ -14,7 +14,7 @@ from memqos.adapters.node.kubelet_config import (
     locate_setting,
     read_setting_sources,
 )
-from memqos.adapters.node.kubelet_sources import find_node_config
+from memqos.adapters.node.kubelet_sources import find_node_config, running_sources
 from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.advice import Advice, Step
 from memqos.errors import MemqosError
@@ -116,7 +116,11 @@ class ConfigFiles:
             if host.is_snapshot() and (source := host.find_text(FLAGS_SOURCE_RECORD).strip()):
                 return source, parse_rancher_arguments([])
             on_node = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
-            source, config = find_node_config(host) or (on_node, None)
+            try:
+                found = find_node_config(host)
+            except MemqosError:  # A misspelled edit does not stop an audit.
+                found = find_node_config(host, running_sources)
+            source, config = found or (on_node, None)
             # A snapshot merges the files and flags, so it has no setting such as kubelet-arg.
             if host.is_archive and config is not None and not config.flags_setting:
                 return _NODE_CONFIG, evolve(config, fields_by_file={})

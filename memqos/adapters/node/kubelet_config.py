@@ -6,6 +6,7 @@ import copy
 import os
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property, reduce
 from typing import Any, Union
 
@@ -15,12 +16,17 @@ from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet_sources import (
+    SourceFinder,
     find_node_config,
     find_overrides,
+    next_sources,
     parse_file,
+    read_next_start,
     read_node_files,
+    running_sources,
 )
 from memqos.adapters.node.kubelet_version import read_kubelet_version
+from memqos.adapters.node.memory import read_capacity
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, MemqosError, UnreadSettingError
 from memqos.findings import Location, Note
@@ -34,6 +40,7 @@ from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay, find_unread
 from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, is_drop_in
 from memqos.kubelet.sources.talos_patch import TalosPatchError
+from memqos.kubelet.validation import assume_version, manager_errors, validate_config
 from memqos.versions import unsupported_config
 
 
@@ -44,6 +51,8 @@ _NO_CONFIG = "no kubelet configuration was found, so defaults are assumed for un
 
 class KubeletReader:
     """The configuration and version of a kubelet. Each is read once, on first use.
+
+    The configuration is that of kubelet's next start, unless the reader comes from `for_audit`.
 
     Source: ``mergeKubeletConfigurations`` in ``cmd/kubelet/app/server.go``.
 
@@ -76,6 +85,7 @@ class KubeletReader:
         self.requested_version = version
         self.validate = validate
         self.allow_unread = allow_unread
+        self.is_audit = False
 
     @property
     def config(self) -> KubeletConfig | None:
@@ -86,20 +96,48 @@ class KubeletReader:
             InputError: A file is malformed or in an unsupported format, or a copy of a node lacks
                 kubelet's ``--config-dir``.
         """
-        config = self._node_config
+        return self._for_version(self._audit_config if self.is_audit else self._next_config)
+
+    def _for_version(self, config: KubeletConfig | None) -> KubeletConfig | None:
         if config is None or not config.source.flag_faults:
             return config
         faults = for_version(config.source.flag_faults, self.version, self._detected[0])
         return with_source(config, flag_faults=tuple(faults))
 
     @cached_property
-    def _node_config(self) -> KubeletConfig | None:
+    def _next_config(self) -> KubeletConfig | None:
+        return self._read(next_sources)
+
+    @cached_property
+    def _audit_config(self) -> KubeletConfig | None:
+        """Combine the running flags with the files on disk, unless kubelet rejects that."""
+        if self.host is None or (self._given and self._given[1].shows_defaults):
+            return self._next_config
+        with suppress(MemqosError):  # The file that the process names may be gone.
+            config = self._read(running_sources)
+            if not self._is_rejected(self._for_version(config), self.host):
+                return config
+        with suppress(MemqosError):
+            require_settings(self._next_config, self.version)
+            return self._next_config
+        return self._read(running_sources)
+
+    def _is_rejected(self, config: KubeletConfig | None, host: Host) -> bool:
+        if config is None or config.source.running_gates is None:
+            return False
+        version = self.version or assume_version(config)
+        return bool(
+            validate_config(config, version, kep_6232=True).findings
+            or manager_errors(config, version, capacity_bytes=read_capacity(host)).findings
+        )
+
+    def _read(self, find: SourceFinder) -> KubeletConfig | None:
         if self.host is None:
             return self.given_config
         if self._given is None:
-            source, config = find_node_config(self.host) or ("", None)
+            source, config = find_node_config(self.host, find) or ("", None)
         else:
-            source, config = self._given[0], _replace_file(self.host, self._given[1])
+            source, config = self._given[0], _replace_file(self.host, self._given[1], find)
         is_copy = self.host.root != "/"
         if config and config.missing_config_dir and is_copy and not config.fatal_faults:
             raise MissingInputError(
@@ -149,6 +187,12 @@ class KubeletReader:
         """Return a reader that requests `version`, and does not read the configuration again."""
         reader = copy.copy(self)
         reader.requested_version = version
+        return reader
+
+    def for_audit(self) -> KubeletReader:
+        """Return a reader that prefers the running flags, because those made the cgroups."""
+        reader = copy.copy(self)
+        reader.is_audit = True
         return reader
 
     def with_proposed(self, file: str, version: int | None) -> KubeletReader:
@@ -223,9 +267,12 @@ class KubeletReader:
         return apply_overlay(base, ConfigFragment(flags=self.flags)).parse(source, self.validate)
 
 
-def _replace_file(host: Host, given: ConfigFragment) -> ConfigFragment:
+def _replace_file(host: Host, given: ConfigFragment, find: SourceFinder) -> ConfigFragment:
     """Apply the node's flags, drop-ins and defaults to a configuration that the user supplied."""
-    if given.shows_defaults:  # configz already includes them
+    if given.shows_defaults:  # configz already includes them, as kubelet runs with them
+        with suppress(MemqosError):
+            if start := read_next_start(host):
+                return evolve(given, next_start=evolve(start, is_whole=False))
         return given
     # A platform generates the flags and drop-ins from its node pool configuration, so those on
     # the node come from the configuration that this one replaces.
@@ -234,7 +281,7 @@ def _replace_file(host: Host, given: ConfigFragment) -> ConfigFragment:
     if is_replaced and distribution != EKS:
         return given
     try:
-        overrides = find_overrides(host)
+        overrides = find_overrides(host, find)
     except MemqosError as error:
         # With the flags, or with the file of one of several kubelets, the user has chosen.
         if not given.shows_flags and not isinstance(error, MissingInputError):
@@ -326,7 +373,9 @@ def find_edit_target(names: Sequence[str], host: Host) -> tuple[str, ConfigFragm
     _, config = _read_files(names, host) or ("", ConfigFragment())
     target = next(iter(config.fields_by_file), [*_files(names[-1])][-1])
     if config.fields is not None:
-        config = evolve(config, fields_by_file=_replace_file(host, config).fields_by_file)
+        config = evolve(
+            config, fields_by_file=_replace_file(host, config, next_sources).fields_by_file
+        )
     return target, config
 
 

@@ -6,39 +6,41 @@ import errno
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.processes import find_kubelet
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.formats import fields
 from memqos.formats.documents import Document, parse_documents
 from memqos.kubelet.distribution_table import DISTRIBUTIONS
+from memqos.kubelet.process import Process
 from memqos.kubelet.sources.command_line import (
     CommandLine,
-    EditedFlag,
-    decode_edited_flag,
-    find_edits,
 )
-from memqos.kubelet.sources.flags import FLAGS, has_flag, list_flags, list_to_edit, split_flags
+from memqos.kubelet.sources.flags import (
+    DEFAULT_ROOT_DIR,
+    FLAGS,
+    Flags,
+    has_flag,
+    list_flags,
+    list_to_edit,
+    split_flags,
+)
+from memqos.kubelet.sources.next_start import Installation, find_launcher, k0s_flags, unit_name
 from memqos.kubelet.sources.systemd import (
     Unit,
     format_environment,
     parse_environment,
     parse_unit,
+    pre_start_commands,
     split_flag_file,
 )
 from memqos.kubelet.sources.unread import NamedSetting, settings_in_data, settings_in_text
 
 
-#: The values of each flag, by its name without the dashes.
-Flags = Mapping[str, list[str]]
-
-DEFAULT_ROOT_DIR = "/var/lib/kubelet"
 #: Snapshots store checkpoints in the default directory, and the node's ``--root-dir`` here.
 ROOT_DIR_RECORD = "memqos/kubelet-root-dir"
-#: The file in which a snapshot records the result of `read_edited_flags`, unless that is empty.
-EDITED_FLAGS_RECORD = "memqos/kubelet-edited-flags.json"
 
 #: In order of increasing precedence, as in systemd.unit(5).
 UNIT_DIRECTORIES = (
@@ -61,20 +63,32 @@ _KUBEADM_FLAG_FILES = (
 #: The variables in the ExecStart of kubeadm's unit, in order.
 _KUBEADM_VARIABLES = ("KUBELET_CONFIG_ARGS", "KUBELET_KUBEADM_ARGS", "KUBELET_EXTRA_ARGS")
 MICROK8S_FLAG_FILE = "var/snap/microk8s/current/args/kubelet"
-#: The paths in its data directory that RKE2 passes to kubelet.
-_RKE2_PATHS = ("/agent/etc/kubelet.conf.d", "/agent/kubelet.kubeconfig")
 _CONFIG_FLAGS = frozenset({"config", "config-dir", "kubelet-arg", *FLAGS})
+#: RKE2 implements these removed flags itself. Source: ``ExtractFromArgs`` in its pkg/logging.
+_RKE2_LOG_FLAGS = ("alsologtostderr", "log-dir", "logtostderr")
 
 
-def read_process_flags(host: Host) -> Flags:
-    """Return the flags of the running kubelet, or an empty mapping if they are unavailable.
+class _UnitFiles(NamedTuple):
+    """A unit, and the text of each of its files by path, in systemd's order.
+
+    The other attributes are those of `Installation`.
+    """
+
+    unit: Unit | None
+    texts: dict[str, str]
+    sees_files: bool = False
+    missing_file: str = ""
+
+
+def read_process(host: Host) -> tuple[Process | None, Flags]:
+    """Return the running kubelet, if any, and the flags that it shows.
 
     Raises:
         InputError: Several kubelets run with different configurations.
     """
     processes = find_kubelet(host).verified
     if not processes:
-        return {}
+        return None, {}
     flag_sets = [_split_argv(process.argv) for process in processes]
     settings = [{name: flags.get(name) for name in _CONFIG_FLAGS} for flags in flag_sets]
     if any(other != settings[0] for other in settings):
@@ -82,58 +96,59 @@ def read_process_flags(host: Host) -> Flags:
         raise MissingInputError(
             MissingInput.KUBELET_CONFIG, f"kubelet processes {pids} have different configurations"
         )
-    return flag_sets[0]
+    return processes[0], flag_sets[0]
 
 
-def read_edited_flags(host: Host) -> list[EditedFlag]:
-    """Return the flags in which the next start will differ from the running kubelet.
+def read_installation(host: Host, process: Process, flags: Flags) -> Installation:
+    """Read the files that start a kubelet, given the result of `read_process`.
 
     Raises:
         HostIOError: A file that sets the flags cannot be read.
-        InputError: Such a file is malformed, or running kubelets disagree.
+        InputError: Such a file is malformed.
     """
-    if host.root != "/" and host.exists(EDITED_FLAGS_RECORD):
-        documents = parse_documents(host.read(EDITED_FLAGS_RECORD), EDITED_FLAGS_RECORD)
-        items = fields.items(documents[0].data if documents else None, "$")
-        return [decode_edited_flag(item, "$") for item in items]
-    running = read_process_flags(host)
-    paths = [*running.get("config-dir", ()), *running.get("kubeconfig", ())]
-    if "kubelet-arg" in running or any(path.endswith(_RKE2_PATHS) for path in paths):
-        return list(_rancher_edits(host, running))
-    return list(_unit_edits(host, running)) if running else []
-
-
-def _rancher_edits(host: Host, running: Flags) -> Iterable[EditedFlag]:
-    distribution, _, arguments = read_rancher_unit_arguments(host)
-    if "kubelet-arg" in running:  # k3s does not show the arguments that it took from its file.
-        running, file = list_flags(running["kubelet-arg"]), ""
-    else:
-        file = find_rancher_config(host, "rke2")
-        given = arguments if distribution == "rke2" else []
-        arguments = add_rancher_file_arguments(host, "rke2", given)
-    command = CommandLine(list_flags(arguments), read_flag_files(host, RANCHER_UNITS, file))
-    return find_edits(running, command, is_complete=False)
-
-
-def _unit_edits(host: Host, running: Flags) -> Iterable[EditedFlag]:
-    unit, texts = _read_unit_files(host, "kubelet")
-    if unit is None:  # A container may see only the environment files.
-        is_kubeadm = running.get("config") == [f"{DEFAULT_ROOT_DIR}/config.yaml"]
+    name, program = unit_name(process.cgroup), process.argv[0]
+    files = _read_unit_files(host, name) if name else _UnitFiles(None, {})
+    launcher = find_launcher(program, flags, files.unit)
+    if files.unit and launcher not in f"{name} {files.unit.text}":
+        files = _UnitFiles(None, {})  # kubeletCgroups can name the cgroup of another service.
+    unit, sees_files = files.unit, files.sees_files
+    texts = _by_display_name(host, files.texts)
+    running: Flags | None = flags
+    if launcher in ("k3s", "rke2"):
+        file = rancher_config(launcher, [unit])
+        if host.exists(f"{file}.d"):
+            host.list(f"{file}.d")  # An unreadable directory must not look empty.
+        sees_files &= host.exists(posixpath.dirname(file))
+        in_file = read_rancher_file_arguments(host, file)
+        next_flags = rancher_flags(launcher, [*in_file, *unit_arguments(unit)])
+        command = CommandLine(next_flags, read_flag_files(host, (), file) | texts)
+        if launcher == "k3s":  # It does not show the arguments that it took from its file.
+            running = rancher_flags(launcher, in_file + flags["kubelet-arg"]) if flags else None
+    elif unit is None:  # A container may see only the environment files.
+        is_kubeadm = name == "kubelet" and flags.get("config") == [
+            f"{DEFAULT_ROOT_DIR}/config.yaml"
+        ]
         command = read_command_line(host, read_kubeadm_flags(host) if is_kubeadm else {})
-        return find_edits(running, command, is_complete=False)
-    flags = split_flags(unit.text)
-    if not has_flag(flags) and not unit.is_direct:  # A script takes them from the environment.
-        flags = _kubeadm_flags(unit.variables)
-    if len({each["kubeconfig"][-1] for each in (running, flags) if "kubeconfig" in each}) > 1:
-        return ()  # The unit is left over from another installation.
-    # A variable can seem unset because memqos does not see the file that sets it.
-    sees_files = bool(unit.environment_files) and all(
-        "*" not in file and host.exists(posixpath.dirname(file).lstrip("/"))
-        for file in unit.environment_files
-    )
-    is_complete = unit.is_direct and (sees_files or unit.can_expand(unit.words))
-    command = CommandLine(flags, _by_display_name(host, texts), unit)
-    return find_edits(running, command, is_complete=is_complete)
+    elif launcher == "k0s":
+        command = CommandLine(k0s_flags(unit, flags), texts)
+    else:
+        command = CommandLine(split_flags(unit.text), texts, unit)
+        if not has_flag(command.flags) and program not in unit.arguments:
+            # A script takes them from the environment.
+            command = command._replace(flags=_kubeadm_flags(unit.variables))
+    return Installation(launcher, program, running, command, unit, sees_files, files.missing_file)
+
+
+def rancher_flags(distribution: str, arguments: Iterable[str]) -> Flags:
+    """Return the flags in ``kubelet-arg``, without those that RKE2 keeps for itself."""
+    flags = split_flags("".join(f"--{text.removeprefix('--')}\0" for text in arguments))
+    own = _RKE2_LOG_FLAGS if distribution == "rke2" else ()
+    return {name: flags[name] for name in flags if name not in own}
+
+
+def unit_arguments(unit: Unit | None) -> list[str]:
+    """Return the values of ``--kubelet-arg`` in a unit."""
+    return split_flags(unit.text).get("kubelet-arg", []) if unit else []
 
 
 def read_unit_flags(host: Host, name: str) -> Flags:
@@ -149,19 +164,19 @@ def read_unit_flags(host: Host, name: str) -> Flags:
 
 def read_command_line(host: Host, flags: Flags) -> CommandLine:
     """Add the files that kubelet's flags were read from: those of its unit, or else kubeadm's."""
-    unit, texts = _read_unit_files(host, "kubelet")
+    unit, texts, *_ = _read_unit_files(host, "kubelet")
     if unit is None or not has_flag(split_flags(unit.text)):
         unit, texts = None, {path: host.find_text(path) for path in _KUBEADM_FLAG_FILES}
     return CommandLine(flags, _by_display_name(host, texts), unit)
 
 
-def read_flag_files(host: Host, units: Iterable[str], rancher_config: str = "") -> dict[str, str]:
+def read_flag_files(host: Host, units: Iterable[str], config_file: str = "") -> dict[str, str]:
     """Return the `CommandLine.texts` of the named units, and of a k3s or RKE2 configuration."""
-    paths = _rancher_paths(host, rancher_config) if rancher_config else []
+    paths = _rancher_paths(host, config_file) if config_file else []
     texts = {path: host.find_text(path) for path in paths}
     for name in units:
         with suppress(MemqosError):  # The texts only locate a flag.
-            texts |= _read_unit_files(host, name)[1]
+            texts |= _read_unit_files(host, name).texts
     return _by_display_name(host, texts)
 
 
@@ -185,13 +200,13 @@ def _read_units(host: Host, names: Iterable[str]) -> Iterator[tuple[str, Unit]]:
 def _read_unit(
     host: Host, name: str, directories: Sequence[str] = UNIT_DIRECTORIES
 ) -> Unit | None:
-    return _read_unit_files(host, name, directories)[0]
+    return _read_unit_files(host, name, directories).unit
 
 
 def _read_unit_files(
     host: Host, name: str, directories: Sequence[str] = UNIT_DIRECTORIES
-) -> tuple[Unit | None, dict[str, str]]:
-    """Return a unit, and the text of each of its files by path, in systemd's order."""
+) -> _UnitFiles:
+    unreadable = []
 
     def read(path: str) -> str:
         try:
@@ -200,6 +215,8 @@ def _read_unit_files(
             # The file could set --root-dir. k3s always keeps its environment file private.
             if error.errno == errno.EACCES and name == "kubelet":
                 raise
+            if error.errno != errno.ENOENT and host.link_target(path) != "/dev/null":
+                unreadable.append(path)
             return ""
 
     texts: dict[str, str] = {}
@@ -213,20 +230,37 @@ def _read_unit_files(
                 if file.endswith(".conf"):
                     drop_ins[file] = f"{path}.d/{file}"
     texts |= {drop_ins[file]: read(drop_ins[file]) for file in sorted(drop_ins)}
-    text = "\n".join(texts.values())
+    text = "\n".join(texts.values()).replace("%N", name)
     try:
         unit = parse_unit(text, "")
         files = [file.lstrip("/") for file in (unit.environment_files if unit else ())]
         texts |= {file: read(file) for file in files}
-        return parse_unit(text, "\n".join(texts[file] for file in files)), texts
+        unit = parse_unit(text, "\n".join(texts[file] for file in files))
     except InputError as error:
-        raise error.locate(source=_display_unit(host, name)) from None
+        raise error.locate(source=display_unit(host, name)) from None
+    commands = pre_start_commands([text])
+    if unit is None or unreadable or any(map(unit.changes_environment, commands)):
+        return _UnitFiles(unit, texts)
+    # A variable can seem unset because memqos does not see the file that sets it.
+    unseen = [file for file in files if not _is_visible(host, file)]
+    for file in (path.lstrip("/") for path in unit.required_files):
+        if not host.exists(file):
+            is_missing = file not in unseen and not commands  # A command could create it.
+            return _UnitFiles(unit, texts, missing_file=host.display(file) if is_missing else "")
+    if unseen:
+        return _UnitFiles(unit, texts, sees_files="$" not in "".join(unit.words))
+    return _UnitFiles(unit.with_empty_variables() if files else unit, texts, sees_files=True)
+
+
+def _is_visible(host: Host, file: str) -> bool:
+    """Return whether memqos would find an environment file if the node had it."""
+    return set(file).isdisjoint("*?[%") and host.exists(posixpath.dirname(file))
 
 
 def read_unit_settings(host: Host, names: Iterable[str]) -> Iterator[NamedSetting]:
     """Yield the kubelet settings that the units name anywhere; see `read_unit_flags`."""
     for name in names:
-        unit, texts = _read_unit_files(host, name)
+        unit, texts, *_ = _read_unit_files(host, name)
         yield from _named_settings(host, texts, unit.active_text if unit else None)
 
 
@@ -251,7 +285,12 @@ def find_rancher_config(host: Host, distribution: str) -> str:
     A path that is set in the systemd unit takes precedence over the default path.
     """
     names = [name for name in RANCHER_UNITS if name.startswith(distribution)]
-    for _, unit in _read_units(host, names):
+    return rancher_config(distribution, (unit for _, unit in _read_units(host, names)))
+
+
+def rancher_config(distribution: str, units: Iterable[Unit | None]) -> str:
+    """Like `find_rancher_config`, for units that were already read."""
+    for unit in filter(None, units):
         flags = split_flags(unit.text)
         if paths := flags.get("config") or flags.get("c"):
             return paths[-1].lstrip("/")
@@ -263,8 +302,8 @@ def find_rancher_config(host: Host, distribution: str) -> str:
 def read_rancher_unit_arguments(host: Host) -> tuple[str, str, list[str]]:
     """Find ``--kubelet-arg`` in a unit. Return "k3s" or "rke2", the unit's path and the values."""
     for name, unit in _read_units(host, RANCHER_UNITS):
-        if arguments := split_flags(unit.text).get("kubelet-arg"):
-            return name.partition("-")[0], _display_unit(host, name), arguments
+        if arguments := unit_arguments(unit):
+            return name.partition("-")[0], display_unit(host, name), arguments
     return "", "", []
 
 
@@ -424,5 +463,6 @@ def _as_strings(value: object) -> list[str]:
     return [str(item) for item in items if item is not None]
 
 
-def _display_unit(host: Host, name: str) -> str:
+def display_unit(host: Host, name: str) -> str:
+    """Return the name of a unit to show in messages."""
     return host.display(f"{UNIT_DIRECTORIES[-1]}/{name}.service")

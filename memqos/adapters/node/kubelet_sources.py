@@ -5,9 +5,9 @@ from __future__ import annotations
 import errno
 import json
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple, Optional
 
 from attrs import evolve
 
@@ -16,37 +16,50 @@ from memqos.adapters.node.kubelet_flags import (
     K0S_UNITS,
     MICROK8S_FLAG_FILE,
     RANCHER_UNITS,
-    Flags,
-    add_rancher_file_arguments,
+    display_unit,
     find_rancher_config,
     find_rancher_file_to_edit,
+    rancher_config,
+    rancher_flags,
     read_command_line,
     read_flag_files,
+    read_installation,
     read_k0s_flags,
     read_kubeadm_flags,
     read_kubeadm_settings,
-    read_process_flags,
+    read_process,
     read_rancher_file_arguments,
     read_rancher_file_settings,
     read_rancher_unit_arguments,
     read_unit_flags,
     read_unit_programs,
     read_unit_settings,
+    unit_arguments,
 )
-from memqos.errors import HostIOError, MemqosError
+from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.formats.documents import parse_documents
 from memqos.kubelet.distribution_table import DISTRIBUTIONS, K3S, RKE2
-from memqos.kubelet.faults import DecodeFault, decode_faults
-from memqos.kubelet.sources.command_line import CommandLine, check_flags
+from memqos.kubelet.faults import DecodeFault, NextStart, decode_faults
+from memqos.kubelet.process import Process
+from memqos.kubelet.sources.command_line import CommandLine, check_flags, decode_next_start
 from memqos.kubelet.sources.flags import (
+    Flags,
     file_has_settings,
     has_flag,
     list_flags,
     parse_flag,
     parse_flags,
-    split_flags,
 )
 from memqos.kubelet.sources.fragment import NO_FILE_DEFAULTS, ConfigFragment, find_unread
 from memqos.kubelet.sources.loader import check_passed_types, parse_fragment
+from memqos.kubelet.sources.next_start import (
+    RKE2_CONFIG_DIR,
+    Installation,
+    compare,
+    find_launcher,
+    recheck,
+    unit_name,
+)
 from memqos.kubelet.sources.node_file import mentions_header, parse_node_file
 from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, decode_overrides
 from memqos.kubelet.sources.unread import NamedSetting
@@ -74,8 +87,10 @@ _RANCHER_COPIES = {"config": "10-cli-config.conf", "config-dir": "20-cli-config-
 OVERRIDES_RECORD = "memqos/kubelet-overrides.json"
 #: The file in which a snapshot records why kubelet cannot decode its files, if it cannot.
 FAULTS_RECORD = "memqos/kubelet-faults.json"
-#: RKE2 implements these removed flags itself. Source: ``ExtractFromArgs`` in its pkg/logging.
-_RKE2_LOG_FLAGS = ("alsologtostderr", "log-dir", "logtostderr")
+#: The file in which a snapshot records the `NextStart` of a running kubelet.
+NEXT_START_RECORD = "memqos/kubelet-edited-flags.json"
+#: Where a snapshot repeats its configuration and records for the running flags, if they differ.
+RUNNING_PREFIX = "memqos/running/"
 
 
 class _Sources(NamedTuple):
@@ -101,24 +116,96 @@ class _Sources(NamedTuple):
     is_rancher: bool = False
     file_faults: tuple[DecodeFault, ...] = ()
 
+    def with_command(self, **changes: Any) -> _Sources:
+        """Change attributes of `Overrides.command`."""
+        command = evolve(self.overrides.command, **changes)
+        return self._replace(overrides=self.overrides._replace(command=command))
+
     def with_unread(self, *named: NamedSetting) -> _Sources:
         """Record the settings that a unit or a distribution's file names, but the flags lack."""
         command = self.overrides.command
-        command = evolve(command, unread=(*command.unread, *find_unread(named, command)))
-        return self._replace(overrides=self.overrides._replace(command=command))
+        return self.with_command(unread=(*command.unread, *find_unread(named, command)))
 
     def with_running_gates(self, flags: Flags) -> _Sources:
         """Record the feature gates among the flags of the running kubelet, or of k3s."""
         values = (list_flags(flags.get("kubelet-arg")) or flags).get("feature-gates", ())
         gates = parse_flag("feature-gates", values).get("featureGates", {})
-        command = evolve(self.overrides.command, running_gates=gates)
-        return self._replace(overrides=self.overrides._replace(command=command))
+        return self.with_command(running_gates=gates)
 
 
-def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
-    """Find kubelet's configuration on a node.
+#: `next_sources` or `running_sources`.
+SourceFinder = Callable[[Host], Optional[_Sources]]
 
-    The search order is the running process, the systemd unit, and the default paths.
+
+def next_sources(host: Host) -> _Sources | None:
+    """Find the sources of kubelet's next start. The errors are those of `find_node_config`."""
+    if host.root != "/" and host.exists(OVERRIDES_RECORD):
+        saved = _snapshot_sources(host)
+        # A snapshot of 0.7.0 has the running flags, and a record only if they were edited.
+        default = None if saved.overrides.command.running_gates is None else NextStart()
+        return saved.with_command(next_start=read_next_start(host) or default)
+    process, flags = read_process(host)
+    installation, start = _compare_process(host, process, flags)
+    if process is None or installation is None or start is None:
+        sources = _process_sources(host, flags) if flags else _stopped_sources(host)
+        return sources and sources.with_command(next_start=start)
+    if installation.launcher == "k3s" or (installation.launcher == "rke2" and start.is_whole):
+        sources = _next_rancher_sources(host, process, flags, installation, start)
+    elif start.is_whole:
+        words = list(filter(None, process.argv[1:]))
+        line = installation.command._replace(running=flags, running_words=words)
+        sources = _command_sources(host, line)
+    else:
+        sources = _process_sources(host, flags)
+    if sources is None:
+        return None
+    executable = host.link_target(f"proc/{process.pid}/exe")
+    faults = tuple(
+        recheck(fault, installation.command.flags, executable)
+        for fault in sources.overrides.command.flag_faults
+    )
+    return sources.with_running_gates(flags).with_command(next_start=start, flag_faults=faults)
+
+
+def running_sources(host: Host) -> _Sources | None:
+    """Like `next_sources`, but with the flags of the running kubelet, if it shows them."""
+    if host.root != "/" and host.exists(RUNNING_PREFIX + OVERRIDES_RECORD):
+        return _snapshot_sources(host, RUNNING_PREFIX)
+    _, flags = read_process(host)
+    return _process_sources(host, flags) if flags else next_sources(host)
+
+
+def read_next_start(host: Host) -> NextStart | None:
+    """Compare a running kubelet with its files. Return None if there is nothing to compare."""
+    if host.root == "/" or not host.exists(NEXT_START_RECORD):
+        return _compare_process(host, *read_process(host))[1]
+    source = host.display(NEXT_START_RECORD)
+    documents = parse_documents(host.read(NEXT_START_RECORD), source)
+    try:
+        return decode_next_start(documents[0].data if documents else None)
+    except InputError as error:
+        raise error.locate(source=source) from None
+
+
+def _compare_process(
+    host: Host, process: Process | None, flags: Flags
+) -> tuple[Installation | None, NextStart | None]:
+    # MicroK8s and MicroShift show no flags, and are read as if they were stopped.
+    if process is None or not (flags or find_launcher(process.argv[0], flags) == "k3s"):
+        return None, None
+    try:
+        installation = read_installation(host, process, flags)
+        return installation, compare(installation)
+    except HostIOError as error:  # A healthy node can keep its files private, or repeat a key.
+        return None, NextStart(unread_file=error.path)
+    except InputError as error:
+        return None, NextStart(unread_file=error.source or "")
+
+
+def find_node_config(
+    host: Host, find: SourceFinder = next_sources
+) -> tuple[str, ConfigFragment] | None:
+    """Find kubelet's configuration on a node, and merge its sources.
 
     Returns:
         The name of the source to show in messages, and the configuration. None if no
@@ -128,7 +215,7 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
         HostIOError: A file cannot be read.
         InputError: A file is malformed, or running kubelets disagree.
     """
-    sources = _find_sources(host)
+    sources = find(host)
     if sources is None or sources.lacks_file:
         return None
     command = sources.overrides.command
@@ -152,12 +239,12 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
     return sources.name, evolve(config, found_at=sources.found_at, is_partial=False, is_pool=False)
 
 
-def find_overrides(host: Host) -> Overrides | None:
+def find_overrides(host: Host, find: SourceFinder) -> Overrides | None:
     """Find the flags, drop-ins and defaults of a node's kubelet, without reading its file.
 
     The errors are those of `find_node_config`.
     """
-    sources = _find_sources(host)
+    sources = find(host)
     return None if sources is None else sources.overrides
 
 
@@ -168,7 +255,7 @@ def read_node_files(host: Host) -> dict[str, ConfigFragment]:
     """
     parts = []
     with suppress(MemqosError):
-        if sources := _find_sources(host):
+        if sources := next_sources(host):
             parts = [_read_main_file(host, sources), *(sources.overrides.drop_ins or ())]
     return {
         os.path.realpath(host.display(path)): part
@@ -207,27 +294,25 @@ def _require_saved(host: Host, file: str) -> None:
         raise HostIOError(error.path, message, error.errno) from None
 
 
-def _snapshot_sources(host: Host) -> _Sources:
-    file = KUBELET_CONFIGS[0][0]
-    overrides = decode_overrides(host.read(OVERRIDES_RECORD), host.display(OVERRIDES_RECORD))
+def _snapshot_sources(host: Host, prefix: str = "") -> _Sources:
+    paths = (KUBELET_CONFIGS[0][0], OVERRIDES_RECORD, FAULTS_RECORD)
+    file, record, faults = (prefix + path for path in paths)
+    overrides = decode_overrides(host.read(record), host.display(record))
     sources = _Sources(
         host.display(file), file, overrides, lacks_file=not host.has_file(file), is_merged=True
     )
-    if not host.exists(FAULTS_RECORD):
+    if not host.exists(faults):
         return sources
-    main, drop_ins = decode_faults(host.read(FAULTS_RECORD), host.display(FAULTS_RECORD))
-    overrides = overrides._replace(command=evolve(overrides.command, faults=drop_ins))
-    return sources._replace(overrides=overrides, file_faults=main)
+    main, drop_ins = decode_faults(host.read(faults), host.display(faults))
+    return sources.with_command(faults=drop_ins)._replace(file_faults=main)
 
 
-def _find_sources(host: Host) -> _Sources | None:
-    if host.root != "/" and host.exists(OVERRIDES_RECORD):
-        return _snapshot_sources(host)
-    if flags := read_process_flags(host):
-        return _process_sources(host, flags).with_running_gates(flags)
+def _stopped_sources(host: Host) -> _Sources | None:
+    """Search the systemd units, and then the default paths."""
     distribution, unit, arguments = read_rancher_unit_arguments(host)
     if arguments:
-        sources = _rancher_command_sources(host, distribution, arguments, unit)
+        file = find_rancher_config(host, distribution)
+        sources = _rancher_command_sources(host, distribution, file, arguments, unit)
         return sources.with_unread(*read_unit_settings(host, RANCHER_UNITS))
     flags = read_unit_flags(host, "kubelet")
     has_file = "config" in flags and host.exists(flags["config"][-1].lstrip("/"))
@@ -245,14 +330,38 @@ def _kubelet_unit_settings(host: Host) -> list[NamedSetting]:
 
 
 def _process_sources(host: Host, flags: Flags) -> _Sources:
-    if "kubelet-arg" in flags:
-        return _rancher_command_sources(host, "k3s", flags["kubelet-arg"], "k3s", is_running=True)
-    if flags.get("config-dir") == [f"/{_RANCHER_DROP_INS.format('rke2')}"]:
+    if given := flags.get("kubelet-arg"):
+        file = find_rancher_config(host, "k3s")
+        running = list_flags([*read_rancher_file_arguments(host, file), *given])
+        sources = _rancher_command_sources(host, "k3s", file, given, "k3s", running=running)
+    elif flags.get("config-dir") == [RKE2_CONFIG_DIR]:
         # RKE2 regenerates these flags and files, so advice must point to its own configuration.
         name = find_rancher_file_to_edit(host, find_rancher_config(host, "rke2"))
-        return _rancher_sources(host, "rke2", _as_arguments(flags), name, is_running=True)
-    texts = read_flag_files(host, ["kubelet"])
-    return _command_sources(host, CommandLine(flags, texts, is_running=True))
+        sources = _rancher_sources(host, "rke2", _as_arguments(flags), name, running=flags)
+    else:
+        texts = read_flag_files(host, ["kubelet"])
+        sources = _command_sources(host, CommandLine(flags, texts, running=flags))
+    return sources.with_running_gates(flags)
+
+
+def _next_rancher_sources(
+    host: Host, process: Process, flags: Flags, installation: Installation, start: NextStart
+) -> _Sources | None:
+    """Return the sources in the files of a running k3s or RKE2."""
+    launcher, unit = installation.launcher, installation.unit
+    file = rancher_config(launcher, [unit])
+    service = unit_name(process.cgroup) or launcher
+    if flags and not start.is_whole:
+        given, name = flags["kubelet-arg"], launcher
+    elif unit:
+        given, name = unit_arguments(unit), display_unit(host, service)
+    else:
+        return _installed_rancher_sources(host, launcher, file)
+    running = list_flags(flags.get("kubelet-arg")) or flags
+    sources = _rancher_command_sources(host, launcher, file, given, name, running=running)
+    if launcher == "rke2":  # Its process shows that no other key of the file reaches kubelet.
+        return sources.with_command(unread=())
+    return sources if flags else sources.with_unread(*read_unit_settings(host, [service]))
 
 
 def _guess_sources(host: Host, unit_flags: Flags) -> _Sources | None:
@@ -342,32 +451,35 @@ def _k0s_arguments(host: Host) -> ConfigFragment:
 
 
 def _rancher_command_sources(
-    host: Host, distribution: str, given: list[str], name: str, *, is_running: bool = False
+    host: Host,
+    distribution: str,
+    file: str,
+    given: list[str],
+    name: str,
+    *,
+    running: Flags | None = None,
 ) -> _Sources:
     """Like `_rancher_sources`, for a command line that adds to the configuration file."""
-    file = find_rancher_config(host, distribution)
-    arguments = add_rancher_file_arguments(host, distribution, given)
-    if file_has_settings(list_flags(arguments[: -len(given)]), list_flags(given)):
+    in_file = read_rancher_file_arguments(host, file)
+    if not given or file_has_settings(list_flags(in_file), list_flags(given)):
         name = find_rancher_file_to_edit(host, file)
-    sources = _rancher_sources(host, distribution, arguments, name, is_running=is_running)
+    sources = _rancher_sources(host, distribution, [*in_file, *given], name, running=running)
     return sources.with_unread(*read_rancher_file_settings(host, file))
 
 
 def _rancher_sources(
     host: Host,
     distribution: str,
-    arguments: Iterable[object],
+    arguments: Iterable[str],
     name: str,
     *,
     shows_flags: bool = True,
-    is_running: bool = False,
+    running: Flags | None = None,
 ) -> _Sources:
     """Return the file, drop-ins and arguments that k3s or RKE2 passes to kubelet."""
-    flags = split_flags("".join(f"--{str(text).removeprefix('--')}\0" for text in arguments))
-    if distribution == RKE2.key:
-        flags = {flag: flags[flag] for flag in flags if flag not in _RKE2_LOG_FLAGS}
+    flags = rancher_flags(distribution, arguments)
     texts = read_flag_files(host, RANCHER_UNITS, find_rancher_config(host, distribution))
-    flags, faults = check_flags(CommandLine(flags, texts, is_running=is_running))
+    flags, faults = check_flags(CommandLine(flags, texts, running=running or {}))
     other_flags = {flag: flags[flag] for flag in flags if flag not in _RANCHER_COPIES}
     document = {"kubelet-arg": _as_arguments(other_flags)}
     command = evolve(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet_flags import read_process_flags, read_unit_flags
+from memqos.adapters.node.kubelet_flags import read_process, read_unit_flags
 from memqos.errors import MemqosError
 from memqos.kubelet.sources.flags import node_name
 
@@ -17,7 +17,7 @@ def read_node_name(host: Host) -> str | None:
     if host.root != "/" and (recorded := host.find_text(NODE_NAME_RECORD).strip()):
         return recorded
     try:
-        flags = read_process_flags(host) or read_unit_flags(host, "kubelet")
+        flags = read_process(host)[1] or read_unit_flags(host, "kubelet")
     except MemqosError:
         return None
     return node_name(flags, _read_hostname(host))

@@ -14,6 +14,7 @@ from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.distribution import read_distribution, read_talos_version
 from memqos.adapters.node.kubelet_config import includes_copy
 from memqos.kubelet.config import with_source
+from memqos.kubelet.validation.next_start import explain_failures, question_deletion
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.talos import TalosNode
@@ -53,6 +54,7 @@ def plan_node_reservation(
         requests=requests,
         pod_names=read_pod_names(host),
     )
+    plan = evolve(plan, report=explain_failures(plan.report, inputs.config))
     return _place_advice(plan, host, inputs, kubelet_config), machine_source
 
 
@@ -76,4 +78,4 @@ def _place_advice(
         )
         advice = plan_steps(plan.rollout, access)
     files = ConfigFiles(host, names, config, distribution)
-    return evolve(plan, advice=files.place_advice(advice))
+    return evolve(plan, advice=files.place_advice(question_deletion(advice, config)))

@@ -44,18 +44,21 @@ from memqos.adapters.node.distribution import (
     read_distribution,
 )
 from memqos.adapters.node.kubelet_flags import (
-    DEFAULT_ROOT_DIR,
-    EDITED_FLAGS_RECORD,
     ROOT_DIR_RECORD,
     find_root_dir,
-    read_edited_flags,
     read_recorded_root_dir,
 )
 from memqos.adapters.node.kubelet_sources import (
     FAULTS_RECORD,
+    NEXT_START_RECORD,
     OVERRIDES_RECORD,
+    RUNNING_PREFIX,
+    SourceFinder,
     find_node_config,
     find_overrides,
+    next_sources,
+    read_next_start,
+    running_sources,
 )
 from memqos.adapters.node.kubelet_state import (
     AGE_RECORD,
@@ -83,13 +86,13 @@ from memqos.core import parse_iomem
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.distribution_table import OPENSHIFT, UPSTREAM, first_recognized
-from memqos.kubelet.faults import DecodeFault, FlagFault, encode_faults
-from memqos.kubelet.sources.command_line import EditedFlag
+from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, encode_faults
 from memqos.kubelet.sources.distribution_formats import openshift_reservations
+from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import Overrides, encode_overrides, used_fields
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
-from memqos.serialize import document
+from memqos.serialize import document, pick
 
 
 _Fault = TypeVar("_Fault", DecodeFault, FlagFault, EditedFlag)
@@ -188,7 +191,7 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
     _add_iomem(recorder, snapshot, iomem)
     _add_checkpoint(host, snapshot)
     _add_kubelet(host, snapshot)
-    _add_edited_flags(host, snapshot)
+    _add_next_start(host, snapshot)
     read_kernel(recorder)  # optional, like the reads below
     recorder.find_text(SWAPS)
     if node_name := read_node_name(host):
@@ -259,15 +262,35 @@ def _add_checkpoint(host: Host, snapshot: Snapshot) -> None:
 
 def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
     """Add kubelet's configuration, distribution and version, and whether the boot service runs."""
-    distribution = read_distribution(host)
+    start, running = _save_sources(host, next_sources), _save_sources(host, running_sources)
+    if KUBELET_CONFIG in running.files and running.files != start.files:
+        for path, data in running.files.items():
+            is_shared = path in (DISTRIBUTION_RECORD, FLAGS_SOURCE_RECORD)
+            snapshot.files[path if is_shared else RUNNING_PREFIX + path] = data
+        if start.needed:  # An edit that memqos cannot read does not stop the snapshot.
+            start = Snapshot(start.files, {KUBELET_CONFIG}, missing=start.needed)
+    snapshot.files |= start.files
+    snapshot.directories |= start.directories
+    snapshot.missing += start.missing
+    snapshot.needed += start.needed
+    if is_rebaselined(host):
+        snapshot.files[REBASELINED] = b""
+    version = read_kubelet_version(host)
+    if version is not None:
+        snapshot.files[VERSION_RECORD] = f"Kubernetes v1.{version[0]}.0\n".encode()
+
+
+def _save_sources(host: Host, find: SourceFinder) -> Snapshot:
+    """Return a snapshot of only kubelet's configuration and distribution."""
+    snapshot, distribution = Snapshot(), read_distribution(host)
     try:
-        overrides = find_overrides(host)
+        overrides = find_overrides(host, find)
         if overrides is not None:
             faults = tuple(_on_node(host, fault) for fault in overrides.command.flag_faults)
             overrides = overrides._replace(command=evolve(overrides.command, flag_faults=faults))
             snapshot.files[OVERRIDES_RECORD] = encode_overrides(overrides)
             distribution = first_recognized(overrides.command.distribution, distribution)
-        node_config = find_node_config(host)
+        node_config = find_node_config(host, find)
         if node_config is None:
             snapshot.missing.append(
                 f"{host.display(KUBELET_CONFIG)}: no kubelet configuration found"
@@ -280,20 +303,19 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
             snapshot.directories.add(KUBELET_CONFIG)
     if distribution != UPSTREAM:
         snapshot.files[DISTRIBUTION_RECORD] = f"{distribution.key}\n".encode()
-    if is_rebaselined(host):
-        snapshot.files[REBASELINED] = b""
-    version = read_kubelet_version(host)
-    if version is not None:
-        snapshot.files[VERSION_RECORD] = f"Kubernetes v1.{version[0]}.0\n".encode()
+    return snapshot
 
 
-def _add_edited_flags(host: Host, snapshot: Snapshot) -> None:
-    try:
-        if edits := [asdict(_on_node(host, edit)) for edit in read_edited_flags(host)]:
-            snapshot.files[EDITED_FLAGS_RECORD] = json.dumps(edits, indent=2).encode() + b"\n"
-    except MemqosError as error:
-        if str(error) not in snapshot.needed:
-            snapshot.missing.append(str(error))
+def _add_next_start(host: Host, snapshot: Snapshot) -> None:
+    with suppress(MemqosError):  # `_add_kubelet` reports it.
+        if start := read_next_start(host):
+            record = {
+                **pick(start, "is_whole may_need_reload"),
+                "edits": [asdict(_on_node(host, edit)) for edit in start.edits],
+                "missingFile": _node_path(host, start.missing_file),
+                "unreadFile": _node_path(host, start.unread_file),
+            }
+            snapshot.files[NEXT_START_RECORD] = json.dumps(record, indent=2).encode() + b"\n"
 
 
 def _add_config(
@@ -392,8 +414,12 @@ def _faults_record(host: Host, faults: tuple[DecodeFault, ...], overrides: Overr
 
 
 def _on_node(host: Host, fault: _Fault) -> _Fault:
-    path = fault.file.removeprefix(host.display("")).lstrip("/")
-    return evolve(fault, file=path and f"/{path}")
+    return evolve(fault, file=_node_path(host, fault.file))
+
+
+def _node_path(host: Host, name: str) -> str:
+    path = name.removeprefix(host.display("")).lstrip("/")
+    return path and f"/{path}"
 
 
 def save_snapshot(snapshot: Snapshot, target: str) -> None:

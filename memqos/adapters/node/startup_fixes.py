@@ -13,6 +13,7 @@ from memqos.errors import MemqosError
 from memqos.findings import Finding, Report
 from memqos.kubelet.distribution_table import UPSTREAM, Distribution, first_recognized
 from memqos.kubelet.edits import edited_fields
+from memqos.kubelet.validation.next_start import explain_failures
 
 
 def complete_fixes(
@@ -32,7 +33,7 @@ def complete_fixes(
             return startup_fixes().get(finding.code) or files.place_fix(finding)
         return files.place_fix(finding)
 
-    return report.with_advice(complete)
+    return explain_failures(report, kubelet.config).with_advice(complete)
 
 
 def _startup_fixes(

@@ -7,18 +7,21 @@ accepted, because vendors add their own.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.kubelet.faults import FlagFault, FlagProblem
+from memqos.kubelet.faults import EditedFlag, FlagFault, FlagProblem, NextStart
 from memqos.kubelet.sources.flags import (
     CONFIG_ONLY_FIELDS,
     FLAGS,
+    PATH_FLAGS,
+    Flags,
     group_flags,
     has_flag,
     has_joined_flags,
@@ -30,6 +33,9 @@ from memqos.serialize import pick
 from memqos.versions import REMOVED_FLAGS
 
 
+READ_FLAGS: Final = (*PATH_FLAGS, *FLAGS)
+#: The flags that memqos reads, or knows to be invalid. Any other word can be a secret.
+KNOWN_FLAGS: Final = (*READ_FLAGS, *CONFIG_ONLY_FIELDS, *REMOVED_FLAGS)
 #: The flags that a checkpoint depends on, and a pattern for the items of each that matter.
 _CHECKPOINT_ITEMS: Final = {
     "config": "/",
@@ -44,14 +50,12 @@ _CHECKPOINT_ITEMS: Final = {
     "feature-gates": "PodLevelResourceManagers|MemoryManagerDriftTolerance|AllAlpha|AllBeta",
 }
 #: The flags for which each problem can be reported.
-_NAMES: Final[Mapping[FlagProblem, Mapping[str, object]]] = {
+_NAMES: Final[Mapping[FlagProblem, Collection[str]]] = {
     FlagProblem.VALUE: FLAGS,
-    FlagProblem.JOINED: FLAGS,
+    FlagProblem.JOINED: READ_FLAGS,
     FlagProblem.CONFIG_ONLY: CONFIG_ONLY_FIELDS,
     FlagProblem.REMOVED: REMOVED_FLAGS,
 }
-#: What a shell, a template or a specifier of systemd replaces before kubelet sees it.
-_SUBSTITUTION: Final = r"[$`{]|%[A-Za-z]"
 
 
 class CommandLine(NamedTuple):
@@ -61,58 +65,20 @@ class CommandLine(NamedTuple):
         flags: The values of each flag, by its name without the dashes.
         texts: The text of each file that can set them, by name, in order of increasing precedence.
         unit: The systemd unit that passes the flags to kubelet, if any.
-        is_running: Whether these are the flags of a running kubelet.
+        running: The flags of the running kubelet, which are valid for its version.
+        running_words: Its arguments, which are valid too.
     """
 
-    flags: Mapping[str, list[str]]
+    flags: Flags
     texts: Mapping[str, str]
     unit: Unit | None = None
-    is_running: bool = False
+    running: Flags = MappingProxyType({})
+    running_words: Sequence[str] = ()
 
-
-@frozen
-class EditedFlag:
-    """One of `FLAGS` that kubelet's next start will add, change or remove.
-
-    Attributes:
-        flag: The name, without the dashes.
-        values: The new values. None if kubelet rejects one, which could then hold a secret.
-        file: The name of the file that has the flag, or else of the unit.
-        line: The 1-based line, or None if it is unknown.
-    """
-
-    flag: str
-    values: tuple[str, ...] | None
-    file: str
-    line: int | None
-
-
-def find_edits(
-    running: Mapping[str, list[str]], command: CommandLine, *, is_complete: bool
-) -> Iterator[EditedFlag]:
-    """Compare the flags of the running kubelet with the literal ones of its next start.
-
-    Unless `command` is complete, something else may add flags or repeat them with other values.
-    """
-    flags = _kubelet_flags(command)
-    for name in FLAGS:
-        old, new = running.get(name, []), flags.get(name, [])
-        if command.unit and not command.unit.is_direct:  # A semicolon can end a shell's command.
-            new = [text.removesuffix(";") for text in new]
-        if name == "feature-gates":  # A wrapper can join its own gates to the list.
-            old, new = _split_items(old), _split_items(new)
-        added = [text for text in new if text not in old]
-        is_literal = _is_read(name, command.unit) and not re.search(_SUBSTITUTION, " ".join(new))
-        if not is_literal or not (added or is_complete):
-            continue
-        is_valid = all(_is_valid(name, text) for text in added)
-        if not is_valid or parse_flag(name, new) != parse_flag(name, old):
-            place = _locate(name, added[-1] if added else "", command.texts)
-            yield EditedFlag(name, tuple(new) if is_valid else None, *place)
-
-
-def _split_items(values: Iterable[str]) -> list[str]:
-    return [item for text in values for item in text.split(",")]
+    def can_expand(self, name: str) -> bool:
+        """Return whether the value of a flag has no unknown variable."""
+        unit = self.unit
+        return unit is None or unit.can_expand(group_flags(unit.words)[0].get(name, ()))
 
 
 def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagFault, ...]]:
@@ -120,37 +86,43 @@ def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagF
 
     A removed flag is a fault whatever the version is; see `for_version`.
     """
-    removed = (name for name in _kubelet_flags(command) if name in REMOVED_FLAGS)
+    removed = (name for name in kubelet_flags(command) if name in REMOVED_FLAGS)
     faults = [_fault(FlagProblem.REMOVED, name, "", command) for name in removed]
     usable = dict(command.flags)
-    if command.is_running:  # Even a flag that looks like a mistake is then a vendor's.
-        return {name: usable[name] for name in usable if has_flag({name: ""})}, tuple(faults)
     for name, values in command.flags.items():
-        if name in CONFIG_ONLY_FIELDS:
+        if name in command.running and not has_flag({name: ""}):
+            del usable[name]  # Even a flag that looks like a mistake is then a vendor's.
+        elif values == command.running.get(name):
+            continue
+        elif name in CONFIG_ONLY_FIELDS:
             del usable[name]
             faults.append(_fault(FlagProblem.CONFIG_ONLY, name, "", command))
         elif command.unit is None and (flag := _unrelated_flag_before_space(name)):
             del usable[name]
             faults.append(_fault(FlagProblem.STRAY_WORD, flag, name, command))
-        elif name in FLAGS and any(map(has_joined_flags, values)):
+        elif name in READ_FLAGS and any(map(has_joined_flags, values)):
             del usable[name]
             text = next(filter(has_joined_flags, values))
             faults.append(_fault(FlagProblem.JOINED, name, text, command))
         elif may_be_vendor_flag(name):
             del usable[name]
-        elif _is_read(name, command.unit) and not all(_is_valid(name, text) for text in values):
+        elif (
+            name in FLAGS
+            and command.can_expand(name)
+            and not all(is_valid(name, text) for text in values)
+        ):
             # The valid items still show the settings that a repair of the checkpoint needs.
             items = values if name == "reserved-memory" else ",".join(values).split(",")
             # A map replaces the one in the file, even if none of its items is left.
-            usable[name] = [item for item in ("", *items) if _is_valid(name, item)]
-            invalid = [item for item in items if not _is_valid(name, item)] or values
+            usable[name] = [item for item in ("", *items) if is_valid(name, item)]
+            invalid = [item for item in items if not is_valid(name, item)] or values
             worst = max(invalid, key=partial(_affects_checkpoint, name))
             faults.append(_fault(FlagProblem.VALUE, name, worst, command))
     faults += _word_faults(command)
     return usable, tuple(dict.fromkeys(faults))
 
 
-def _kubelet_flags(command: CommandLine) -> Mapping[str, list[str]]:
+def kubelet_flags(command: CommandLine) -> Flags:
     """Return the flags without those of a wrapper, which come before the path of kubelet."""
     words = command.unit.arguments if command.unit else ()
     for index, word in enumerate(words):
@@ -166,14 +138,8 @@ def _unrelated_flag_before_space(name: str) -> str | None:
     return flag if is_unrelated and len(rest) == 1 else None
 
 
-def _is_read(name: str, unit: Unit | None) -> bool:
-    """Return whether memqos uses a flag, and its value has no unknown variable."""
-    if name not in FLAGS:
-        return False
-    return unit is None or unit.can_expand(group_flags(unit.words)[0].get(name, ()))
-
-
-def _is_valid(name: str, text: str) -> bool:
+def is_valid(name: str, text: str) -> bool:
+    """Return whether kubelet may accept a value of one of `FLAGS`."""
     if fields.is_template(text):  # `parse_flags` says that the value is unknown.
         return True
     # memqos' own options also accept SIGNAL=THRESHOLD, which needs no quotes in a shell.
@@ -194,7 +160,10 @@ def _word_faults(command: CommandLine) -> Iterator[FlagFault]:
     # After the prefix @, the second word is the name of the process.
     words = unit.arguments[2 if unit.arguments[0].startswith("@") else 1 :]
     flags, strays = group_flags(words)
+    _, accepted = group_flags(command.running_words)
     for word, previous in strays.items():
+        if word in accepted:
+            continue
         if fields.is_template(word) or word.startswith("%"):  # % starts a specifier of systemd
             continue
         if not word:  # It comes from an empty ${NAME}, not from the previous flag.
@@ -209,19 +178,20 @@ def _word_faults(command: CommandLine) -> Iterator[FlagFault]:
 
 
 def _fault(problem: FlagProblem, name: str, text: str, command: CommandLine) -> FlagFault:
-    file, line = _locate(name, text, command.texts)
+    file, line = locate_flag(name, text, command.texts)
     return FlagFault(
         problem=problem,
         flag=name,
-        setting=_setting(name),
+        setting=flag_setting(name),
         file=file,
         line=line,
         affects_checkpoint=_affects_checkpoint(name, text),
-        is_running=command.is_running,
+        is_running=problem is FlagProblem.REMOVED and name in command.running,
     )
 
 
-def _setting(name: str) -> str:
+def flag_setting(name: str) -> str:
+    """Return the field that a flag is meant to set, or an empty string."""
     return FLAGS[name][0] if name in FLAGS else CONFIG_ONLY_FIELDS.get(name, "")
 
 
@@ -232,7 +202,7 @@ def _affects_checkpoint(name: str, item: str) -> bool:
     return pattern is not None and re.search(pattern, item, re.IGNORECASE) is not None
 
 
-def _locate(name: str, text: str, texts: Mapping[str, str]) -> tuple[str, int | None]:
+def locate_flag(name: str, text: str, texts: Mapping[str, str]) -> tuple[str, int | None]:
     """Return the last line with both a flag and the rejected text, or else with one of them."""
     lines = [
         (file, number, line)
@@ -264,12 +234,14 @@ def for_version(
         elif not fault.is_running:
             yield evolve(fault, needs_version=version is None)
         elif installed_version is not None and installed_version < REMOVED_FLAGS[fault.flag]:
+            yield evolve(fault, needs_executable=False)
+        elif installed_version is not None and fault.needs_executable:
             yield fault
 
 
 def encode_flag_fault(fault: FlagFault) -> Mapping[str, object]:
     """Return a fault as plain data, for a snapshot."""
-    return pick(fault, "problem flag file line affects_checkpoint is_running")
+    return pick(fault, "problem flag file line affects_checkpoint is_running needs_executable")
 
 
 def decode_flag_fault(value: object, path: str) -> FlagFault:
@@ -282,20 +254,34 @@ def decode_flag_fault(value: object, path: str) -> FlagFault:
     return FlagFault(
         problem=problem,
         flag=name,
-        setting=_setting(name),
+        setting=flag_setting(name),
         file=fields.string(item.get("file"), path),
         line=None if line is None else fields.integer(line, path, low=1, high=2**31),
         affects_checkpoint=fields.boolean(item.get("affectsCheckpoint"), path),
         is_running=fields.boolean(item.get("isRunning"), path),
+        needs_executable=fields.boolean(item.get("needsExecutable", False), path),
     )
 
 
-def decode_edited_flag(value: object, path: str) -> EditedFlag:
-    """Parse the attributes of an `EditedFlag`. Raise InputError if they are damaged."""
+def decode_next_start(value: object) -> NextStart:
+    """Parse the attributes of a `NextStart`. Raise InputError if they are damaged."""
+    # Snapshots of 0.7.0 have only the list of edits.
+    item = fields.mapping({"edits": value} if isinstance(value, list) else value, "$")
+    edits = fields.items(item.get("edits"), "$.edits")
+    return NextStart(
+        is_whole=fields.boolean(item.get("isWhole", False), "$.isWhole"),
+        may_need_reload=fields.boolean(item.get("mayNeedReload", False), "$.mayNeedReload"),
+        edits=tuple(_decode_edit(edit, "$.edits") for edit in edits),
+        missing_file=fields.string(item.get("missingFile", ""), "$.missingFile"),
+        unread_file=fields.string(item.get("unreadFile", ""), "$.unreadFile"),
+    )
+
+
+def _decode_edit(value: object, path: str) -> EditedFlag:
     item = fields.mapping(value, path)
     name = fields.string(item.get("flag"), path)
     values, line = item.get("values"), item.get("line")
-    if name not in FLAGS:
+    if name not in (FLAGS if values else KNOWN_FLAGS):
         raise InputError("this version of memqos does not know the edited flag", path=path)
     return EditedFlag(
         flag=name,

@@ -17,6 +17,11 @@ from memqos.kubelet.config import eviction_threshold_bytes
 from memqos.quantity import parse_quantity
 
 
+#: The values of each flag, by its name without the dashes.
+Flags = Mapping[str, list[str]]
+
+DEFAULT_ROOT_DIR: Final = "/var/lib/kubelet"
+PATH_FLAGS: Final = ("config", "config-dir", "root-dir")
 _BOOLEANS: Final = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
     **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),

@@ -68,6 +68,7 @@ class Overrides(NamedTuple):
             missing_config_dir=self.command.missing_config_dir,
             flag_faults=self.command.flag_faults,
             running_gates=self.command.running_gates,
+            next_start=self.command.next_start,
         )
 
     def replace_file(self, given: ConfigFragment) -> ConfigFragment:
@@ -80,7 +81,7 @@ class Overrides(NamedTuple):
             node = Overrides(evolve(node.command, missing_config_dir=None, faults=()))
         if given.shows_flags:
             command = evolve(node.command, flags={}, flag_faults=(), unread=(), shows_flags=True)
-            node = node._replace(command=evolve(command, running_gates=None))
+            node = node._replace(command=evolve(command, running_gates=None, next_start=None))
         if given.defaults:
             node = node._replace(command=evolve(node.command, defaults={}, notes=()))
         merged = node.merge(given)

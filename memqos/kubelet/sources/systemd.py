@@ -45,6 +45,7 @@ class Unit(NamedTuple):
         arguments: The last ``ExecStart`` with variables expanded; empty if there is none.
         variables: The environment of the service.
         environment_files: The paths in ``EnvironmentFile``.
+        required_files: Those of them without the prefix ``-``.
         invalid_lines: The numbers of the lines that are not unit syntax. systemd skips them.
         other_lines: The lines that set neither the command nor the environment.
         is_drop_in: Whether the text is a drop-in without its main unit.
@@ -55,6 +56,7 @@ class Unit(NamedTuple):
     arguments: tuple[str, ...]
     variables: Mapping[str, str]
     environment_files: tuple[str, ...]
+    required_files: tuple[str, ...]
     invalid_lines: tuple[int, ...]
     other_lines: tuple[str, ...]
     is_drop_in: bool
@@ -64,6 +66,20 @@ class Unit(NamedTuple):
     def can_expand(self, words: Iterable[str]) -> bool:
         """Return whether the unit sets every variable that the words use."""
         return all(name in self.variables for name in re.findall(_VARIABLE, " ".join(words)))
+
+    def with_empty_variables(self) -> Unit:
+        """Return the unit with each unset ``$NAME`` empty, if all of its environment is known."""
+        names = (word[1:] for word in self.words if re.fullmatch(r"\$\w+", word))
+        return self._replace(variables={**dict.fromkeys(names, ""), **self.variables})
+
+    def changes_environment(self, command: str) -> bool:
+        """Return whether a command in ``ExecStartPre`` may change the variables."""
+        return any(name in command for name in ("set-environment", *self.environment_files))
+
+    @property
+    def program_name(self) -> str:
+        """The program in ``ExecStart`` without its directory; empty if there is none."""
+        return self.arguments[0].rpartition("/")[2] if self.arguments else ""
 
     @property
     def text(self) -> str:
@@ -126,6 +142,7 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
         tuple(arguments),
         variables,
         files,
+        tuple(path for path in files if path in settings["EnvironmentFile"]),
         tuple(invalid_lines),
         tuple(other_lines),
         is_drop_in,

@@ -61,6 +61,8 @@ def _flag_errors(config: KubeletConfig, minor_version: int) -> Report:
     for fault in config.source.flag_faults:
         if fault.needs_version:
             skipped = [SkippedCheck(FLAG_INVALID.code, MissingInput.KUBELET_VERSION)]
+        elif fault.needs_executable:
+            skipped = [SkippedCheck(FLAG_INVALID.code, MissingInput.KUBELET_EXECUTABLE)]
         elif (
             fault.problem is not FlagProblem.REMOVED or REMOVED_FLAGS[fault.flag] <= minor_version
         ):

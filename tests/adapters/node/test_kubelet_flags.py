@@ -7,7 +7,7 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 from pyfakefs.helpers import set_uid
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet_flags import find_root_dir, read_process_flags
+from memqos.adapters.node.kubelet_flags import find_root_dir, read_process
 from memqos.errors import HostIOError, InputError
 from tests.support.processes import POD_CGROUP, add_process
 
@@ -96,18 +96,18 @@ def test_several_kubelets_must_agree_on_the_configuration() -> None:
     """Flags that do not affect memory may differ."""
     add_process(Path("/"), 7, "kubelet", "--config=/a")
     add_process(Path("/"), 8, "kubelet", "--config", "/a", "--v=2")
-    assert read_process_flags(Host()) == {"config": ["/a"]}
+    assert read_process(Host())[1] == {"config": ["/a"]}
 
     add_process(Path("/"), 9, "kubelet", "--config=/b")
     with pytest.raises(InputError, match="7, 8, 9 have different configurations"):
-        read_process_flags(Host())
+        read_process(Host())[1]
 
 
 def test_config_flag_of_k3s_is_not_a_kubelet_flag() -> None:
     """The --config file of k3s holds the join token, not a KubeletConfiguration."""
     add_process(Path("/"), 7, "k3s", "server", "--config=/etc/k3s.yaml")
 
-    assert read_process_flags(Host()) == {}
+    assert read_process(Host())[1] == {}
 
 
 @pytest.mark.parametrize("path", ["/etc/flags", f"{UNITS}/kubelet.service.d/1.conf"])

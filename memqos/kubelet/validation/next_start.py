@@ -1,0 +1,119 @@
+"""Report how the flags in a running kubelet's files differ from those of its process."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from attrs import evolve
+
+from memqos._util import join_words
+from memqos.advice import Advice, MissingInput, SkippedCheck, fix
+from memqos.findings import Finding, Location, Note, Report
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.faults import EditedFlag, NextStart
+from memqos.kubelet.sources.command_line import READ_FLAGS, flag_setting
+from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS, flag_form, parse_flag
+from memqos.rules.memory_manager import FLAG_EDITED
+
+
+_RELOAD = "an edited unit or drop-in needs 'systemctl daemon-reload' before the restart"
+
+
+def new_value(edit: EditedFlag) -> object:
+    """Return the value that an edit gives its KubeletConfiguration field, or None."""
+    return parse_flag(edit.flag, edit.values)[flag_setting(edit.flag)] if edit.values else None
+
+
+def without_checked(start: NextStart, fields: Mapping[str, Any]) -> NextStart:
+    """Drop the edits whose new values the user has passed as `fields`."""
+    edits = (
+        edit
+        for edit in start.edits
+        if not edit.values or new_value(edit) != fields.get(flag_setting(edit.flag))
+    )
+    return evolve(start, edits=tuple(edits))
+
+
+def report_next_start(start: NextStart, checks: Report) -> Report:
+    """Say what stands between the result of the startup `checks` and the next start."""
+    if start.is_whole:
+        is_advised = any("daemon-reload" in item.advice.explanation for item in checks.findings)
+        return Report(notes=[Note(_RELOAD)] if start.may_need_reload and not is_advised else [])
+    findings = list(map(_edit_warning, start.edits))
+    if start.missing_file:
+        findings.append(
+            Finding(
+                rule=FLAG_EDITED,
+                message="kubelet's unit requires this environment file, which does not exist, so "
+                "a restart will probably fail.",
+                summary="an environment file of kubelet's unit is missing",
+                advice=fix("Restore the file before you restart kubelet."),
+                location=Location(start.missing_file),
+            )
+        )
+    problem = "memqos could not read or parse this file, which can set kubelet's flags"
+    return Report(
+        findings=findings,
+        skipped=[SkippedCheck("next-start-flags", MissingInput.KUBELET_COMMAND)],
+        notes=[Note.for_file(start.unread_file, problem)] if start.unread_file else [],
+    )
+
+
+def _edit_warning(edit: EditedFlag) -> Finding:
+    flag, setting = f"--{edit.flag}", flag_setting(edit.flag)
+    advice = fix(FLAG_EDITED.fix.replace("`", ""))
+    if edit.is_deleted:
+        problem = f"kubelet runs with {flag}, which its unit no longer passes"
+    elif edit.flag in CONFIG_ONLY_FIELDS:
+        problem = f"This file adds {flag}, but kubelet has no such flag"
+        advice = fix(
+            f"Remove the flag, and set {setting} in kubelet's configuration file instead."
+        )
+    elif edit.values is None and edit.flag in FLAGS:
+        problem = f"{flag} in this file is not in the form {flag_form(edit.flag)}"
+    else:
+        problem = f"{flag} in this file has a value that kubelet does not use yet"
+    return Finding(
+        rule=FLAG_EDITED,
+        message=f"{problem}. memqos checked the running flags, so a restart can fail.",
+        advice=advice,
+        setting=setting or None,
+        location=Location(edit.file, edit.line),
+    )
+
+
+def explain_failures(report: Report, config: KubeletConfig | None) -> Report:
+    """Name the flags that differ in the first startup failure, and guard the fix of each."""
+    flags = [f"--{edit.flag}" for edit in _checked_edits(config)]
+    findings = []
+    for finding in report.findings:
+        message, advice = finding.message, finding.advice
+        if finding.prevents_startup:
+            advice = question_deletion(advice, config)
+            if flags:
+                difference = (
+                    f"The next start differs from the running kubelet in {join_words(flags)}"
+                )
+                message, flags = f"{message.removesuffix('.')}. {difference}.", []
+        findings.append(evolve(finding, message=message, advice=advice))
+    return evolve(report, findings=findings)
+
+
+def question_deletion(advice: Advice, config: KubeletConfig | None) -> Advice:
+    """Make advice conditional if a flag seems deleted, as it does if its source is not visible."""
+    edits = _checked_edits(config)
+    flags = [f"--{edit.flag}" for edit in edits if edit.is_deleted and edit.flag in READ_FLAGS]
+    if not flags:
+        return advice
+    explanation = (
+        f"First restore {join_words(flags)}, which only the running kubelet has, or check "
+        "'systemctl cat' for kubelet's unit and 'systemctl show-environment' for a source that "
+        "memqos cannot see. The other steps apply only if the deletion was intended."
+    )
+    return evolve(advice, explanation=f"{explanation} {advice.explanation}", is_conditional=True)
+
+
+def _checked_edits(config: KubeletConfig | None) -> tuple[EditedFlag, ...]:
+    start = config.source.next_start if config else None
+    return start.edits if start and start.is_whole else ()

@@ -1,0 +1,266 @@
+"""While kubelet runs, the startup checks use the files of its next start."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.adapters.fs.roots import open_host
+from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.kubelet_sources import NEXT_START_RECORD
+from tests.support import installations as nodes
+from tests.support.installations import FLAGS, Edit, Layout, write_node
+from tests.support.program import memqos
+
+
+DROP_IN = f"{nodes.UNIT}.d/20-local.conf"
+
+
+def cases(layouts: nodes.Layouts) -> list[Any]:
+    return [
+        pytest.param(make, edit, id=f"{make.__name__}-{edit.name}")
+        for make, edits in layouts.items()
+        for edit in edits
+    ]
+
+
+def check(root: Path, *options: str) -> Any:
+    return json.loads(memqos("validate-checkpoint", "--root", root, "-ojson", *options).out)
+
+
+def verdict(root: Path, *options: str) -> tuple[str, list[str]]:
+    report = check(root, *options)
+    return report["status"], [item["code"] for item in report["findings"]]
+
+
+def skipped(root: Path) -> list[str]:
+    return [item["check"] for item in check(root)["skippedChecks"]]
+
+
+def snapshot(root: Path, *options: str) -> Path:
+    saved = root.with_name("snapshot")
+    assert memqos("snapshot", "--root", root, saved, *options).code == 0
+    return saved
+
+
+def with_drop_in(*lines: str) -> Layout:
+    files = {DROP_IN: nodes.service(*lines)}
+    return lambda flags, config: nodes.kubeadm_deb(flags, config).plus(files)
+
+
+def added(*flags: str) -> Edit:
+    return nodes.HEALTHY._replace(flags=[*FLAGS, *flags])
+
+
+@pytest.mark.sweep(keep=12)
+@pytest.mark.parametrize(
+    ("make", "edit"), [*cases(nodes.ORDINARY), (nodes.kubeadm_rpm, nodes.STRAY)]
+)
+def test_ordinary_node_has_one_verdict_if_running_stopped_or_saved(
+    tmp_path: Path, make: Layout, edit: Edit
+) -> None:
+    running = write_node(tmp_path / "running", make, edit)
+    stopped = write_node(tmp_path / "stopped", make, edit, is_running=False)
+
+    status, codes = verdict(running, *edit.options)
+
+    # OpenShift can add a reservation that its files lack.
+    is_unknown = edit is nodes.MISSPELLED or (make, edit) == (nodes.openshift, nodes.DELETED)
+    assert status == ("OK" if edit.starts else "UNKNOWN" if is_unknown else "FAIL")
+    assert bool(codes) == (status == "FAIL")
+    assert verdict(stopped, *edit.options) == (status, codes)
+    saved = snapshot(running, *(["--allow-incomplete"] if make is nodes.k3s else []))
+    assert verdict(saved, *edit.options) == (status, codes)
+
+
+@pytest.mark.sweep(keep=12)
+@pytest.mark.parametrize(("make", "edit"), cases(nodes.TRAPS))
+def test_misleading_files_cause_no_false_alarm_and_no_silent_ok(
+    tmp_path: Path, make: Layout, edit: Edit
+) -> None:
+    root = write_node(tmp_path / "node", make, edit)
+
+    assert (verdict(root) == ("OK", [])) == edit.starts
+    assert verdict(snapshot(root)) == verdict(root)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "ExecStartPre=/opt/bin/sizes /etc/default/kubelet",
+        "EnvironmentFile=-/etc/default/*.env",
+        "EnvironmentFile=-/unseen/kubelet.env",
+        "EnvironmentFile=-/etc/default",
+        "EnvironmentFile=/etc/default/sizes\nExecStartPre=/opt/bin/sizes",
+        "Environment=KUBELET_KUBECONFIG_ARGS=--kubeconfig=/etc/other",
+        f"ExecStart=\n{nodes.START} --system-reserved=memory=${{UNSET}}",
+        f"EnvironmentFile=\nExecStart=\n{nodes.START} --enable-server $UNSET",
+        f"ExecStart=\n{nodes.START} %i",
+    ],
+)
+def test_partial_command_is_listed_as_not_checked(tmp_path: Path, line: str) -> None:
+    root = write_node(tmp_path, with_drop_in(line), nodes.DELETED)
+
+    assert verdict(root) == ("OK", [])
+    assert "next-start-flags" in skipped(root)
+
+
+def test_unit_of_another_service_is_ignored(tmp_path: Path) -> None:
+    root = write_node(tmp_path, nodes.k0s, nodes.HEALTHY)
+    (root / "proc/900/cgroup").write_text("0::/system.slice/containerd.service\n")
+    unit = nodes.service("ExecStart=/usr/bin/containerd --config /etc/containerd.toml")
+    (root / "etc/systemd/system/containerd.service").write_text(unit)
+
+    assert verdict(root) == ("OK", [])
+
+
+@pytest.mark.parametrize(
+    ("make", "edit"),
+    [
+        (nodes.script_adds_a_flag, added("--config=/etc/new.yaml")),
+        (nodes.script_adds_a_flag, added("--config-dir=/etc/new.d")),
+        (nodes.kubeadm_deb, added("--root-dir=/data")),
+        (nodes.rke2, added("--feature-gates+=NodeSwap=true", "--kube-reserved=memory=1Gi")),
+        (with_drop_in("EnvironmentFile=/etc/default/gone"), nodes.HEALTHY),
+    ],
+)
+def test_unchecked_edit_is_a_warning_and_unknown_in_the_metrics(
+    tmp_path: Path, make: Layout, edit: Edit
+) -> None:
+    root = snapshot(write_node(tmp_path / "node", make, edit))
+
+    metrics = memqos("validate-checkpoint", "--root", root, "-oprometheus").out
+
+    assert verdict(root) == ("OK", ["flag-edited"])
+    assert 'reason="edited-flags-not-checked",starts="unknown"' in metrics
+    assert "\nmemqos_kubelet_starts " not in metrics
+
+
+def test_failure_stays_zero_under_the_warning(tmp_path: Path) -> None:
+    edit = nodes.RAISED._replace(fields=nodes.FIELD.fields)
+    root = write_node(tmp_path, nodes.script_adds_a_flag, edit)
+
+    metrics = memqos("validate-checkpoint", "--root", root, "-oprometheus").out
+
+    assert "\nmemqos_kubelet_starts 0" in metrics
+
+
+@pytest.mark.parametrize(
+    ("make", "edit", "count"),
+    [
+        (nodes.kubeadm_deb, nodes.MOVED, 1),
+        (nodes.kubeadm_deb, added("--max-pods=9"), 1),
+        (nodes.k0s, added("--max-pods=9"), 1),
+        *((make, nodes.HEALTHY, 0) for make in nodes.ORDINARY),
+    ],
+)
+def test_ok_mentions_the_reload_only_after_an_edit(
+    tmp_path: Path, make: Layout, edit: Edit, count: int
+) -> None:
+    result = memqos("validate-checkpoint", "--root", write_node(tmp_path, make, edit))
+
+    assert (result.code, result.err.count("daemon-reload")) == (0, count)
+    assert "next start" not in result.out
+
+
+@pytest.mark.parametrize("make", [nodes.kubeadm_deb, nodes.eks, nodes.rke2, nodes.k0s])
+def test_failure_names_only_the_edited_flag(tmp_path: Path, make: Layout) -> None:
+    (finding,) = check(write_node(tmp_path, make, nodes.RAISED))["findings"]
+
+    assert "running kubelet in --system-reserved." in finding["message"]
+    assert "show-environment" not in finding["advice"]["explanation"]
+
+
+@pytest.mark.parametrize(
+    "command", ["validate-checkpoint", "rebaseline-checkpoint", "doctor", "reserve-memory"]
+)
+def test_fix_first_doubts_that_a_flag_was_deleted(tmp_path: Path, command: str) -> None:
+    root = write_node(tmp_path, nodes.kubeadm_deb, nodes.DELETED)
+
+    report = memqos(command, "--root", root, "-ojson").json
+
+    advice = report.get("advice") or report["findings"][0]["advice"]
+    assert advice["explanation"].startswith("First restore --system-reserved,")
+    assert "'systemctl show-environment'" in advice["explanation"]
+
+
+def test_unseen_source_of_all_flags_gets_no_command_line_to_run(tmp_path: Path) -> None:
+    root = write_node(tmp_path, nodes.kubeadm_deb, nodes.DELETED._replace(flags=[]))
+
+    (finding,) = check(root)["findings"]
+
+    assert finding["advice"]["explanation"].startswith("First restore --memory-manager-policy")
+    assert any(step["command"] for step in finding["advice"]["steps"])
+    assert finding["advice"]["command"] is None
+
+
+@pytest.mark.sweep(keep=4)
+@pytest.mark.parametrize(
+    "make",
+    [
+        nodes.kubeadm_deb,
+        nodes.rke2,
+        nodes.script_adds_a_flag,
+        with_drop_in("ExecStart=", nodes.START + " ${KUBELET_EXTRA_ARGS}"),
+    ],
+)
+@pytest.mark.parametrize(
+    "words",
+    [
+        "--token=hunter2 --hunter2 --kube-reserved=memory=2Gi",
+        "--node-labels=a=1, hunter2",
+        "--kube-reserved=hunter2",
+        "--container-runtime=hunter2 --memory-swap=hunter2",
+        "--config=/etc/new.yaml --token=hunter2",
+    ],
+)
+def test_secret_reaches_no_output(tmp_path: Path, make: Layout, words: str) -> None:
+    edit = Edit("secret", starts=False, flags=words.split(), running=[*FLAGS, "--old=hunter2"])
+    root = write_node(tmp_path / "node", make, edit)
+
+    outputs = [memqos("doctor", "--root", root, option) for option in ("-v", "-ojson")]
+    files = [path.read_text() for path in snapshot(root).rglob("*") if path.is_file()]
+
+    assert "hunter2" not in str([outputs, files])
+
+
+def test_removed_flag_is_not_checked_if_the_program_is_unknown(tmp_path: Path) -> None:
+    root = write_node(tmp_path / "node", nodes.vendor_flags, nodes.HEALTHY)
+    assert "flag-invalid" not in skipped(root)
+
+    (root / "proc/900/exe").unlink()
+
+    assert verdict(root) == ("OK", [])
+    assert "flag-invalid" in skipped(snapshot(root))
+
+
+@pytest.mark.parametrize(
+    ("edit", "reserved"),
+    [
+        (nodes.RAISED, "512Mi"),
+        (nodes.MISSPELLED, "512Mi"),
+        # The running flag and the new file do not add up, so kubelet does not run with both.
+        (
+            added("--system-reserved=memory=24Mi")._replace(
+                fields={**nodes.FIELDS, "kubeReserved": {"memory": "900Mi"}}
+            ),
+            "24Mi",
+        ),
+    ],
+)
+def test_audit_prefers_the_running_flags(tmp_path: Path, edit: Edit, reserved: str) -> None:
+    root = write_node(tmp_path / "node", nodes.kubeadm_deb, edit)
+
+    for path in (root, snapshot(root)):
+        config = KubeletReader(open_host(path)).for_audit().config
+        assert config is not None
+        assert str(config.system_reserved["memory"]) == reserved
+
+
+def test_snapshot_of_0_7_0_keeps_its_warning(tmp_path: Path) -> None:
+    root = snapshot(write_node(tmp_path / "node", nodes.kubeadm_deb, nodes.HEALTHY))
+    edit: Any = {"flag": "system-reserved", "values": [], "file": f"/{nodes.UNIT}", "line": None}
+    (root / NEXT_START_RECORD).write_text(json.dumps([edit]))
+
+    assert verdict(root) == ("OK", ["flag-edited"])
