@@ -231,7 +231,7 @@ class Advice:
         alternative: Another remedy, to use instead. `steps` and `side_effects` do not apply to it.
         setting: The kubelet field to change, if the advice has no exact edit for it.
         raises_request: Whether it advises a higher memory request, with or without an edit.
-        is_conditional: Whether a person must first confirm that the steps apply.
+        condition: The start of `explanation`, if a person must confirm that the steps apply.
     """
 
     type: AdviceType
@@ -242,7 +242,7 @@ class Advice:
     alternative: Step | None = None
     setting: str | None = None
     raises_request: bool = field(default=False, repr=False)
-    is_conditional: bool = field(default=False, repr=False)
+    condition: str = field(default="", repr=False)
 
     @property
     def commands(self) -> tuple[Command, ...]:
@@ -268,7 +268,7 @@ class Advice:
         }
 
     def _command_line(self) -> str:
-        if self.edits or self.is_conditional:
+        if self.edits or self.condition:
             return ""  # running only the commands would restart or drain a node for nothing
         positions = [index for index, step in enumerate(self.steps) if step.command]
         if positions and positions[-1] - positions[0] >= len(positions):

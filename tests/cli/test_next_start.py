@@ -9,6 +9,8 @@ import pytest
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.kubelet_config import KubeletReader
 from memqos.adapters.node.kubelet_sources import NEXT_START_RECORD
+from memqos.advice import Command, Step, fix
+from memqos.kubelet.validation.next_start import question_deletion
 from tests.support import installations as nodes
 from tests.support.installations import FLAGS, Edit, Layout, write_node
 from tests.support.program import memqos
@@ -146,6 +148,7 @@ def test_failure_stays_zero_under_the_warning(tmp_path: Path) -> None:
     assert "\nmemqos_kubelet_starts 0" in metrics
 
 
+@pytest.mark.sweep(keep=4)
 @pytest.mark.parametrize(
     ("make", "edit", "count"),
     [
@@ -178,21 +181,20 @@ def test_failure_names_only_the_edited_flag(tmp_path: Path, make: Layout) -> Non
 def test_fix_first_doubts_that_a_flag_was_deleted(tmp_path: Path, command: str) -> None:
     root = write_node(tmp_path, nodes.kubeadm_deb, nodes.DELETED)
 
-    report = memqos(command, "--root", root, "-ojson").json
+    screen = " ".join(memqos(command, "--root", root).out.split())
 
-    advice = report.get("advice") or report["findings"][0]["advice"]
-    assert advice["explanation"].startswith("First restore --system-reserved,")
-    assert "'systemctl show-environment'" in advice["explanation"]
+    before_drain, _, _ = screen.partition("drain")
+    assert "First restore --system-reserved," in before_drain
+    assert "'systemctl show-environment'" in before_drain
 
 
-def test_unseen_source_of_all_flags_gets_no_command_line_to_run(tmp_path: Path) -> None:
-    root = write_node(tmp_path, nodes.kubeadm_deb, nodes.DELETED._replace(flags=[]))
+def test_fix_for_a_deleted_flag_has_no_command_line_to_run_unattended(tmp_path: Path) -> None:
+    config = KubeletReader(
+        open_host(write_node(tmp_path, nodes.kubeadm_deb, nodes.DELETED))
+    ).config
+    drain = fix("Drain the node.", Step(command=Command(("kubectl", "drain", "node"))))
 
-    (finding,) = check(root)["findings"]
-
-    assert finding["advice"]["explanation"].startswith("First restore --memory-manager-policy")
-    assert any(step["command"] for step in finding["advice"]["steps"])
-    assert finding["advice"]["command"] is None
+    assert question_deletion(drain, config).to_dict()["command"] is None
 
 
 @pytest.mark.sweep(keep=4)

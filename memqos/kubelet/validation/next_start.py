@@ -106,12 +106,12 @@ def question_deletion(advice: Advice, config: KubeletConfig | None) -> Advice:
     flags = [f"--{edit.flag}" for edit in edits if edit.is_deleted and edit.flag in READ_FLAGS]
     if not flags:
         return advice
-    explanation = (
+    condition = (
         f"First restore {join_words(flags)}, which only the running kubelet has, or check "
         "'systemctl cat' for kubelet's unit and 'systemctl show-environment' for a source that "
         "memqos cannot see. The other steps apply only if the deletion was intended."
     )
-    return evolve(advice, explanation=f"{explanation} {advice.explanation}", is_conditional=True)
+    return evolve(advice, explanation=f"{condition} {advice.explanation}", condition=condition)
 
 
 def _checked_edits(config: KubeletConfig | None) -> tuple[EditedFlag, ...]:

@@ -83,7 +83,8 @@ def _steps_text(plan: ReservationPlan) -> str:
     distribution = plan.reservation.config.source.distribution
     if plan.rollout and plan.advice.steps and not distribution.rollout_resets_checkpoints:
         return _rollout_text(plan.rollout, plan.advice)
-    if set(plan.advice.side_effects) - {INSTALLER_CAUTION} or not plan.advice.edits:
+    cautions = set(plan.advice.side_effects) - {INSTALLER_CAUTION}
+    if cautions or plan.advice.condition or not plan.advice.edits:
         return _procedure_text(plan.advice.explanation, plan.advice)
     return sections("".join(map(_edit_text, plan.advice.edits)), _cautions_text(plan.advice))
 
@@ -96,7 +97,7 @@ def _rollout_text(rollout: Remedy, advice: Advice) -> str:
     )
     if not rollout.needs_drain:
         introduction += " No running pod depends on the checkpoint, so the node needs no drain."
-    return _procedure_text(introduction, advice)
+    return _procedure_text(f"{advice.condition} {introduction}".lstrip(), advice)
 
 
 def _procedure_text(introduction: str, advice: Advice) -> str:
