@@ -514,6 +514,12 @@ def _raise_other_limit(incident: Incident) -> Advice:
             node_bytes=incident.node.capacity_bytes,
         )
         advice = double_limit(limit)
+        if name.endswith(".service"):  # Nothing records what it used before it got the limit.
+            advice = only_if(
+                "If you set this limit to contain a leak, keep it, and start the service again if "
+                "the kill stopped it. Otherwise",
+                advice,
+            )
     return _with_unit_cautions(advice, cgroup, incident)
 
 

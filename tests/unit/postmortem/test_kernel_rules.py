@@ -709,3 +709,11 @@ def test_group_kill_is_judged_by_the_whole_container(
 
     assert kill.victim_bytes == victim_mib << 20
     assert [item.code for item in kill.diagnoses] == [*causes, "group-kill"]
+
+
+def test_limit_of_a_service_is_doubled_only_if_it_does_not_contain_a_leak() -> None:
+    (kill,) = explain(*cgroup_report("/system.slice/agent.service"))
+
+    condition, _, otherwise = kill.diagnoses[0].advice.explanation.partition("Otherwise")
+    assert "leak, keep it" in condition
+    assert "1Gi" in otherwise
