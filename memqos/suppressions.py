@@ -16,7 +16,6 @@ from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats import fields
 from memqos.manifests.pod import Pod, object_path
 from memqos.rules.manifests import INVALID_IGNORE, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
-from memqos.rules.memory_qos import COVERED_RULES
 
 
 #: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.
@@ -112,11 +111,8 @@ def _unused_suppressions(
     Args:
         report: The result of `suppress`. It must cover everything that the rules are meant for.
         suppressions: The rules and the baseline.
-        codes: The codes that the check can report. Rules for others are meant for another check.
+        codes: The codes that were checked. Suppressions for others are meant for another run.
     """
-    skipped = {item.check for item in report.skipped}
-    skipped |= {rule.code for check in skipped for rule in COVERED_RULES.get(check, ())}
-    codes = set(codes) - skipped
     findings = [*expand_findings(report.findings), *report.suppressed]
     for rule in suppressions.rules:
         alone = Suppressions(rules=(rule,))
@@ -136,7 +132,7 @@ def _unused_suppressions(
                     f"the memqos/ignore annotation for {rule.code} on {pod} matches no finding",
                     cause=_UNUSED,
                 )
-    stale = {key[1:] for key in suppressions.baseline if key[1] not in skipped}
+    stale = {key[1:] for key in suppressions.baseline if key[1] in codes}
     for finding in findings if stale else ():
         # An entry is not stale if its finding has only become more severe.
         mildest = evolve(finding, severity=Severity.INFO)

@@ -869,6 +869,11 @@ ACTIVE_STALE = frozenset({STALE_HIGH, STALE_PROTECTION_EFFECTIVE})
 STALE = ACTIVE_STALE | {STALE_PROTECTION_NEUTRAL}
 #: The codes that a plan or an audit can report.
 CODES = frozenset(rule.code for rule in (*PLAN, *AUDIT, *REJECTED))
+#: The rules that only the preview of a change checks.
+PREVIEW_RULES = frozenset(
+    {THROTTLING_DROPPED, STALE_THROTTLING, STALE_PROTECTION, PROTECTION_DELAYED, NOTHING_PREVIEWED}
+)
+_RESIZE_RULES = (RESIZE_INFEASIBLE, RESIZE_IN_PROGRESS, RESIZE_PENDING)
 #: The rules that a skipped check of a plan covers, besides a rule of the same name.
 COVERED_RULES = {
     "memory-high-without-limit": (BESTEFFORT_THROTTLED, EPHEMERAL_THROTTLED),
@@ -878,7 +883,20 @@ COVERED_RULES = {
         PODS_NOT_ENFORCED,
     ),
     "node-totals": (PROTECTION_EXCEEDS_ALLOCATABLE,),
-    "running-pods": (RESIZE_INFEASIBLE, RESIZE_IN_PROGRESS, RESIZE_PENDING),
+    "pod-values": (
+        REQUEST_ABOVE_ALLOCATABLE,
+        PROTECTION_EXCEEDS_ALLOCATABLE,
+        EMPTY_POD_RESOURCES,
+        REQUEST_NEAR_LIMIT,
+        INIT_PEAK,
+        POD_LEVEL_HIGH,
+        NO_SWAP,
+        BESTEFFORT_THROTTLED,
+        BESTEFFORT_OVERHEAD,
+        EPHEMERAL_THROTTLED,
+        *_RESIZE_RULES,
+    ),
+    "running-pods": _RESIZE_RULES,
     "swap-limits": (NO_SWAP,),
     "would-stall": (NEAR_MEMORY_HIGH, CACHE_ABOVE_HIGH),
 }

@@ -20,9 +20,11 @@ from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, as_manifests
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED
 from memqos.memory_qos.plan.summary import summarize_change
 from memqos.memory_qos.plan.targets import plan_targets
 from memqos.rules import memory_qos as rules
+from memqos.rules.kubelet import UNKNOWN_KUBELET_FIELD
 from memqos.suppressions import Suppressions, suppress_for_pods
 
 
@@ -164,11 +166,21 @@ def _suppress(plan: Plan, suppressions: Suppressions, *, has_all_pods: bool) -> 
         and plan.has_values
         and plan.report.is_conclusive
     )
-    checked = {rule.code for rule in rules.PLAN} if is_complete else ()
+    checked = _checked_codes(plan) if is_complete else ()
     report = suppress_for_pods(
         plan.report, plan.objects, rules.CODES, suppressions, checked_codes=checked
     )
     return evolve(plan, report=report)
+
+
+def _checked_codes(plan: Plan) -> set[str]:
+    skipped = {item.check for item in plan.report.skipped}
+    unchecked = {rule for check in skipped for rule in rules.COVERED_RULES.get(check, ())}
+    if plan.changes is None:
+        unchecked |= rules.PREVIEW_RULES
+    if DEFAULTS_ASSUMED in plan.report.notes:
+        unchecked.add(UNKNOWN_KUBELET_FIELD)
+    return {rule.code for rule in {*rules.PLAN, UNKNOWN_KUBELET_FIELD} - unchecked} - skipped
 
 
 def _order_preview(plan: Plan) -> Plan:

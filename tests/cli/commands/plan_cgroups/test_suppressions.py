@@ -50,11 +50,16 @@ def test_baseline_accepts_only_the_listed_field_after_containers_are_reordered(
         ("request-above-allocatable", "--capacity=16Gi"),
         ("besteffort-throttled", "--capacity=16Gi"),
         ("kernel-livelock", "--kernel=6.1.0"),
+        ("stale-protection", "--diff=kubelet.yaml"),
+        ("unknown-kubelet-field", "--kubelet-config=kubelet.yaml"),
     ],
 )
 def test_suppression_is_reported_as_unused_only_if_its_check_ran(code: str, option: str) -> None:
     Path(".memqos.yaml").write_text(f"ignore: [{{code: {code}, reason: accepted}}]")
     Path("baseline.json").write_text(json.dumps({"status": "OK", "findings": [{"code": code}]}))
+    Path("kubelet.yaml").write_text(
+        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration"
+    )
     metadata = {"name": "web", "annotations": {"memqos/ignore": f"{code}: accepted"}}
     workload = pod(resources("1Gi")) | {"metadata": metadata}
 
@@ -66,3 +71,17 @@ def test_suppression_is_reported_as_unused_only_if_its_check_ran(code: str, opti
 
     assert count_notes() == 0
     assert count_notes(option) == 3  # the ignore rule, the annotation and the baseline entry
+
+
+def test_ignore_rule_that_needs_a_pod_is_not_reported_as_unused_without_pods() -> None:
+    rules = [
+        {"code": code, "reason": "accepted"}
+        for code in ("request-above-allocatable", "limit-too-small")
+    ]
+    Path(".memqos.yaml").write_text(json.dumps({"ignore": rules}))
+    Path("values.yaml").write_text("resources: {requests: {memory: 40Gi}}")
+
+    notes = str(memqos("plan-cgroups", ".", "--capacity=16Gi", "-o", "json").json["notes"])
+
+    assert "limit-too-small" in notes
+    assert "request-above-allocatable" not in notes
