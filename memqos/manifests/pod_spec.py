@@ -437,6 +437,22 @@ def _parse_requirements(value: object, path: str, limits_only: tuple[str, ...]) 
     return Requirements(requested, limited)
 
 
+def resource_errors(resources: object, path: str) -> Iterator[InputError]:
+    """Yield an error for each invalid request and limit of a container. A field can repeat."""
+    for side in ("requests", "limits"):
+        amounts = fields.lookup(resources, side)
+        for name, amount in amounts.items() if isinstance(amounts, dict) else ():
+            alone = {side: {name: amount}}
+            if (limit := fields.lookup(resources, "limits", name)) is not None:
+                alone["limits"] = {name: limit}
+            try:
+                _parse_requirements(alone, path, _CONTAINER_LIMITS_ONLY)
+            except UnrenderedError:  # A placeholder is not a mistake.
+                continue
+            except InputError as error:
+                yield error
+
+
 def _parse_resource_list(
     body: Mapping[str, object], path: str, known: tuple[str, ...] = _RESOURCES
 ) -> dict[str, int]:

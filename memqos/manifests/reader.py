@@ -34,7 +34,7 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import APIObject, is_manifest, iterate_objects
 from memqos.manifests.pod import Container, Pod, Resources, ignore_false_mirrors
-from memqos.manifests.pod_spec import may_record_kill, namespace_of
+from memqos.manifests.pod_spec import may_record_kill, namespace_of, resource_errors
 from memqos.manifests.resolve import admit_valid
 from memqos.manifests.workload import Workload, identify, origin_of, parse_workload
 from memqos.quantity import NANO
@@ -333,6 +333,7 @@ class _Collector:
                 workload = evolve(workload, unknown_fields=unknown, container_names=names)
             if self._needs_search(item, workload, embeds_memory):
                 workload = evolve(workload, amounts=self._find_amounts(item, source, document))
+            workload = _with_other_errors(workload, item, document)
             if self.options.keep_pods and workload.is_stored:
                 self._keep_pod(item, workload)
             self.definitions.add(workload)
@@ -449,6 +450,22 @@ def _config_kind(item: APIObject) -> FileKind | None:
     if is_kubeadm or (item.kind, item.group) == ("NodeConfig", "node.eks.aws"):
         return FileKind.KUBELET_CONFIG
     return _CONFIG_KINDS.get(item.kind)
+
+
+def _with_other_errors(workload: Workload, item: APIObject, document: Document) -> Workload:
+    """Add the errors after the first one, which would hide them if a baseline accepted it."""
+    if workload.error is None:
+        return workload
+    covered = {workload.error.path}
+    for stated in workload.amounts:
+        covered.update(".".join([item.path, stated.field, *key]) for key in stated.amounts)
+    errors = {
+        error.path: error.locate(line=document.locate(error.path))
+        for path, body in iterate_containers(item.body)
+        for error in resource_errors(body.get("resources"), f"{item.path}{path[1:]}.resources")
+        if error.path and error.path not in covered
+    }
+    return evolve(workload, other_errors=tuple(errors.values()))
 
 
 def _has_unusual_amount(pod: Pod) -> bool:

@@ -233,6 +233,7 @@ def _findings(
                 # Admission, such as by a LimitRange, rejects the pods but not their controller.
                 finding = evolve(finding, predicate="would have its pods rejected")
             yield finding
+        yield from (_finding(INVALID_WORKLOAD, workload, error) for error in workload.other_errors)
         for error in workload.unknown_fields:
             finding = _finding(UNKNOWN_RESOURCES_FIELD, workload, error)
             # Another name, or one that an API server has stored, can be from a later version.

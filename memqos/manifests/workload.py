@@ -42,6 +42,7 @@ class Workload:
         origin: The file that Helm or kustomize rendered the object from, or None.
         error: Why the API server rejects the object, or None. If set, `pod` has no containers,
             and `line` is the line of the invalid field.
+        other_errors: The invalid requests and limits that neither `error` nor `amounts` has.
         unknown_fields: The unknown fields that were probably meant to set requests or limits.
         container_names: The name of each container by JSON path, if the object was rendered, or
             any field is invalid or unknown.
@@ -57,6 +58,7 @@ class Workload:
     lines: Mapping[str, int] = Factory(dict)
     origin: str | None = None
     error: InputError | None = None
+    other_errors: tuple[InputError, ...] = ()
     unknown_fields: tuple[InputError, ...] = ()
     container_names: Mapping[str, str] = Factory(dict)
     amounts: tuple[StatedResources, ...] = field(default=(), eq=False)

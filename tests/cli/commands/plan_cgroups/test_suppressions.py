@@ -28,6 +28,8 @@ def plan(workload: Any, *options: str) -> CommandResult:
         ({"requets": {"memory": "1Gi"}}, {"limts": {"memory": "1Gi"}}, "limts"),
         (resources("1GB"), resources(limit="2GB"), "limits.memory"),
         (resources(limit="2GB"), resources("1GB"), "requests.memory"),
+        (resources("1GB"), {"limits": {"memroy": "1Gi"}}, "limits.memroy"),
+        ({"requests": {"cpu": "1core"}}, {"limits": {"cpu": "2cores"}}, "limits.cpu"),
     ],
 )
 def test_baseline_accepts_only_the_listed_field_after_containers_are_reordered(
@@ -42,6 +44,17 @@ def test_baseline_accepts_only_the_listed_field_after_containers_are_reordered(
     fields = [item["evidence"]["field"] for item in result.json["findings"]]
     assert fields == [f"spec.containers[1].resources.{field}"]
     assert (result.code, result.json["suppressed"]) == (1, 1)
+
+
+def test_listed_mistake_does_not_hide_a_new_one_in_a_later_container() -> None:
+    listed, new = resources("1GB"), {"requests": {"cpu": "2"}, "limits": {"cpu": "1"}}
+    Path("baseline.json").write_text(json.dumps(plan(pod(listed)).json))
+
+    result = plan(pod(listed, new), "--baseline=baseline.json")
+
+    [finding] = result.json["findings"]
+    line = Path("pod.json").read_text().splitlines()[finding["location"]["line"] - 1]
+    assert (result.code, finding["container"], line.strip()) == (1, "c1", '"cpu": "2"')
 
 
 @pytest.mark.parametrize(
