@@ -102,7 +102,7 @@ _RESERVATIONS = {
     "system_reserved": click.option(
         "--system-reserved",
         **_flag(
-            "Memory reserved for system daemons, as in the kubelet flag.",
+            "Memory reserved for system daemons. The configured CPU is kept unless you add cpu.",
             metavar="memory=QUANTITY",
             repeatable=True,
         ),
@@ -110,7 +110,8 @@ _RESERVATIONS = {
     "kube_reserved": click.option(
         "--kube-reserved",
         **_flag(
-            "Memory reserved for Kubernetes daemons, as in the kubelet flag.",
+            "Memory reserved for Kubernetes daemons. The configured CPU is kept unless you add "
+            "cpu.",
             metavar="memory=QUANTITY",
             repeatable=True,
         ),

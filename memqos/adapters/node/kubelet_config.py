@@ -38,7 +38,12 @@ from memqos.kubelet.sources.command_line import for_version
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay, find_unread
-from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, is_drop_in
+from memqos.kubelet.sources.overrides import (
+    DROP_IN_SUFFIX,
+    Overrides,
+    is_drop_in,
+    keep_reserved_cpu,
+)
 from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.kubelet.validation import assume_version, manager_errors, validate_config
 from memqos.versions import unsupported_config
@@ -62,7 +67,7 @@ class KubeletReader:
             configz, are a platform's node pool configuration, or have their own.
         files: Files or drop-in directories, in the order that kubelet merges them. ``-`` is
             standard input. See `parse_fragment` for the formats.
-        flags: The fields that additional flags set; see `parse_flags`.
+        flags: The fields that additional flags set; see `parse_flags` and `keep_reserved_cpu`.
         version: The minor version, such as 37 for 1.37. None detects it.
         validate: How to treat unknown fields.
         allow_unread: Whether a configuration with an unread setting counts as not found, instead
@@ -264,7 +269,8 @@ class KubeletReader:
         # Flags that include the policy are taken as the Memory Manager's complete configuration.
         is_pool = "memoryManagerPolicy" in self.flags
         base = config or ConfigFragment(notes=(_NO_CONFIG,), is_partial=True, is_pool=is_pool)
-        return apply_overlay(base, ConfigFragment(flags=self.flags)).parse(source, self.validate)
+        flags = keep_reserved_cpu(self.flags, base)
+        return apply_overlay(base, ConfigFragment(flags=flags)).parse(source, self.validate)
 
 
 def _replace_file(host: Host, given: ConfigFragment, find: SourceFinder) -> ConfigFragment:

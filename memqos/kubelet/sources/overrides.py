@@ -18,6 +18,7 @@ from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import FIELDS, parse_kubelet_config, read_gates
 from memqos.kubelet.sources.command_line import decode_flag_fault, encode_flag_fault
+from memqos.kubelet.sources.flags import parse_flag
 from memqos.kubelet.sources.fragment import (
     NO_FILE_DEFAULTS,
     ConfigFragment,
@@ -111,6 +112,22 @@ class Overrides(NamedTuple):
             if any(fields.lookup(document, name, key) for document in documents)
         )
         return evolve(given, node_reservations=tuple(names))
+
+
+def keep_reserved_cpu(options: Mapping[str, Any], config: ConfigFragment) -> dict[str, Any]:
+    """Add the CPU that kubelet's next start reserves to each reservation that names none.
+
+    The `options` ask about memory. A real flag replaces the whole field, so an edit that `config`
+    does not include yet decides the CPU.
+    """
+    configured, kept = config.document(), dict(options)
+    for edit in config.next_start.edits if config.next_start else ():
+        if edit.values:
+            configured |= parse_flag(edit.flag, edit.values)
+    for name in options.keys() & {"systemReserved", "kubeReserved"}:
+        if (cpu := fields.lookup(configured, name, "cpu")) is not None:
+            kept[name] = {"cpu": cpu, **options[name]}
+    return kept
 
 
 def is_drop_in(file: str, referenced: Iterable[str]) -> bool:

@@ -198,3 +198,10 @@ def test_simulated_tolerance_does_not_give_kubelet_the_option(tmp_path: Path) ->
     fix = first_fix(validate(tmp_path, "--drift-tolerance=4Ki"))
 
     assert (fix["action"], fix["fields"]) == ("rebaseline", None)
+
+
+def test_kube_reserved_option_keeps_the_configured_cpu(tmp_path: Path) -> None:
+    unpack("memory-option-erases-cpu", tmp_path)
+    configure(tmp_path / CONFIG, systemReserved={}, kubeReserved={"cpu": "500m"})
+
+    assert validate(tmp_path, "--kube-reserved=memory=924Mi")["kubeletStarts"] is True
