@@ -10,7 +10,7 @@ from typing import Any
 from attrs import Factory, evolve, field, fields_dict, frozen
 
 from memqos.errors import InputError, QuantityError, redact
-from memqos.findings import Note
+from memqos.findings import Location, Note
 from memqos.formats import fields
 from memqos.formats.api_fields import (
     FieldValidation,
@@ -94,6 +94,7 @@ class SourceFacts:
         found_at: The unusual location in which the file was found, relative to the node's root.
         faults: The reasons why kubelet cannot decode the files.
         flag_faults: The reasons why the kubelet of a node rejects its flags.
+        flag_locations: Where each flag is set, by its field, if that file was read.
         running_gates: The feature gates on the command line of the running kubelet. None if the
             flags are not those of a node on which it runs.
         next_start: How the files of that kubelet compare with its process.
@@ -114,6 +115,7 @@ class SourceFacts:
     talos_version: TalosVersion | None = None
     faults: tuple[DecodeFault, ...] = ()
     flag_faults: tuple[FlagFault, ...] = ()
+    flag_locations: Mapping[str, Location] = field(factory=dict, eq=False)
     running_gates: Mapping[str, bool] | None = None
     next_start: NextStart | None = None
 

@@ -19,8 +19,9 @@ from memqos.kubelet.edits import place_fix, place_fixes
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates
 from memqos.kubelet.sources.command_line import flag_setting
 from memqos.kubelet.validation import misspellings
+from memqos.kubelet.validation.memory_manager import total_flags, with_total_sources
 from memqos.kubelet.validation.next_start import explain_failures, new_value, report_next_start
-from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, POOL_ASSUMPTION, state_caution
+from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, state_caution
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import ToleranceSource
@@ -290,8 +291,8 @@ def report_validation(
         if not (is_other_machine and depends_on_machine(later))
     )
     distinct = {
-        (finding.code, finding.message, finding.location): _with_pool_assumption(
-            finding, inputs, failed
+        (finding.code, finding.message, finding.location): _with_sources(
+            finding, inputs, failed, explained
         )
         for failed, explained in failures
         for finding in _memory_findings(failed, explained, node)
@@ -360,13 +361,17 @@ def _other_findings(
             yield node.with_remedy(finding, remedy, explains=False)  # it quotes the failure
 
 
-def _with_pool_assumption(
-    finding: Finding, inputs: ValidationInput, result: ValidationResult
+def _with_sources(
+    finding: Finding, inputs: ValidationInput, result: ValidationResult, remedy: Remedy
 ) -> Finding:
-    """Add the assumption on which a wrong total rests."""
-    if inputs.config and inputs.config.source.is_pool and result.reason in WRONG_TOTAL:
-        return evolve(finding, message=f"{finding.message}. {sentence(POOL_ASSUMPTION)}")
-    return finding
+    """Say where a wrong total comes from."""
+    if inputs.config is None or result.reason not in WRONG_TOTAL:
+        return finding
+    if remedy.earlier_total_bytes and "reservedMemory" not in inputs.config.source.flag_fields:
+        # The file with reservedMemory still matches the checkpoint, so point at a flag instead.
+        lines = (at for at in total_flags(inputs.config).values() if at and at.line)
+        finding = evolve(finding, location=next(lines, None))
+    return evolve(finding, message=with_total_sources(finding.message, inputs.config))
 
 
 def state_notes(inputs: ValidationInput | None) -> list[Note]:

@@ -37,11 +37,17 @@ from memqos.adapters.node.kubelet_flags import (
     unit_arguments,
 )
 from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.findings import Location
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.distribution_table import DISTRIBUTIONS, K3S, RKE2
 from memqos.kubelet.faults import DecodeFault, NextStart, decode_faults
 from memqos.kubelet.process import Process
-from memqos.kubelet.sources.command_line import CommandLine, check_flags, decode_next_start
+from memqos.kubelet.sources.command_line import (
+    CommandLine,
+    check_flags,
+    decode_next_start,
+    locate_flags,
+)
 from memqos.kubelet.sources.flags import (
     Flags,
     file_has_settings,
@@ -421,6 +427,7 @@ def _command_sources(host: Host, line: CommandLine, *, shows_flags: bool = True)
     paths = _list_drop_ins(host, directory.lstrip("/"))
     command = ConfigFragment(
         flags=parse_flags(flags),
+        flag_locations=locate_flags(flags, line.texts),
         flag_faults=faults,
         shows_flags=shows_flags,
         missing_config_dir=_missing_directory(host, directory),
@@ -446,8 +453,10 @@ def _k0s_arguments(host: Host) -> ConfigFragment:
     flags = read_k0s_flags(host)
     if "kubelet-extra-args" not in flags or not has_flag(flags):
         return ConfigFragment(shows_flags=bool(flags))
-    flags, faults = check_flags(CommandLine(flags, read_flag_files(host, K0S_UNITS)))
-    return ConfigFragment(flags=parse_flags(flags), flag_faults=faults, shows_flags=True)
+    texts = read_flag_files(host, K0S_UNITS)
+    flags, faults = check_flags(CommandLine(flags, texts))
+    command = ConfigFragment(flags=parse_flags(flags), flag_faults=faults, shows_flags=True)
+    return evolve(command, flag_locations=locate_flags(flags, texts))
 
 
 def _rancher_command_sources(
@@ -488,6 +497,7 @@ def _rancher_sources(
         distribution=DISTRIBUTIONS[distribution],
         is_pool=False,
         flag_faults=faults,
+        flag_locations=locate_flags(flags, texts),
         shows_flags=shows_flags,
         missing_config_dir=_missing_directory(host, flags.get("config-dir", [""])[-1]),
     )
@@ -578,6 +588,7 @@ def parse_file(
 ) -> ConfigFragment:
     """Parse a file in any supported format, and record which fields it sets."""
     config = parse_fragment(data, name, is_drop_in=is_drop_in, follows_talos=follows_talos)
+    config = evolve(config, flag_locations=dict.fromkeys(config.flags, Location(name)))
     return _record_fields(check_passed_types(config, name, is_drop_in=is_drop_in), name)
 
 

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from attrs import evolve
 
 from memqos.errors import InputError
+from memqos.findings import Location
 from memqos.formats import fields
 from memqos.kubelet.faults import EditedFlag, FlagFault, FlagProblem, NextStart
 from memqos.kubelet.sources.flags import (
@@ -216,6 +217,18 @@ def locate_flag(name: str, text: str, texts: Mapping[str, str]) -> tuple[str, in
     with_flag = [item for item in lines if name and flag.search(item[2])]
     found = [item for item in with_flag if text in item[2]] or with_text or with_flag
     return found[-1][:2] if found else (next(iter(texts), ""), None)
+
+
+def locate_flags(flags: Flags, texts: Mapping[str, str]) -> dict[str, Location]:
+    """Return the line of each flag by its field, unless the files have another value or none."""
+    locations = {}
+    for name in filter(flags.get, FLAGS):
+        value = flags[name][-1]
+        file, line = locate_flag(name, value, texts)
+        text = texts[file].split("\n")[line - 1] if line else ""
+        if name in text.replace("_", "-") and (value in text or "$" in text):
+            locations[flag_setting(name)] = Location(file, line)
+    return locations
 
 
 def for_version(

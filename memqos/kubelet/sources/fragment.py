@@ -248,10 +248,13 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         TalosPatchError: See `merge_talos_patch`.
     """
     distribution = first_recognized(base.distribution, overlay.distribution)
+    locations = {name: at for name, at in base.flag_locations.items() if name not in overlay.flags}
+    locations |= overlay.flag_locations
     if overlay.fields is None or base.fields is None:  # flags win in either order
         return evolve(
             (base if overlay.fields is None else overlay),
             flags={**base.flags, **overlay.flags},
+            flag_locations=locations,
             defaults={**base.defaults, **overlay.defaults},
             added_reservations=(*base.added_reservations, *overlay.added_reservations),
             unread=(*base.unread, *overlay.unread),
@@ -271,6 +274,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         fields=merge_patch(fields, overlay.fields),
         faults=(*faults, *overlay.faults),
         flags={**base.flags, **overlay.flags},
+        flag_locations=locations,
         added_reservations=(*base.added_reservations, *overlay.added_reservations),
         unread=(*base.unread, *overlay.unread),
         notes=(*base.notes, *overlay.notes),

@@ -82,7 +82,9 @@ class Overrides(NamedTuple):
             node = Overrides(evolve(node.command, missing_config_dir=None, faults=()))
         if given.shows_flags:
             command = evolve(node.command, flags={}, flag_faults=(), unread=(), shows_flags=True)
-            node = node._replace(command=evolve(command, running_gates=None, next_start=None))
+            node = node._replace(
+                command=evolve(command, flag_locations={}, running_gates=None, next_start=None)
+            )
         if given.defaults:
             node = node._replace(command=evolve(node.command, defaults={}, notes=()))
         merged = node.merge(given)

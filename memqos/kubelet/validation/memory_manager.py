@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from memqos._util import sentence
+from memqos._util import join_words, sentence
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import redact
-from memqos.findings import Finding
+from memqos.findings import Finding, Location
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
@@ -20,6 +20,7 @@ from memqos.kubelet.reservations import (
     split_evenly,
     unknown_total,
 )
+from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.validation.choices import MEMORY_POLICIES
 from memqos.kubelet.validation.rejections import (
     POOL_ASSUMPTION,
@@ -202,13 +203,32 @@ def memory_manager_errors(
         fields["reservedMemory"] = _matching_entries(config.reserved_memory, reservation)
     yield reject(
         rules.RESERVED_MEMORY_INVALID,
-        f"{REPORTS}{error.message}"
-        + (f". {sentence(POOL_ASSUMPTION)}" if config.source.is_pool else ""),
+        with_total_sources(f"{REPORTS}{error.message}", config),
         fields,
         "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard.",
         map(sentence, state_caution(config)),
         setting="reservedMemory",
     )
+
+
+def total_flags(config: KubeletConfig) -> dict[str, Location | None]:
+    """Return each flag that sets a part of the reserved total, and its place if that was read."""
+    return {
+        f"--{flag_name(name)}": config.source.flag_locations.get(name)
+        for name in ("systemReserved", "kubeReserved", "evictionHard", "reservedMemory")
+        if name in config.source.flag_fields
+    }
+
+
+def with_total_sources(message: str, config: KubeletConfig) -> str:
+    """Add the flags and the assumption on which a wrong total rests to kubelet's message."""
+    by_file: dict[str, list[str]] = {}
+    for flag, location in total_flags(config).items():
+        by_file.setdefault(f" in {location.file}" if location else "", []).append(flag)
+    sentences = [f"This result uses {join_words(flags)}{at}." for at, flags in by_file.items()]
+    if config.source.is_pool:
+        sentences.append(sentence(POOL_ASSUMPTION))
+    return f"{message}. {' '.join(sentences)}" if sentences else message
 
 
 def reserved_memory_errors(config: KubeletConfig) -> Iterator[Finding]:

@@ -205,3 +205,31 @@ def test_kube_reserved_option_keeps_the_configured_cpu(tmp_path: Path) -> None:
     configure(tmp_path / CONFIG, systemReserved={}, kubeReserved={"cpu": "500m"})
 
     assert validate(tmp_path, "--kube-reserved=memory=924Mi")["kubeletStarts"] is True
+
+
+def test_snapshot_names_the_flag_of_a_wrong_total(tmp_path: Path) -> None:
+    unpack("reservation-flag-is-named", tmp_path / "node")
+    memqos("snapshot", "--root", tmp_path / "node", tmp_path / "node.tar.gz")
+
+    assert "uses --system-reserved. " in run("validate-checkpoint", tmp_path / "node.tar.gz")[1]
+
+
+def test_file_is_not_named_for_a_flag_that_an_option_replaces(tmp_path: Path) -> None:
+    unpack("reservation-flag-is-named", tmp_path)
+
+    _, screen = run("validate-checkpoint", tmp_path, "--system-reserved=memory=3Gi")
+
+    assert "uses --system-reserved. " in screen
+    assert "etc/default/kubelet" not in screen
+
+
+def test_supplied_file_of_flags_is_named_instead_of_that_of_the_node(tmp_path: Path) -> None:
+    unpack("reservation-flag-is-named", tmp_path)
+    flags = tmp_path / "flags"
+    flags.write_text("--system-reserved=memory=3Gi\n")
+
+    result = validate(
+        tmp_path, *(f"--kubelet-config={file}" for file in (tmp_path / CONFIG, flags))
+    )
+
+    assert result["findings"][0]["message"].endswith(f"--system-reserved in {flags}.")
