@@ -69,7 +69,7 @@ def case_commands(directory: Path) -> Iterator[tuple[tuple[str, ...], bytes]]:
         return
     case = load_case(directory)
     for step in () if case.renders else case.steps:
-        if step.run[0] in ADVISERS:
+        if step.run[0] in ADVISERS and "--help" not in step.run:
             stdin = (directory / step.stdin).read_bytes() if step.stdin else b""
             yield tuple(step.run), stdin
 
