@@ -46,6 +46,7 @@ _SET_TOLERANCE = (
     "Before the next reboot, set kubelet's own drift tolerance as follows. It will take effect "
     "when kubelet next starts."
 )
+_TOLERANCE_OPTION = "--drift-tolerance"
 _REBASELINE = "rebaseline-checkpoint"
 #: The fields whose kubelet flag is replaced by the same option of ``validate-checkpoint``.
 OPTION_FIELDS = frozenset(
@@ -387,7 +388,7 @@ def _talos_moves(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
 
 
 def _rebaseline_command(remedy: Remedy, node: NodeAccess) -> Command:
-    tolerance = ("--drift-tolerance", remedy.tolerance) if remedy.tolerance else ()
+    tolerance = (_TOLERANCE_OPTION, remedy.tolerance) if remedy.tolerance else ()
     argv = (*node.program, _REBASELINE, *node.arguments, *tolerance, "--write")
     return Command(argv, node.needs_root)
 
@@ -423,13 +424,13 @@ def _set_tolerance(value: str) -> Step:
 def service_limit(tolerance: str) -> str:
     """Say what memqos-rebaseline.service needs on a node that has no automatic tolerance."""
     return (
-        "/proc/iomem does not list the kernel, so the service needs --drift-tolerance "
+        f"/proc/iomem does not list the kernel, so the service needs {_TOLERANCE_OPTION} "
         f"{tolerance}, and repairs no more than that."
     )
 
 
 def _install_unit(node: NodeAccess) -> Step:
-    tolerance = ("--drift-tolerance", node.repair_tolerance) if node.repair_tolerance else ()
+    tolerance = (_TOLERANCE_OPTION, node.repair_tolerance) if node.repair_tolerance else ()
     command = Command((*node.program, _REBASELINE, *tolerance, "--print-unit"))
     limit = f" {service_limit(node.repair_tolerance)}" if node.repair_tolerance else ""
     if node.distribution.boot_service is BootService.PROVISIONED:
