@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -19,12 +18,6 @@ from memqos.quantity import bytes_quantity
 from memqos.rules.postmortem import NUMA_REJECTION
 
 
-# Other components use the same reasons, so only the message identifies the Memory Manager.
-# kubelet 1.38 omits "Allocate failed" (pkg/kubelet/cm/admission/errors.go).
-_MEMORY_MANAGER = re.compile(
-    r"(?:Pod was rejected: |Pod )?(?:Allocate failed due to )?\[memorymanager\] "
-)
-_MEMORY_MANAGER_REASONS = ("UnexpectedAdmissionError", "OutOfmemory")
 _TOPOLOGY_REASON = "TopologyAffinityError"
 
 
@@ -38,9 +31,9 @@ def find_rejections(
         for name, reason, message in status_messages(items):
             if (pod := by_name.pop(name, None)) is None:  # Several files can list the pod.
                 continue
-            is_memory = reason in _MEMORY_MANAGER_REASONS and _MEMORY_MANAGER.match(message)
             may_be_pinned = may_be_static and qos_class(pod) is QOSClass.GUARANTEED
-            if is_memory or (reason == _TOPOLOGY_REASON and may_be_pinned):
+            # Other components also report UnexpectedAdmissionError and OutOfmemory.
+            if "[memorymanager]" in message or (reason == _TOPOLOGY_REASON and may_be_pinned):
                 rejected[workload_of(pod), reason, source].append(pod)
     for (_, reason, source), replicas in rejected.items():
         yield _describe(replicas, reason, source)

@@ -46,7 +46,7 @@ def rejections(directory: Path, status: tuple[str, str], *options: str, **spec: 
         (("OutOfmemory", NO_HINT), {}, [2]),
         (("OutOfmemory", "Node didn't have enough resource: memory, requested: 9"), {}, []),
         (("OutOfmemory", NO_HINT), {"nodeName": "another"}, []),
-        (("UnexpectedAdmissionError", f"Allocate failed due to rpc error: {NO_HINT}"), {}, []),
+        (("UnexpectedAdmissionError", "Allocate failed due to no healthy devices"), {}, []),
         (TOPOLOGY, {}, [2]),
         (TOPOLOGY, {"containers": [container("burstable", {"memory": "1Gi"})]}, []),
     ],
