@@ -53,13 +53,13 @@ def urgency(finding: Finding) -> tuple[Severity, bool, bool]:
 def reconcile_fixes(
     findings: Sequence[Finding],
     memory: NodeMemory,
-    recent_kills: Iterable[Incident],
+    recent_kills: Sequence[Incident],
     pods: Sequence[Pod],
 ) -> Iterator[Finding]:
     """Apply the three rules. Yield each finding and its symptoms, with only the advice changed."""
     is_short = any(item.rule == rules.EVICTION_HEADROOM for item in expand_findings(findings))
     outside = _free_outside_pods(memory, recent_kills, is_short=is_short)
-    overruled = _overruled_fixes(findings, pods)
+    overruled = _overruled_fixes(findings, pods, recent_kills)
     for main in findings:
         for finding in (main, *main.symptoms):
             advice = overruled.get(id(finding), finding.advice)
@@ -107,10 +107,17 @@ def _free_in_pods(memory: NodeMemory) -> str:
     return remedy
 
 
-def _overruled_fixes(findings: Sequence[Finding], pods: Sequence[Pod]) -> dict[int, Advice]:
+def _overruled_fixes(
+    findings: Sequence[Finding], pods: Sequence[Pod], kills: Iterable[Incident]
+) -> dict[int, Advice]:
     """Return new advice for each fix that is outdated or loses a field, by the finding's id."""
     listed = workloads_by_pod(pods)
     by_name = {f"Pod/{pod.namespace}/{pod.owner}": workload_of(pod) for pod in pods if pod.owner}
+    outgrown = {
+        (workload_name(f"Pod/{kill.pod_name}"), kill.event.limit_bytes)
+        for kill in kills
+        if kill.peak
+    }
     symptoms = [symptom for finding in findings for symptom in finding.symptoms]
     kept: dict[str, list[Finding]] = {}
     overruled = {}
@@ -125,6 +132,12 @@ def _overruled_fixes(findings: Sequence[Finding], pods: Sequence[Pod]) -> dict[i
             overruled[id(finding)] = fix(
                 "Check whether the problem continues, because the workload's current pods already "
                 "have a higher request."
+            )
+        elif (
+            finding.rule in _SHORTAGES and (name, finding.evidence.get("limit_bytes")) in outgrown
+        ):
+            overruled[id(finding)] = fix(
+                "Apply the fix for this workload's OOM kill at the same limit."
             )
         elif winner := next((item for item in rivals if _contradicts(finding, item)), None):
             outlook = "Then run memqos doctor again."

@@ -101,6 +101,7 @@ def _with_own_limit(
         container=names.containers.get(identity.container_id or ""),
         node_bytes=node_bytes,
     )
+    stall = evolve(stall, evidence={**stall.evidence, "limit_bytes": limit})
     stalled = node.by_path[stall.path or ""]
     refaulted = stalled.stat("workingset_refault_file") * node.plan.node.page_size
     bound, sized_bound = "its memory limit", f"its {format_bytes(limit)} limit"
