@@ -49,6 +49,7 @@ class ReachedLimit:
         is_pod_cgroup: Whether that was the cgroup of a whole pod.
         pod: The pod's ``namespace/name``.
         manifest: The pod, if an input has its spec.
+        replacement: A current pod of the same workload, if that pod has ended.
         qos: The pod's QoS class.
         container: The name of the container that needs more memory.
         unnamed: How to describe the container if its name is unknown.
@@ -61,6 +62,7 @@ class ReachedLimit:
     is_pod_cgroup: bool = False
     pod: str | None = None
     manifest: Pod | None = None
+    replacement: Pod | None = None
     qos: QOSClass | None = None
     container: str | None = None
     unnamed: str = "the container"
@@ -181,8 +183,9 @@ def raise_request(limit: ReachedLimit, explanation: str, usage_bytes: int | None
     container, sizes = _edited_container(limit), {}
     has_pod_level = limit.manifest and (limit.manifest.requests or limit.manifest.limits)
     if usage_bytes and container and not has_pod_level:
+        current = evolve(limit, manifest=limit.replacement or limit.manifest)
         # kubelet evicts a pod early even if it is only slightly above its request.
-        size = min(_round_up_to_mib(usage_bytes), limit.container_bytes or MAX_INT64)
+        size = min(_round_up_to_mib(usage_bytes), current.container_bytes or MAX_INT64)
         if size - to_bytes(container.requests.memory) >= _MIB:
             sizes[memory_field(container)] = size
             explanation += " The recorded usage is a starting point for the request."

@@ -87,6 +87,7 @@ class Incident:
         names_container: Whether advice includes the container's name and the size of its limit.
         is_blamed: Whether the advice for another event is to limit the victim's program.
         peak: See `ReachedLimit`.
+        replacement: A current pod of the same workload, if the victim's pod has ended.
     """
 
     event: OOMEvent
@@ -104,6 +105,7 @@ class Incident:
     names_container: bool = True
     is_blamed: bool = False
     peak: Peak | None = None
+    replacement: Pod | None = None
 
     @property
     def is_shared(self) -> bool:

@@ -397,6 +397,7 @@ def reached_limit(incident: Incident) -> ReachedLimit:
         is_pod_cgroup=incident.cause is KillCause.POD_LIMIT,
         pod=incident.pod_name if incident.names_container else None,
         manifest=manifest,
+        replacement=incident.replacement,
         qos=incident.qos or (qos_class(manifest) if manifest else None),
         container=container,
         unnamed=unnamed,
@@ -429,7 +430,7 @@ def _container_of(process: str) -> str:
 
 def has_limit(incident: Incident, container: str | None) -> bool:
     """Return whether a container is known to have a memory limit. If it is unnamed, all must."""
-    pod = incident.manifest or incident.event.manifest
+    pod = incident.replacement or incident.manifest or incident.event.manifest
     if pod is None:
         return False
     named = (item.limits for item in pod.containers if item.name == container)

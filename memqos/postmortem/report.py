@@ -13,7 +13,7 @@ from memqos.advice import Advice, MissingInput, SkippedCheck
 from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding, Location, Note, Report
 from memqos.manifests.owners import workload_name
-from memqos.manifests.pod import Pod
+from memqos.manifests.pod import Pod, limits_declared, workload_of
 from memqos.postmortem.accounting import account_memory
 from memqos.postmortem.events import (
     CONTAINER_ID,
@@ -254,7 +254,7 @@ def explain_log(
             evolve(item, is_unlisted=bool(item.pod) and not _has_pod_name(item))
             for item in incidents
         ]
-    incidents = add_peaks(_mark_blamed(incidents))
+    incidents = add_peaks(_mark_blamed(_add_replacements(incidents, pod_index.values())))
     reports = list(map(_diagnose, incidents))
     keyed = _with_group_keys(list(map(_explain, incidents, reports)))
     explanations = tuple(explanation for _, explanation in keyed)
@@ -291,6 +291,18 @@ def explain_log(
     return OOMAnalysis(
         events=explanations, groups=groups, node_findings=node_findings, exits=exits, report=report
     )
+
+
+def _add_replacements(incidents: list[Incident], pods: Iterable[Pod]) -> list[Incident]:
+    """Find the current pods, whose limits can be newer than those of a pod that has ended."""
+    manifests = [item.manifest or item.event.manifest for item in incidents]
+    active = (pod for pod in (*pods, *manifests) if pod and pod.active)
+    # During a rollout, a pod without limits wins, because it may be the newer one.
+    current = {workload_of(pod): pod for pod in sorted(active, key=limits_declared, reverse=True)}
+    return [
+        evolve(item, replacement=current.get(workload_of(pod))) if pod and not pod.active else item
+        for item, pod in zip(incidents, manifests)
+    ]
 
 
 def _mark_blamed(incidents: list[Incident]) -> list[Incident]:
