@@ -53,11 +53,7 @@ from memqos.memory_manager.remediation.steps import (
     plan_steps,
     reboot_advice,
 )
-from memqos.memory_manager.remediation.tolerances import (
-    is_too_small,
-    kubelet_tolerance,
-    repair_tolerance,
-)
+from memqos.memory_manager.remediation.tolerances import kubelet_tolerance, repair_tolerance
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.state_comparison import Difference
 from memqos.memory_manager.validate import RESERVATION_FITS, ValidationInput, seen_state_files
@@ -444,7 +440,7 @@ def _drift_risk(
     tolerance, image = result.tolerance, inputs.kernel_image
     if tolerance is None:
         return None
-    if tolerance.bytes and (inputs.drift_tolerance or not is_too_small(tolerance, inputs)):
+    if tolerance.bytes and (inputs.drift_tolerance or not node.access.kubelet_tolerance):
         return None
     if tolerance.source is ToleranceSource.UNDERIVABLE and (not image or image.is_inconclusive):
         return None  # kubelet can read /proc/iomem, although memqos could not.

@@ -26,22 +26,17 @@ def repair_tolerance(inputs: ValidationInput) -> str | None:
 
 def kubelet_tolerance(inputs: ValidationInput) -> str | None:
     """Return the ``memory-drift-tolerance`` to set, if kubelet has that option and needs it."""
-    own = _own_tolerance(inputs)
-    is_needed = own and (own.source is ToleranceSource.UNSET or is_too_small(own, inputs))
-    return usual_tolerance(inputs) if is_needed else None
+    own, image = _own_tolerance(inputs), inputs.kernel_image
+    if own and own.source is ToleranceSource.EXPLICIT and len(inputs.machine.nodes) > 1:
+        # The kernel can exceed a smaller size by moving to another NUMA node.
+        bound = (image.tolerance_bytes if image else None) or KernelImage.GRACE_BYTES
+        return usual_tolerance(inputs) if own.bytes < bound else None
+    return usual_tolerance(inputs) if own and own.source is ToleranceSource.UNSET else None
 
 
 def usual_tolerance(inputs: ValidationInput) -> str:
     """Return ``auto``, or a size if kubelet would take ``auto`` to mean 0."""
     return _MARGIN if omits_kernel(inputs.kernel_image) else "auto"
-
-
-def is_too_small(tolerance: Tolerance, inputs: ValidationInput) -> bool:
-    """Return whether the kernel can exceed a fixed tolerance by moving to another NUMA node."""
-    image = inputs.kernel_image
-    bound = (image.tolerance_bytes if image else None) or KernelImage.GRACE_BYTES
-    is_fixed = tolerance.source is ToleranceSource.EXPLICIT
-    return is_fixed and tolerance.bytes < bound and len(inputs.machine.nodes) > 1
 
 
 def _own_tolerance(inputs: ValidationInput) -> Tolerance | None:
