@@ -223,7 +223,7 @@ def locate_flags(flags: Flags, texts: Mapping[str, str]) -> dict[str, Location]:
     """Return the line of each flag by its field, unless the files have another value or none."""
     locations = {}
     for name in filter(flags.get, FLAGS):
-        value = flags[name][-1]
+        value = flags[name][-1].rpartition("<")[2]  # Go escapes "<" in JSON, such as Rancher's.
         file, line = locate_flag(name, value, texts)
         text = texts[file].split("\n")[line - 1] if line else ""
         if name in text.replace("_", "-") and (value in text or "$" in text):

@@ -233,3 +233,14 @@ def test_supplied_file_of_flags_is_named_instead_of_that_of_the_node(tmp_path: P
     )
 
     assert result["findings"][0]["message"].endswith(f"--system-reserved in {flags}.")
+
+
+def test_file_is_named_for_a_threshold_that_json_escapes(tmp_path: Path) -> None:
+    extract_archive(CASES / "reserve-memory/rancher-rewrites-its-file/node.tar.gz", tmp_path)
+    file = tmp_path / "etc/rancher/rke2/config.yaml.d/50-rancher.yaml"
+    flag = r'"eviction-hard=memory.available\u003c100Mi"'
+    file.write_text(file.read_text().replace("[", f"[\n{flag},"))
+
+    message = validate(tmp_path)["findings"][0]["message"]
+
+    assert f"--eviction-hard, and --reserved-memory in {file}." in message
