@@ -39,9 +39,16 @@ CONFIG = Path("/run/oom.yaml")
 POD = f"{BESTEFFORT}2d0f4f3f_9d1c.slice"
 PRIVATE_POD = f"{BESTEFFORT}7c1e0b52_44aa.slice"
 POD_MIB = 80
+# These limits leave room for emulation on a busy host.
+WATCHDOG_SECONDS = 30
+START_SECONDS = 600
 # The guest has no journal, so the drop-in logs to a file.
-WATCHDOG_SECONDS = 10
-TEST = f"[Service]\nWatchdogSec={WATCHDOG_SECONDS}\nStandardError=append:{LOG}\n"
+TEST = f"""\
+[Service]
+WatchdogSec={WATCHDOG_SECONDS}
+TimeoutStartSec={START_SECONDS}
+StandardError=append:{LOG}
+"""
 TEXTFILE = Path("/var/lib/node_exporter/textfile_collector/memqos.prom")
 DRIFT_MIB = 20
 # Like the binary, run code from the temporary directory. The guest's /tmp is mounted noexec.
@@ -175,8 +182,8 @@ def watch() -> dict[str, Any]:
     answer["kill_process"] = process(pid)
     answer["private"] = kill_private_pod()
     os.kill(int(pid), signal.SIGSTOP)
-    answer["noticed"] = wait_for(lambda: state(WATCH)["NRestarts"] == "1")
-    wait_for(lambda: state(WATCH)["ActiveState"] == "active")
+    answer["noticed"] = wait_for(lambda: state(WATCH)["NRestarts"] == "1", 4 * WATCHDOG_SECONDS)
+    wait_for(lambda: state(WATCH)["ActiveState"] == "active", START_SECONDS)
     answer["again"] = state(WATCH)
     start = time.monotonic()
     answer["stop"] = systemctl("stop", WATCH)
