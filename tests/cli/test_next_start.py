@@ -266,3 +266,15 @@ def test_snapshot_of_0_7_0_keeps_its_warning(tmp_path: Path) -> None:
     (root / NEXT_START_RECORD).write_text(json.dumps([edit]))
 
     assert verdict(root) == ("OK", ["flag-edited"])
+
+
+@pytest.mark.parametrize(("edit", "status"), [(nodes.HEALTHY, "OK"), (nodes.RAISED, "FAIL")])
+def test_k3s_in_another_cgroup_keeps_the_flags_of_its_unit(
+    tmp_path: Path, edit: Edit, status: str
+) -> None:
+    def make(flags: list[str], config: str) -> nodes.Node:
+        start = " --kubelet-arg=".join(["ExecStart=/usr/local/bin/k3s server", *flags])
+        files = {"etc/systemd/system/k3s.service": nodes.service(start)}
+        return nodes.k3s_after_kubeadm([], config).plus(files)._replace(cgroup="/k3s")
+
+    assert check(write_node(tmp_path, make, edit))["status"] == status

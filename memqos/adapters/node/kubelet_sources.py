@@ -361,8 +361,11 @@ def _next_rancher_sources(
         given, name = flags["kubelet-arg"], launcher
     elif unit:
         given, name = unit_arguments(unit), display_unit(host, service)
-    else:
-        return _installed_rancher_sources(host, launcher, file)
+    else:  # With --kubelet-cgroups, k3s leaves the cgroup of its unit.
+        owner, name, given = read_rancher_unit_arguments(host)
+        file = find_rancher_config(host, launcher)
+        if owner != launcher:
+            return _installed_rancher_sources(host, launcher, file)
     running = list_flags(flags.get("kubelet-arg")) or flags
     sources = _rancher_command_sources(host, launcher, file, given, name, running=running)
     if launcher == "rke2":  # Its process shows that no other key of the file reaches kubelet.
