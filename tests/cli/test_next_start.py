@@ -278,3 +278,10 @@ def test_k3s_in_another_cgroup_keeps_the_flags_of_its_unit(
         return nodes.k3s_after_kubeadm([], config).plus(files)._replace(cgroup="/k3s")
 
     assert check(write_node(tmp_path, make, edit))["status"] == status
+
+
+def test_drop_in_without_a_section_has_no_effect(tmp_path: Path) -> None:
+    root = write_node(tmp_path, with_drop_in(), nodes.HEALTHY)
+    (root / DROP_IN).write_text(f"ExecStart=\n{nodes.START} --max-pods=9\n")
+
+    assert verdict(root) == ("OK", [])

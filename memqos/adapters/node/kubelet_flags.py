@@ -15,9 +15,7 @@ from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.formats.documents import Document, parse_documents
 from memqos.kubelet.distribution_table import DISTRIBUTIONS
 from memqos.kubelet.process import Process
-from memqos.kubelet.sources.command_line import (
-    CommandLine,
-)
+from memqos.kubelet.sources.command_line import CommandLine
 from memqos.kubelet.sources.flags import (
     DEFAULT_ROOT_DIR,
     FLAGS,
@@ -230,7 +228,8 @@ def _read_unit_files(
                 if file.endswith(".conf"):
                     drop_ins[file] = f"{path}.d/{file}"
     texts |= {drop_ins[file]: read(drop_ins[file]) for file in sorted(drop_ins)}
-    text = "\n".join(texts.values()).replace("%N", name)
+    # A section does not continue into the next file.
+    text = "\n\n[Unit]\n".join(texts.values()).replace("%N", name)
     try:
         unit = parse_unit(text, "")
         files = [file.lstrip("/") for file in (unit.environment_files if unit else ())]
