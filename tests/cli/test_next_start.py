@@ -285,3 +285,25 @@ def test_drop_in_without_a_section_has_no_effect(tmp_path: Path) -> None:
     (root / DROP_IN).write_text(f"ExecStart=\n{nodes.START} --max-pods=9\n")
 
     assert verdict(root) == ("OK", [])
+
+
+def test_partial_rke2_command_uses_the_original_file_if_it_is_visible(tmp_path: Path) -> None:
+    edit = nodes.FIELD._replace(flags=[*FLAGS, "--node-labels+=a=b"])
+    root = write_node(tmp_path, nodes.rke2, edit)
+    assert verdict(root) == ("FAIL", ["reserved-memory-invalid"])
+
+    (root / "etc/rancher/rke2/kubelet.yaml").unlink()
+
+    assert verdict(root) == ("OK", [])
+
+
+@pytest.mark.parametrize(
+    ("edit", "codes"), [(nodes.HEALTHY, []), (added("--config=/etc/new.yaml"), ["flag-edited"])]
+)
+def test_rke2_before_1_32_passes_the_file_on(tmp_path: Path, edit: Edit, codes: list[str]) -> None:
+    def make(flags: list[str], config: str) -> nodes.Node:
+        node = nodes.rke2(flags, config)
+        argv = [word for word in node.argv if not word.startswith("--config-dir")]
+        return node._replace(argv=[*argv, "--config=/etc/rancher/rke2/kubelet.yaml"], generated={})
+
+    assert verdict(write_node(tmp_path, make, edit._replace(installed="1.31"))) == ("OK", codes)

@@ -162,7 +162,7 @@ def next_sources(host: Host) -> _Sources | None:
         line = installation.command._replace(running=flags, running_words=words)
         sources = _command_sources(host, line)
     else:
-        sources = _process_sources(host, flags)
+        sources = _process_sources(host, flags, installation.command.flags)
     if sources is None:
         return None
     executable = host.link_target(f"proc/{process.pid}/exe")
@@ -335,7 +335,8 @@ def _kubelet_unit_settings(host: Host) -> list[NamedSetting]:
     return named if has_unit else [*named, *read_kubeadm_settings(host)]
 
 
-def _process_sources(host: Host, flags: Flags) -> _Sources:
+def _process_sources(host: Host, flags: Flags, next_flags: Flags | None = None) -> _Sources:
+    """Return the sources of the running flags. RKE2 will copy the files that `next_flags` name."""
     if given := flags.get("kubelet-arg"):
         file = find_rancher_config(host, "k3s")
         running = list_flags([*read_rancher_file_arguments(host, file), *given])
@@ -343,7 +344,13 @@ def _process_sources(host: Host, flags: Flags) -> _Sources:
     elif flags.get("config-dir") == [RKE2_CONFIG_DIR]:
         # RKE2 regenerates these flags and files, so advice must point to its own configuration.
         name = find_rancher_file_to_edit(host, find_rancher_config(host, "rke2"))
-        sources = _rancher_sources(host, "rke2", _as_arguments(flags), name, running=flags)
+        originals = {
+            flag: paths
+            for flag, paths in (next_flags or {}).items()
+            if flag in _RANCHER_COPIES and host.exists(paths[-1].lstrip("/"))
+        }
+        arguments = _as_arguments({**flags, **originals})
+        sources = _rancher_sources(host, "rke2", arguments, name, running=flags)
     else:
         texts = read_flag_files(host, ["kubelet"])
         sources = _command_sources(host, CommandLine(flags, texts, running=flags))

@@ -155,8 +155,8 @@ def _find_edits(
         old, new = running.get(name, []), flags.get(name, [])
         if _is_same(name, running, flags) or not _is_literal(name, command):
             continue
-        if launcher == "rke2" and name in ("config", "config-dir"):
-            continue  # RKE2 copies these files, and passes its own directory.
+        if launcher == "rke2" and "config-dir" in running and name in ("config", "config-dir"):
+            continue  # Since 1.32, RKE2 copies these files, and passes its own directory.
         if name in REMOVED_FLAGS and not (is_whole and (new or launcher == "kubelet")):
             continue  # The flag can belong to a wrapper or to the distribution.
         added = [item for item in _items(name, new) if item not in _items(name, old)]
