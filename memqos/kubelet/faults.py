@@ -122,17 +122,14 @@ class EditedFlag:
         values: The new values. None unless they are valid settings, which hold no secret.
         file: The name of the file that has the flag, or else of the unit.
         line: The 1-based line, or None if it is unknown.
+        is_deleted: Whether the process has the flag more often than the files do.
     """
 
     flag: str
     values: tuple[str, ...] | None
     file: str
     line: int | None
-
-    @property
-    def is_deleted(self) -> bool:
-        """Whether only the process has the flag."""
-        return self.values == ()
+    is_deleted: bool
 
 
 @frozen(kw_only=True)

@@ -184,7 +184,7 @@ def test_fix_first_doubts_that_a_flag_was_deleted(tmp_path: Path, command: str) 
     screen = " ".join(memqos(command, "--root", root).out.split())
 
     before_drain, _, _ = screen.partition("drain")
-    assert "First restore --system-reserved," in before_drain
+    assert "First restore --system-reserved " in before_drain
     assert "'systemctl show-environment'" in before_drain
 
 
@@ -307,3 +307,12 @@ def test_rke2_before_1_32_passes_the_file_on(tmp_path: Path, edit: Edit, codes: 
         return node._replace(argv=[*argv, "--config=/etc/rancher/rke2/kubelet.yaml"], generated={})
 
     assert verdict(write_node(tmp_path, make, edit._replace(installed="1.31"))) == ("OK", codes)
+
+
+def test_fix_doubts_that_an_overriding_flag_was_deleted(tmp_path: Path) -> None:
+    edit = nodes.RAISED._replace(running=[*nodes.RAISED.flags, nodes.SYSTEM])
+    root = write_node(tmp_path / "node", nodes.kubeadm_deb, edit)
+
+    for path in (root, snapshot(root)):
+        (finding,) = check(path)["findings"]
+        assert finding["advice"]["explanation"].startswith("First restore --system-reserved ")

@@ -21,7 +21,7 @@ from shutil import rmtree
 from tempfile import mkdtemp
 from typing import Any, BinaryIO, TypeVar
 
-from attrs import asdict, define, evolve, field, frozen
+from attrs import define, evolve, field, frozen
 
 from memqos.adapters.fs.archive import ArchiveLimits, TooLargeError
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, host_io_error
@@ -311,7 +311,10 @@ def _add_next_start(host: Host, snapshot: Snapshot) -> None:
         if start := read_next_start(host):
             record = {
                 **pick(start, "is_whole may_need_reload"),
-                "edits": [asdict(_on_node(host, edit)) for edit in start.edits],
+                "edits": [
+                    pick(_on_node(host, edit), "flag values file line is_deleted")
+                    for edit in start.edits
+                ],
                 "missingFile": _node_path(host, start.missing_file),
                 "unreadFile": _node_path(host, start.unread_file),
             }

@@ -301,4 +301,5 @@ def _decode_edit(value: object, path: str) -> EditedFlag:
         values=None if values is None else fields.strings(values, path),
         file=fields.string(item.get("file"), path),
         line=None if line is None else fields.integer(line, path, low=1, high=2**31),
+        is_deleted=fields.boolean(item.get("isDeleted", False), path),
     )

@@ -163,7 +163,7 @@ def _find_edits(
         if added or is_whole:
             values = tuple(new) if _are_valid(name, new) else None
             place = locate_flag(name, added[-1] if added else "", command.texts)
-            yield EditedFlag(name, values, *place)
+            yield EditedFlag(name, values, *place, is_deleted=len(new) < len(old))
 
 
 def _items(name: str, values: Sequence[str]) -> Sequence[str]:

@@ -63,7 +63,7 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
 def _edit_warning(edit: EditedFlag) -> Finding:
     flag, setting = f"--{edit.flag}", flag_setting(edit.flag)
     advice = fix(FLAG_EDITED.fix.replace("`", ""))
-    if edit.is_deleted:
+    if edit.values == ():
         problem = f"kubelet runs with {flag}, which its unit no longer passes"
     elif edit.flag in CONFIG_ONLY_FIELDS:
         problem = f"This file adds {flag}, but kubelet has no such flag"
@@ -107,7 +107,7 @@ def question_deletion(advice: Advice, config: KubeletConfig | None) -> Advice:
     if not flags:
         return advice
     condition = (
-        f"First restore {join_words(flags)}, which only the running kubelet has, or check "
+        f"First restore {join_words(flags)} to match the running kubelet, or check "
         "'systemctl cat' for kubelet's unit and 'systemctl show-environment' for a source that "
         "memqos cannot see. The other steps apply only if the deletion was intended."
     )
