@@ -312,10 +312,6 @@ class Archive(Host):
         except HostIOError:
             return False
 
-    def is_link(self, path: str) -> bool:
-        """Return whether the last component of a path is a link."""
-        return isinstance(self._entry_at(path), _Link)
-
     def link_target(self, path: str) -> str | None:
         """Return the text of a link, or None if there is no such link."""
         entry = self._entry_at(path)

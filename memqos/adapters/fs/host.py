@@ -92,7 +92,7 @@ class Host:
 
     def is_link(self, path: str) -> bool:
         """Return whether the last component of a path is a symbolic link."""
-        return os.path.islink(self._resolve_parent(path))
+        return self.link_target(path) is not None
 
     def link_target(self, path: str) -> str | None:
         """Return the text of a symbolic link, or None if it cannot be read."""

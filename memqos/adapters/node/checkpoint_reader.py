@@ -26,10 +26,7 @@ from memqos.adapters.node.checkpoint_backups import read_backups
 from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet_config import KubeletReader
-from memqos.adapters.node.kubelet_flags import (
-    find_root_dir,
-    read_recorded_root_dir,
-)
+from memqos.adapters.node.kubelet_flags import find_root_dir, read_recorded_root_dir
 from memqos.adapters.node.kubelet_state import is_rebaselined
 from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.adapters.node.memory import (

@@ -59,6 +59,7 @@ from memqos.kubelet.sources.flags import (
 from memqos.kubelet.sources.fragment import NO_FILE_DEFAULTS, ConfigFragment, find_unread
 from memqos.kubelet.sources.loader import check_passed_types, parse_fragment
 from memqos.kubelet.sources.next_start import (
+    RANCHER_DIRECTORY,
     RKE2_CONFIG_DIR,
     Installation,
     compare,
@@ -84,9 +85,7 @@ KUBELET_CONFIGS = (
     ("run/k0s/kubelet/config.yaml", ""),
     ("var/lib/k0s/kubelet-config.yaml", ""),  # older k0s
 )
-#: Since 1.32, k3s and RKE2 create this directory for kubelet's drop-ins in their data directory.
-_RANCHER_DIRECTORY = "agent/etc/kubelet.conf.d"
-_RANCHER_DROP_INS = "var/lib/rancher/{}/" + _RANCHER_DIRECTORY
+_RANCHER_DROP_INS = "var/lib/rancher/{}/" + RANCHER_DIRECTORY
 #: At each start, k3s and RKE2 copy the paths in these flags to their drop-in directory.
 _RANCHER_COPIES = {"config": "10-cli-config.conf", "config-dir": "20-cli-config-dir"}
 #: The file in which a snapshot records the `Overrides` that its configuration includes.
@@ -453,7 +452,7 @@ def _missing_directory(host: Host, directory: str) -> str | None:
 
     Source: ``mergeKubeletConfigurations`` returns the error of ``filepath.WalkDir``.
     """
-    if not directory or directory.rstrip("/").endswith(_RANCHER_DIRECTORY):
+    if not directory or directory.rstrip("/").endswith(RANCHER_DIRECTORY):
         return None
     return None if host.has_file(directory.lstrip("/")) else directory
 

@@ -34,9 +34,11 @@ from memqos.kubelet.sources.systemd import Unit
 from memqos.versions import REMOVED_FLAGS
 
 
-RKE2_CONFIG_DIR: Final = "/var/lib/rancher/rke2/agent/etc/kubelet.conf.d"
+#: Since 1.32, k3s and RKE2 create this directory for kubelet's drop-ins in their data directory.
+RANCHER_DIRECTORY: Final = "agent/etc/kubelet.conf.d"
+RKE2_CONFIG_DIR: Final = f"/var/lib/rancher/rke2/{RANCHER_DIRECTORY}"
 #: The paths in its data directory that RKE2 passes to kubelet.
-_RKE2_PATHS: Final = ("/agent/etc/kubelet.conf.d", "/agent/kubelet.kubeconfig")
+_RKE2_PATHS: Final = (f"/{RANCHER_DIRECTORY}", "/agent/kubelet.kubeconfig")
 #: What a shell, a template or a specifier of systemd replaces before kubelet sees it.
 _SUBSTITUTION: Final = r"[$`{]|%[A-Za-z]"
 
