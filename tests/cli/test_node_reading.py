@@ -169,7 +169,7 @@ def test_fix_for_a_replaced_file_names_the_drop_in_that_decides(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("command", ["validate-checkpoint", "doctor", "plan-cgroups"])
-def test_missing_drop_in_directory_is_a_verdict_only_on_the_node_itself(
+def test_missing_drop_in_directory_is_a_verdict_only_if_seen_on_the_node_itself(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     root = make_node(tmp_path, NODES["drop-ins"])
@@ -180,9 +180,11 @@ def test_missing_drop_in_directory_is_a_verdict_only_on_the_node_itself(
         assert memqos(command, "--root", copy, "-o", "json").json["status"] == "UNKNOWN"
 
     monkeypatch.setattr(Host, "resolve", lambda _host, path: str(root / path))
-    document = memqos(command, "--root", "/", "--kubelet-version", "1.35", "-o", "json").json
-    assert document["status"] == "FAIL"
-    assert document["findings"][0]["code"] == "config-dir-missing"
+    memqos("snapshot", "--allow-incomplete", tmp_path / "own.tar")
+    for node in ("/", tmp_path / "own.tar"):
+        document = memqos(command, "--root", node, "--kubelet-version", "1.35", "-o", "json").json
+        assert document["status"] == "FAIL"
+        assert document["findings"][0]["code"] == "config-dir-missing"
     assert document["findings"][0]["advice"]["explanation"] == CONFIG_DIR_MISSING.fix.replace(
         "`", ""
     )

@@ -19,6 +19,7 @@ from memqos.adapters.node.kubelet_sources import (
     SourceFinder,
     find_node_config,
     find_overrides,
+    may_hide_config_dir,
     next_sources,
     parse_file,
     read_next_start,
@@ -143,7 +144,7 @@ class KubeletReader:
             source, config = find_node_config(self.host, find) or ("", None)
         else:
             source, config = self._given[0], _replace_file(self.host, self._given[1], find)
-        is_copy = self.host.root != "/"
+        is_copy = may_hide_config_dir(self.host)
         if config and config.missing_config_dir and is_copy and not config.fatal_faults:
             raise MissingInputError(
                 MissingInput.DROP_INS,

@@ -94,6 +94,8 @@ OVERRIDES_RECORD = "memqos/kubelet-overrides.json"
 FAULTS_RECORD = "memqos/kubelet-faults.json"
 #: The file in which a snapshot records the `NextStart` of a running kubelet.
 NEXT_START_RECORD = "memqos/kubelet-edited-flags.json"
+#: A snapshot has this empty file if the node itself lacks ``--config-dir``, not only a copy of it.
+NO_CONFIG_DIR_RECORD = "memqos/kubelet-config-dir-missing"
 #: Where a snapshot repeats its configuration and records for the running flags, if they differ.
 RUNNING_PREFIX = "memqos/running/"
 
@@ -455,6 +457,11 @@ def _missing_directory(host: Host, directory: str) -> str | None:
     if not directory or directory.rstrip("/").endswith(RANCHER_DIRECTORY):
         return None
     return None if host.has_file(directory.lstrip("/")) else directory
+
+
+def may_hide_config_dir(host: Host) -> bool:
+    """Return whether the node can have a ``--config-dir`` that is not below the root."""
+    return host.root != "/" and not host.exists(NO_CONFIG_DIR_RECORD)
 
 
 def _k0s_arguments(host: Host) -> ConfigFragment:

@@ -51,11 +51,13 @@ from memqos.adapters.node.kubelet_flags import (
 from memqos.adapters.node.kubelet_sources import (
     FAULTS_RECORD,
     NEXT_START_RECORD,
+    NO_CONFIG_DIR_RECORD,
     OVERRIDES_RECORD,
     RUNNING_PREFIX,
     SourceFinder,
     find_node_config,
     find_overrides,
+    may_hide_config_dir,
     next_sources,
     read_next_start,
     running_sources,
@@ -338,6 +340,8 @@ def _add_config(
     if config.distribution.flags_file:
         on_node = source.replace(host.display(""), "/", 1)
         snapshot.files[FLAGS_SOURCE_RECORD] = os.fsencode(f"{on_node}\n")
+    if config.missing_config_dir and not may_hide_config_dir(host):
+        snapshot.files[NO_CONFIG_DIR_RECORD] = b""
     if faults:
         snapshot.files[FAULTS_RECORD] = _faults_record(host, faults, overrides)
     if config.unread:  # The record must not claim to hold all flags.
