@@ -316,3 +316,11 @@ def test_fix_doubts_that_an_overriding_flag_was_deleted(tmp_path: Path) -> None:
     for path in (root, snapshot(root)):
         (finding,) = check(path)["findings"]
         assert finding["advice"]["explanation"].startswith("First restore --system-reserved ")
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_missing_configuration_file_is_not_replaced(tmp_path: Path, is_running: bool) -> None:
+    edit = added("--config=/var/lib/kubelet/config.yml")
+    root = write_node(tmp_path / "node", nodes.kubeadm_deb, edit, is_running=is_running)
+
+    assert verdict(root) == verdict(snapshot(root, "--allow-incomplete")) == ("UNKNOWN", [])

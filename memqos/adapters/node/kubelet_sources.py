@@ -388,8 +388,6 @@ def _guess_sources(host: Host, unit_flags: Flags) -> _Sources | None:
     flags = unit_flags if has_unit else read_kubeadm_flags(host)
     if has_flag(flags) and host.has_file(kubeadm_file):
         flags = {"config": [kubeadm_file], **flags}
-        if has_unit and not host.exists(flags["config"][-1].lstrip("/")):
-            flags["config"] = [kubeadm_file]
         sources = _command_sources(host, read_command_line(host, flags), shows_flags=has_unit)
         return sources.with_unread(*_kubelet_unit_settings(host))
     if default_sources := _default_sources(host):
