@@ -324,3 +324,17 @@ def test_missing_configuration_file_is_not_replaced(tmp_path: Path, is_running: 
     root = write_node(tmp_path / "node", nodes.kubeadm_deb, edit, is_running=is_running)
 
     assert verdict(root) == verdict(snapshot(root, "--allow-incomplete")) == ("UNKNOWN", [])
+
+
+@pytest.mark.parametrize(
+    ("options", "codes"), [([], ["flag-edited"]), (["--system-reserved=memory=2Gi"], [])]
+)
+def test_reservation_names_an_edit_that_it_leaves_out(
+    tmp_path: Path, options: list[str], codes: list[str]
+) -> None:
+    root = write_node(tmp_path, nodes.script_adds_a_flag, nodes.RAISED)
+
+    report = memqos("reserve-memory", "--root", root, "-ojson", *options).json
+
+    assert [item["code"] for item in report["findings"]] == codes
+    assert "next-start-flags" in [item["check"] for item in report["skippedChecks"]]

@@ -14,7 +14,12 @@ from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.distribution import read_distribution, read_talos_version
 from memqos.adapters.node.kubelet_config import includes_copy
 from memqos.kubelet.config import with_source
-from memqos.kubelet.validation.next_start import explain_failures, question_deletion
+from memqos.kubelet.validation.next_start import (
+    explain_failures,
+    question_deletion,
+    report_next_start,
+    without_checked,
+)
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.talos import TalosNode
@@ -54,8 +59,10 @@ def plan_node_reservation(
         requests=requests,
         pod_names=read_pod_names(host),
     )
-    plan = evolve(plan, report=explain_failures(plan.report, inputs.config))
-    return _place_advice(plan, host, inputs, kubelet_config), machine_source
+    report = explain_failures(plan.report, config)
+    if config and (start := config.source.next_start):
+        report += report_next_start(without_checked(start, reservations), report)
+    return _place_advice(evolve(plan, report=report), host, inputs, kubelet_config), machine_source
 
 
 def _place_advice(
