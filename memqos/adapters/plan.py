@@ -23,6 +23,7 @@ from memqos.findings import Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.cpu_manager import infer_reserved_cpu
+from memqos.kubelet.validation.next_start import report_next_start
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_qos.model import Plan
@@ -89,11 +90,13 @@ class PlanInput:
         def locate(plan: Plan) -> Report:
             return self.sources(plan, source_dir).add_locations(plan.report)
 
-        host = self.kubelet.host
+        host, config, report = self.kubelet.host, self.kubelet.config, self.report
+        if config and (start := config.source.next_start):
+            report += Report(skipped=report_next_start(start, plan.report).skipped)
         return finish_plan(
             plan,
-            self.kubelet.config,
-            self.report,
+            config,
+            report,
             installed_version=self.installed_version,
             suppressions=suppressions,
             fail_on=fail_on,

@@ -338,3 +338,15 @@ def test_reservation_names_an_edit_that_it_leaves_out(
 
     assert [item["code"] for item in report["findings"]] == codes
     assert "next-start-flags" in [item["check"] for item in report["skippedChecks"]]
+
+
+def test_plan_lists_a_partial_command_as_not_checked(tmp_path: Path) -> None:
+    root = write_node(tmp_path, nodes.script_adds_a_flag, nodes.RAISED)
+    (root / "sys/fs/cgroup/kubepods").mkdir(parents=True)
+    (root / "sys/fs/cgroup/cgroup.controllers").write_text("memory\n")
+    (root / "sys/fs/cgroup/kubepods/memory.max").write_text("max\n")
+
+    report = memqos("plan-cgroups", "--root", root, "-ojson").json
+
+    assert report["status"] == "OK"
+    assert "next-start-flags" in [item["check"] for item in report["skippedChecks"]]
