@@ -23,7 +23,6 @@ from memqos.findings import Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.cpu_manager import infer_reserved_cpu
-from memqos.kubelet.validation.next_start import report_next_start
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_qos.model import Plan
@@ -90,13 +89,11 @@ class PlanInput:
         def locate(plan: Plan) -> Report:
             return self.sources(plan, source_dir).add_locations(plan.report)
 
-        host, config, report = self.kubelet.host, self.kubelet.config, self.report
-        if config and (start := config.source.next_start):
-            report += Report(skipped=report_next_start(start, plan.report).skipped)
+        host = self.kubelet.host
         return finish_plan(
             plan,
-            config,
-            report,
+            self.kubelet.config,
+            self.report,
             installed_version=self.installed_version,
             suppressions=suppressions,
             fail_on=fail_on,

@@ -13,6 +13,7 @@ from memqos.findings import Finding, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import place_fix
 from memqos.kubelet.feature_gates import unchecked_upgrade
+from memqos.kubelet.validation.next_start import report_next_start
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeFacts, resolve_node
 from memqos.manifests.reader import read_manifests
@@ -137,6 +138,8 @@ def finish_plan(
         report = place_on_node(plan)
     else:
         report = _place_fixes(plan, config)
+    if config and (start := config.source.next_start):
+        input_report += Report(skipped=report_next_start(start, report).skipped)
     gates = unchecked_upgrade(plan.config.kubelet, installed_version, plan.config.minor_version)
     plan = evolve(plan, report=input_report + report + Report(unchecked=gates))
     if locate and suppressions.baseline:  # Its entries can match by file.
