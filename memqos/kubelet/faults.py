@@ -142,6 +142,7 @@ class NextStart:
         edits: The flags that are known to differ.
         missing_file: A required environment file that does not exist, or an empty string.
         unread_file: A file that could not be read or parsed, or an empty string.
+        rejected_file: A file with a second ``ExecStart``, or an empty string.
     """
 
     is_whole: bool = False
@@ -149,11 +150,12 @@ class NextStart:
     edits: tuple[EditedFlag, ...] = ()
     missing_file: str = ""
     unread_file: str = ""
+    rejected_file: str = ""
 
     @property
     def is_doubtful(self) -> bool:
         """Whether the next start has a visible change that is not checked."""
-        return not self.is_whole and bool(self.edits or self.missing_file)
+        return bool(self.rejected_file if self.is_whole else self.edits or self.missing_file)
 
 
 def encode_faults(main: Iterable[DecodeFault], drop_ins: Iterable[DecodeFault]) -> bytes:

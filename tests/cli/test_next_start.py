@@ -125,6 +125,7 @@ def test_unit_of_another_service_is_ignored(tmp_path: Path) -> None:
         (nodes.kubeadm_deb, added("--root-dir=/data")),
         (nodes.rke2, added("--feature-gates+=NodeSwap=true", "--kube-reserved=memory=1Gi")),
         (with_drop_in("EnvironmentFile=/etc/default/gone"), nodes.HEALTHY),
+        (with_drop_in(f"{nodes.START} $KUBELET_CONFIG_ARGS $KUBELET_EXTRA_ARGS"), nodes.HEALTHY),
     ],
 )
 def test_unchecked_edit_is_a_warning_and_unknown_in_the_metrics(

@@ -287,6 +287,7 @@ def decode_next_start(value: object) -> NextStart:
         edits=tuple(_decode_edit(edit, "$.edits") for edit in edits),
         missing_file=fields.string(item.get("missingFile", ""), "$.missingFile"),
         unread_file=fields.string(item.get("unreadFile", ""), "$.unreadFile"),
+        rejected_file=fields.string(item.get("rejectedFile", ""), "$.rejectedFile"),
     )
 
 

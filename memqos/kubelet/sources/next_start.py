@@ -94,25 +94,32 @@ def k0s_flags(unit: Unit, running: Flags) -> Flags:
 def compare(installation: Installation) -> NextStart:
     """Compare the files of an installation with its process."""
     running, flags = installation.running, installation.command.flags
+    start = NextStart(
+        is_whole=_is_whole(installation),
+        missing_file=installation.missing_file,
+        rejected_file=_rejected_file(installation),
+    )
     if running is None:
-        return NextStart(is_whole=_is_whole(installation), missing_file=installation.missing_file)
+        return start
     literal = {name for name in (*running, *flags) if _is_literal(name, installation.command)}
     if "kubeconfig" in literal.intersection(running, flags):
         old, new = (each["kubeconfig"][-1].partition(" ")[0] for each in (running, flags))
         if old != new:
             return NextStart()  # The unit is left over from another installation.
     # The checkpoint is read from the directory of the process.
-    is_whole = _is_whole(installation) and _is_same("root-dir", running, flags)
+    is_whole = start.is_whole and _is_same("root-dir", running, flags)
     edits = tuple(_find_edits(installation, running, is_whole=is_whole))
     if installation.launcher != "kubelet":  # A distribution adds flags and paths of its own.
         literal = literal.intersection(flags).difference(PATH_FLAGS)
     differs = any(running.get(name) != flags.get(name) for name in literal)
-    return NextStart(
-        is_whole=is_whole,
-        may_need_reload=is_whole and (differs or bool(edits)),
-        edits=edits,
-        missing_file=installation.missing_file,
-    )
+    may_need_reload = is_whole and (differs or bool(edits))
+    return evolve(start, is_whole=is_whole, may_need_reload=may_need_reload, edits=edits)
+
+
+def _rejected_file(installation: Installation) -> str:
+    unit, texts = installation.unit, installation.command.texts
+    files = [name for name, text in texts.items() if re.search(r"(?m)^[ \t]*ExecStart\b", text)]
+    return files[-1] if files and unit and unit.repeats_command else ""
 
 
 def _is_whole(installation: Installation) -> bool:

@@ -51,6 +51,7 @@ class Unit(NamedTuple):
         is_drop_in: Whether the text is a drop-in without its main unit.
         is_direct: Whether ``ExecStart`` passes arguments to kubelet without a shell or a wrapper.
         words: The last ``ExecStart`` before its variables are expanded.
+        repeats_command: Whether an earlier ``ExecStart`` was not cleared.
     """
 
     arguments: tuple[str, ...]
@@ -62,6 +63,7 @@ class Unit(NamedTuple):
     is_drop_in: bool
     is_direct: bool
     words: tuple[str, ...]
+    repeats_command: bool
 
     def can_expand(self, words: Iterable[str]) -> bool:
         """Return whether the unit sets every variable that the words use."""
@@ -148,6 +150,7 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
         is_drop_in,
         is_direct,
         tuple(words),
+        repeats_command=len(settings["ExecStart"]) > 1,
     )
 
 

@@ -18,6 +18,16 @@ from memqos.rules.memory_manager import FLAG_EDITED
 
 
 _RELOAD = "an edited unit or drop-in needs 'systemctl daemon-reload' before the restart"
+_SECOND_COMMAND = Finding(
+    rule=FLAG_EDITED,
+    message="kubelet's unit and its drop-ins have more than one ExecStart command, so systemd "
+    "will refuse to restart kubelet once it has loaded them.",
+    summary="kubelet's unit has more than one ExecStart command",
+    advice=fix(
+        "Add an empty 'ExecStart=' line before the last command, and run "
+        "'systemctl daemon-reload' before the restart."
+    ),
+)
 
 
 def new_value(edit: EditedFlag) -> object:
@@ -37,6 +47,8 @@ def without_checked(start: NextStart, fields: Mapping[str, Any]) -> NextStart:
 
 def report_next_start(start: NextStart, checks: Report) -> Report:
     """Say what stands between the result of the startup `checks` and the next start."""
+    if start.is_whole and start.rejected_file:
+        return Report(findings=[evolve(_SECOND_COMMAND, location=Location(start.rejected_file))])
     if start.is_whole:
         is_advised = any("daemon-reload" in item.advice.explanation for item in checks.findings)
         return Report(notes=[Note(_RELOAD)] if start.may_need_reload and not is_advised else [])
