@@ -125,7 +125,7 @@ def test_unit_of_another_service_is_ignored(tmp_path: Path) -> None:
         (nodes.kubeadm_deb, added("--root-dir=/data")),
         (nodes.rke2, added("--feature-gates+=NodeSwap=true", "--kube-reserved=memory=1Gi")),
         (with_drop_in("EnvironmentFile=/etc/default/gone"), nodes.HEALTHY),
-        (with_drop_in(f"{nodes.START} $KUBELET_CONFIG_ARGS $KUBELET_EXTRA_ARGS"), nodes.HEALTHY),
+        (with_drop_in(f"{nodes.START} $KUBELET_EXTRA_ARGS"), nodes.HEALTHY),
     ],
 )
 def test_unchecked_edit_is_a_warning_and_unknown_in_the_metrics(
@@ -351,3 +351,16 @@ def test_plan_lists_a_partial_command_as_not_checked(tmp_path: Path) -> None:
 
     assert report["status"] == "OK"
     assert "next-start-flags" in [item["check"] for item in report["skippedChecks"]]
+
+
+@pytest.mark.parametrize("flags", [[], ["--fail-swap-on=false"]])
+def test_deleted_config_flag_fails_if_running_or_stopped(tmp_path: Path, flags: list[str]) -> None:
+    make = with_drop_in("Environment=KUBELET_CONFIG_ARGS=")
+    edit = nodes.HEALTHY._replace(flags=flags)
+
+    status, codes = verdict(write_node(tmp_path / "running", make, edit))
+
+    assert status == "FAIL"
+    stopped = write_node(tmp_path / "stopped", make, edit, is_running=False)
+    assert verdict(stopped) == verdict(snapshot(stopped)) == (status, codes)
+    assert "restore the flag" in memqos("validate-checkpoint", "--root", stopped).err

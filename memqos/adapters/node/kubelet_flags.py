@@ -160,6 +160,14 @@ def read_unit_flags(host: Host, name: str) -> Flags:
     return split_flags(unit.text) if unit else {}
 
 
+def has_whole_unit(host: Host) -> bool:
+    """Return whether ``kubelet.service`` shows the whole command of a kubelet in a cluster."""
+    unit, _, sees_files, _ = _read_unit_files(host, "kubelet")
+    if unit is None or not (sees_files and unit.is_direct and unit.can_expand(unit.words)):
+        return False
+    return "kubeconfig" in split_flags(unit.text)
+
+
 def read_command_line(host: Host, flags: Flags) -> CommandLine:
     """Add the files that kubelet's flags were read from: those of its unit, or else kubeadm's."""
     unit, texts, *_ = _read_unit_files(host, "kubelet")

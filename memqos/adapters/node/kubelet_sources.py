@@ -19,6 +19,7 @@ from memqos.adapters.node.kubelet_flags import (
     display_unit,
     find_rancher_config,
     find_rancher_file_to_edit,
+    has_whole_unit,
     rancher_config,
     rancher_flags,
     read_command_line,
@@ -325,8 +326,16 @@ def _stopped_sources(host: Host) -> _Sources | None:
     has_file = "config" in flags and host.exists(flags["config"][-1].lstrip("/"))
     if has_file or ("config" not in flags and "memory-manager-policy" in flags):
         sources = _command_sources(host, read_command_line(host, flags))
-        return sources.with_unread(*_kubelet_unit_settings(host))
-    return _guess_sources(host, flags)
+    elif "config" not in flags and host.has_file(KUBELET_CONFIGS[0][0]) and has_whole_unit(host):
+        note = (
+            f"kubelet's unit has no --config, so kubelet does not read /{KUBELET_CONFIGS[0][0]}. "
+            "If that is a mistake, restore the flag instead of applying any other fix"
+        )
+        command = read_command_line(host, flags)
+        sources = _command_sources(host, command).with_command(notes=(note,))
+    else:
+        return _guess_sources(host, flags)
+    return sources.with_unread(*_kubelet_unit_settings(host))
 
 
 def _kubelet_unit_settings(host: Host) -> list[NamedSetting]:
