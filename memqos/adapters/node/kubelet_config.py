@@ -46,7 +46,7 @@ from memqos.kubelet.sources.overrides import (
     keep_reserved_cpu,
 )
 from memqos.kubelet.sources.talos_patch import TalosPatchError
-from memqos.kubelet.validation import assume_version, manager_errors, validate_config
+from memqos.kubelet.validation import is_rejected
 from memqos.versions import unsupported_config
 
 
@@ -131,11 +131,7 @@ class KubeletReader:
     def _is_rejected(self, config: KubeletConfig | None, host: Host) -> bool:
         if config is None or config.source.running_gates is None:
             return False
-        version = self.version or assume_version(config)
-        return bool(
-            validate_config(config, version, kep_6232=True).findings
-            or manager_errors(config, version, capacity_bytes=read_capacity(host)).findings
-        )
+        return is_rejected(config, self.version, read_capacity(host))
 
     def _read(self, find: SourceFinder) -> KubeletConfig | None:
         if self.host is None:

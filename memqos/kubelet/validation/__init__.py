@@ -37,6 +37,7 @@ from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET
 __all__ = [
     "assume_version",
     "cpu_and_topology_errors",
+    "is_rejected",
     "manager_errors",
     "misspellings",
     "validate_config",
@@ -93,6 +94,17 @@ def assume_version(config: KubeletConfig) -> int:
     return min(
         range(DEFAULT_KUBELET, NEWEST_KUBELET + 1),
         key=lambda minor: len(validate_config(config, minor, kep_6232=True).findings),
+    )
+
+
+def is_rejected(
+    config: KubeletConfig, minor_version: int | None, capacity_bytes: int | None
+) -> bool:
+    """Return whether `validate_config` or `manager_errors` finds an error."""
+    version = minor_version or assume_version(config)
+    return bool(
+        validate_config(config, version, kep_6232=True).findings
+        or manager_errors(config, version, capacity_bytes=capacity_bytes).findings
     )
 
 
