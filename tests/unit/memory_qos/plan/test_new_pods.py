@@ -7,6 +7,8 @@ import pytest
 from memqos import parse_manifests, plan_cgroups
 from memqos.findings import Status
 from memqos.manifests.node import NodeFacts
+from memqos.memory_qos.hierarchy import pods_of_node
+from memqos.memory_qos.inputs import pods_to_audit
 from tests.support.plans import TIERED, pod, resources
 
 
@@ -85,3 +87,10 @@ def test_pod_at_admission_does_not_hide_that_a_node_has_no_pods() -> None:
     pods = [created(pod({}, nodeName="worker-2"), "other", phase="Running"), created(pod({}))]
 
     assert plan_cgroups({}, NODE, pods).report.status() is Status.UNKNOWN
+
+
+@pytest.mark.parametrize(("phase", "count"), [("Pending", 0), ("Running", 1)])
+def test_audit_leaves_out_an_unbound_pod_at_admission(phase: str, count: int) -> None:
+    pods = pods_to_audit(created(pod(resources("1Gi")), phase=phase))
+
+    assert len(pods_of_node(pods, {})) == count
