@@ -24,12 +24,13 @@ from memqos.manifests.amounts import StatedResources
 from memqos.manifests.chart import is_named_after
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.pod import Pod
-from memqos.manifests.workload import Workload
+from memqos.manifests.workload import MEMORY_REQUEST, Workload
 from memqos.memory_qos.plan.pod_edits import container_to_edit
+from memqos.rules.memory_qos import REQUEST_ABOVE_ALLOCATABLE
 
 
 _AMOUNT_FIELD = re.compile(r"resources\.(requests|limits)\.(cpu|memory)$")
-_MEMORY_FIELDS = ("resources.requests.memory", "resources.limits.memory")
+_MEMORY_FIELDS = (MEMORY_REQUEST, "resources.limits.memory")
 
 
 @frozen(kw_only=True, slots=False)
@@ -82,15 +83,21 @@ class SourceMap:
         # A pod-level finding points at the container that its fix changes.
         container = finding.container or container_to_edit(finding)
         amounts = _amount_fields([finding.evidence.get("field", ""), *fields])
-        return self.locate_pod(finding.pod, container, amounts)
+        key = MEMORY_REQUEST if finding.rule is REQUEST_ABOVE_ALLOCATABLE else "resources"
+        return self.locate_pod(finding.pod, container, amounts, key)
 
     def locate_pod(
-        self, pod: str | None, container: str | None = None, fields: Sequence[str] = _MEMORY_FIELDS
+        self,
+        pod: str | None,
+        container: str | None = None,
+        fields: Sequence[str] = _MEMORY_FIELDS,
+        key: str = "resources",
     ) -> Location | None:
         """Return the file and line that define a pod or container.
 
         If `pod` is None, return line 1 of the first kubelet configuration file. In a patch, return
-        the line of the first of the container's `fields` that it sets.
+        the line of the first of the container's `fields` that it sets. In a manifest, return the
+        line of its `key`; see `Workload.lines`.
         """
         if pod is None:
             return Location(next(iter(self.config)), 1) if self.config else None
@@ -98,13 +105,13 @@ class SourceMap:
         if workload is None:
             return None
         if workload.origin is None:
-            return Location(workload.source, _line(workload, container))
+            return Location(workload.source, _line(workload, container, key))
         origin = self._resolve(workload)
         if self._may_read(origin, workload.source):
-            return self._locate_in_sources(workload, origin, container, fields)
+            return self._locate_in_sources(workload, origin, container, fields, key)
         if workload.source == "-":
             return Location(origin, 1)
-        return Location(workload.source, _line(workload, container))
+        return Location(workload.source, _line(workload, container, key))
 
     def locate_subjects(self, pods: Iterable[str | None]) -> dict[str, Location | None]:
         """Return where the node's configuration and each pod are defined, by name."""
@@ -121,7 +128,12 @@ class SourceMap:
         return Location(origin, original.locate(f"$.{finding.evidence.get('field', '')}"))
 
     def _locate_in_sources(
-        self, workload: Workload, origin: str, container: str | None, fields: Sequence[str]
+        self,
+        workload: Workload,
+        origin: str,
+        container: str | None,
+        fields: Sequence[str],
+        key: str,
     ) -> Location:
         """Find the last patch that sets one of a container's `fields`, or else its definition."""
         pod = workload.pod
@@ -140,7 +152,7 @@ class SourceMap:
                 old_name = _name_before(document, original, workload, old_name)
         if original is None:
             return _locate_in_template(origin, pod.kind.partition(".")[0], container)
-        return Location(origin, _container_line(original, old_name) or original.line)
+        return Location(origin, _container_line(original, old_name, key) or original.line)
 
     def _locate_dependency(self, chart_file: str, pod: Pod, field: str) -> Location:
         """Find where a chart's values would set a field for a pod of a packaged dependency."""
@@ -220,8 +232,8 @@ def _amount_fields(paths: Iterable[str]) -> Sequence[str]:
     return _MEMORY_FIELDS
 
 
-def _line(workload: Workload, container: str | None) -> int:
-    return workload.lines.get(container or "", workload.line)
+def _line(workload: Workload, container: str | None, key: str) -> int:
+    return workload.lines.get((container or "", key), workload.line)
 
 
 def _parse(text: str) -> list[Document]:
@@ -321,11 +333,11 @@ def _selects(pattern: object, names: Collection[str]) -> bool:
     return any(fnmatchcase(name, glob.strip("^()$")) for glob in globs for name in names)
 
 
-def _container_line(document: Document, container: str | None) -> int | None:
-    """Return the line of a container's resources in a workload."""
+def _container_line(document: Document, container: str | None, key: str) -> int | None:
+    """Return the line of a container's field in a workload."""
     for path, item in iterate_containers(document.data):
         if item.get("name") == container:
-            return document.locate(f"{path}.resources")
+            return document.locate(f"{path}.{key}")
     return None
 
 

@@ -20,6 +20,7 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import name_of, namespace_of, parse_pod
 
 
+MEMORY_REQUEST = "resources.requests.memory"
 #: Set by kustomize with ``buildMetadata: [originAnnotations]``.
 _ORIGIN_ANNOTATION = "config.kubernetes.io/origin"
 _IGNORE_ANNOTATION = "memqos/ignore"
@@ -38,7 +39,8 @@ class Workload:
         document: The 1-based position of the document in the file.
         line: The 1-based line on which the object starts.
         owner: The ``Kind/namespace/name`` of the object's controller, or None.
-        lines: The line of each container's resources by container name, if recorded.
+        lines: The lines of ``resources`` and `MEMORY_REQUEST` by container name and field, if
+            recorded. The pod-level request has an empty name.
         origin: The file that Helm or kustomize rendered the object from, or None.
         error: Why the API server rejects the object, or None. If set, `pod` has no containers,
             and `line` is the line of the invalid field.
@@ -55,7 +57,7 @@ class Workload:
     document: int
     line: int
     owner: str | None = None
-    lines: Mapping[str, int] = Factory(dict)
+    lines: Mapping[tuple[str, str], int] = Factory(dict)
     origin: str | None = None
     error: InputError | None = None
     other_errors: tuple[InputError, ...] = ()
@@ -226,18 +228,16 @@ def _annotation(body: Mapping[str, object], path: str, name: str) -> str | None:
     return fields.string(annotations[name], fields.member(f"{path}.metadata.annotations", name))
 
 
-def _lines(spec: Any, path: str, document: Document) -> dict[str, int]:
-    """Return the line of each container's resources in a validated PodSpec.
-
-    The key "" has the line of the pod-level requests, if there are any.
-    """
+def _lines(spec: Any, path: str, document: Document) -> dict[tuple[str, str], int]:
+    """Return `Workload.lines` for a validated PodSpec."""
     lines = {}
     if fields.lookup(spec, "resources", "requests"):
-        lines[""] = document.locate(f"{path}.resources.requests") or document.line
+        lines["", MEMORY_REQUEST] = document.locate(f"{path}.{MEMORY_REQUEST}") or document.line
     for key in ("initContainers", "containers", "ephemeralContainers"):
         for index, container in enumerate(spec.get(key) or ()):
-            line = document.locate(f"{path}.{key}[{index}].resources")
-            lines[container["name"]] = line or document.line
+            for name in ("resources", MEMORY_REQUEST):
+                line = document.locate(f"{path}.{key}[{index}].{name}")
+                lines[container["name"], name] = line or document.line
     return lines
 
 
