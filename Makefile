@@ -136,9 +136,11 @@ $(PIP_STAMP): $(CONSTRAINTS) | $(BIN)/python
 	@$(INSTALL) pip
 	@touch $@
 
+# The pinned versions may have no wheels for a new Python, and the demo works with any version.
 $(RUNTIME_STAMP): pyproject.toml $(PIP_STAMP)
 	@echo "Installing memqos and its run-time dependencies into $(VENV)"
-	@$(INSTALL) --build-constraint $(CONSTRAINTS) -e .
+	@$(INSTALL) --build-constraint $(CONSTRAINTS) --only-binary :all: -e . || \
+		{ echo "Trying again without the pinned versions"; $(PIP) install --prefer-binary -e .; }
 	@touch $@
 
 $(STAMP): pyproject.toml $(PIP_STAMP)
