@@ -57,14 +57,14 @@ if TYPE_CHECKING:
     from memqos.manifests.node import NodeFacts
     from memqos.manifests.pod import Pod
     from memqos.manifests.reader import Manifests, parse_manifests
-    from memqos.memory_manager.config import Tolerance, ToleranceSource
-    from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
+    from memqos.memory_manager.policy.config import Tolerance, ToleranceSource
+    from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode
+    from memqos.memory_manager.policy.result import NodeDrift, ValidationResult
     from memqos.memory_manager.reasons import Reason, Verdict
-    from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
     from memqos.memory_manager.remediation.rebaseline import RebaselineResult, rebaseline
-    from memqos.memory_manager.report import CheckpointValidation, validate_checkpoint
-    from memqos.memory_manager.result import NodeDrift, ValidationResult
-    from memqos.memory_manager.validate import ValidationInput
+    from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, WriteResult
+    from memqos.memory_manager.reports.validation import CheckpointValidation, validate_checkpoint
+    from memqos.memory_manager.startup.validate import ValidationInput
     from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
     from memqos.memory_qos.audit.pinning import NUMAAssignments
     from memqos.memory_qos.hierarchy import CgroupNames
@@ -180,14 +180,14 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "manifests.node": "NodeFacts",
             "manifests.pod": "Pod",
             "manifests.reader": "Manifests parse_manifests",
-            "memory_manager.config": "Tolerance ToleranceSource",
-            "memory_manager.machine": "Hugepages Machine NUMANode",
+            "memory_manager.policy.config": "Tolerance ToleranceSource",
+            "memory_manager.policy.machine": "Hugepages Machine NUMANode",
             "memory_manager.reasons": "Reason Verdict",
-            "memory_manager.rebaseline_report": "CheckpointRebaseline WriteResult",
+            "memory_manager.reports.rebaseline": "CheckpointRebaseline WriteResult",
             "memory_manager.remediation.rebaseline": "RebaselineResult rebaseline",
-            "memory_manager.report": "CheckpointValidation validate_checkpoint",
-            "memory_manager.result": "NodeDrift ValidationResult",
-            "memory_manager.validate": "ValidationInput",
+            "memory_manager.reports.validation": "CheckpointValidation validate_checkpoint",
+            "memory_manager.policy.result": "NodeDrift ValidationResult",
+            "memory_manager.startup.validate": "ValidationInput",
             "memory_qos.audit.auditor": "Audit audit_cgroups",
             "memory_qos.audit.pinning": "NUMAAssignments",
             "memory_qos.hierarchy": "CgroupNames",

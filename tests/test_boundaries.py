@@ -142,8 +142,8 @@ from pathlib import Path
 removed, root = sys.argv[1:]
 sys.modules[f"memqos.{removed}"] = None
 sys.path[:0] = [root]
-for path in sorted(Path(root, "tests/unit").rglob("test_*.py")):
-    if path.parent.name in SUBSYSTEMS and path.parent.name != removed:
+for subsystem in sorted(set(SUBSYSTEMS) - {removed}):
+    for path in sorted(Path(root, "tests/unit", subsystem).rglob("test_*.py")):
         import_module(".".join(path.relative_to(root).with_suffix("").parts))
 """
 

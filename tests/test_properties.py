@@ -15,10 +15,10 @@ from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.reasons import Verdict
 from memqos.memory_manager.remediation.rebaseline import rebaseline
-from memqos.memory_manager.validate import ValidationInput
+from memqos.memory_manager.startup.prediction import predict_startup
+from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_qos.audit.auditor import draft_audit
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver

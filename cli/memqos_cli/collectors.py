@@ -9,11 +9,11 @@ from attrs import define, evolve, field, frozen
 
 from memqos.adapters.cluster.api import in_cluster_client
 from memqos.adapters.node.audit import read_audit_input
-from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.errors import InputError, MemqosError
 from memqos.manifests.node import parse_node
-from memqos.memory_manager.prediction import NothingCheckedError, predict_startup
-from memqos.memory_manager.scenarios import what_if
+from memqos.memory_manager.reports.scenarios import what_if
+from memqos.memory_manager.startup.prediction import NothingCheckedError, predict_startup
 from memqos_cli.options.kubelet import CheckpointOptions
 from memqos_cli.output.advice import error_text
 from memqos_cli.output.memory_manager.metrics import validation_metrics

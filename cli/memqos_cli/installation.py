@@ -38,7 +38,7 @@ def code_paths() -> tuple[str, ...]:
 
 def installation_command() -> str:
     """Return a shell command that installs memqos for root."""
-    from memqos.adapters.node.boot_unit import DEFAULT_EXECUTABLE  # noqa: PLC0415  # startup time
+    from memqos.adapters.node.checkpoint.boot_unit import DEFAULT_EXECUTABLE  # noqa: PLC0415  # startup time
 
     program = standalone_program()
     source = program[-1] if program and program[-1] != DEFAULT_EXECUTABLE else "memqos.pyz"

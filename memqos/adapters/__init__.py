@@ -16,10 +16,10 @@ from memqos._util import load_on_demand
 if TYPE_CHECKING:
     from memqos.adapters.fs.host import Host
     from memqos.adapters.node.audit import audit_node
-    from memqos.adapters.node.cgroups import read_cgroups
-    from memqos.adapters.node.checkpoint_reader import read_validation_input
-    from memqos.adapters.node.checkpoint_report import validate_node
-    from memqos.adapters.node.rebaseline import rebaseline_node
+    from memqos.adapters.node.cgroup.tree import read_cgroups
+    from memqos.adapters.node.checkpoint.reader import read_validation_input
+    from memqos.adapters.node.checkpoint.rebaseline import rebaseline_node
+    from memqos.adapters.node.checkpoint.report import validate_node
     from memqos.adapters.oom.reader import select_node_victim
 
 
@@ -39,10 +39,10 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
         {
             "fs.host": "Host",
             "node.audit": "audit_node",
-            "node.cgroups": "read_cgroups",
-            "node.checkpoint_reader": "read_validation_input",
-            "node.checkpoint_report": "validate_node",
-            "node.rebaseline": "rebaseline_node",
+            "node.cgroup.tree": "read_cgroups",
+            "node.checkpoint.reader": "read_validation_input",
+            "node.checkpoint.report": "validate_node",
+            "node.checkpoint.rebaseline": "rebaseline_node",
             "oom.reader": "select_node_victim",
         },
     )

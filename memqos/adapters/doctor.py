@@ -12,17 +12,17 @@ from attrs import evolve
 from memqos.adapters.errors import describe_error
 from memqos.adapters.fs.files import read_log
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.access import find_unit
 from memqos.adapters.node.audit import read_audit_input, require_node
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
-from memqos.adapters.node.cgroups import POD_LOGS, read_log_names
-from memqos.adapters.node.checkpoint_reader import read_node_inputs
-from memqos.adapters.node.checkpoint_report import report_node
+from memqos.adapters.node.cgroup.tree import POD_LOGS, read_log_names
+from memqos.adapters.node.checkpoint.access import find_unit
+from memqos.adapters.node.checkpoint.reader import read_node_inputs
+from memqos.adapters.node.checkpoint.report import report_node
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
-from memqos.adapters.node.kubelet_config import KubeletReader
-from memqos.adapters.node.kubelet_state import is_rebaselined, read_kubelet_state
-from memqos.adapters.node.node_name import read_node_name
+from memqos.adapters.node.kubelet.config import KubeletReader
+from memqos.adapters.node.kubelet.node_name import read_node_name
+from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
 from memqos.advice import MissingInput, MissingInputError
 from memqos.doctor.areas import (
     Area,
@@ -47,8 +47,8 @@ from memqos.suppressions import ANNOTATIONS, Suppressions
 
 
 if TYPE_CHECKING:
-    from memqos.postmortem.parser import ParsedLog
-    from memqos.postmortem.pod_statuses import PodObjects
+    from memqos.postmortem.parsing.parser import ParsedLog
+    from memqos.postmortem.parsing.pod_statuses import PodObjects
 
 
 # Every kill that reaches the kernel log has one of these words.
@@ -212,7 +212,7 @@ def _read_log(host: Host, file: str | None, source: str) -> ParsedLog | None:
         text = read_kernel_log(host)
         if not _MENTIONS_KILL.search(text.lower()):
             return None
-    from memqos.postmortem.parser import parse_log  # noqa: PLC0415 - slow to import
+    from memqos.postmortem.parsing.parser import parse_log  # noqa: PLC0415 - slow to import
 
     try:
         log = parse_log(text)

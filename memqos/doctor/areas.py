@@ -23,7 +23,7 @@ from memqos.rules.kubelet import NOT_RUNNING
 
 
 if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.
-    from memqos.memory_manager.report import CheckpointValidation
+    from memqos.memory_manager.reports.validation import CheckpointValidation
     from memqos.memory_qos.audit.auditor import Audit
     from memqos.postmortem.explanations import KillExplanation
     from memqos.postmortem.report import OOMAnalysis

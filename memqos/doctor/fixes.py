@@ -24,7 +24,7 @@ from memqos.rules.memory_manager import STAYS_DOWN
 
 
 if TYPE_CHECKING:
-    from memqos.postmortem.incident import Incident
+    from memqos.postmortem.causes.incident import Incident
 
 
 ROLLOUT_NEEDS_ROOM = (

@@ -31,8 +31,8 @@ if TYPE_CHECKING:  # A healthy node needs few of these.
     from memqos.memory_qos.audit.auditor import Audit
     from memqos.postmortem.changes import CurrentNode
     from memqos.postmortem.explanations import KillExplanation, KillGroup
-    from memqos.postmortem.parser import ParsedLog
-    from memqos.postmortem.pod_statuses import PodObjects
+    from memqos.postmortem.parsing.parser import ParsedLog
+    from memqos.postmortem.parsing.pod_statuses import PodObjects
     from memqos.postmortem.report import OOMAnalysis
 
 
@@ -92,10 +92,10 @@ def analyze_kills(
     if records.log is None and not own:
         return None, None, gaps
     # These modules are slow to import.
+    from memqos.postmortem.causes.incident import KnownNode  # noqa: PLC0415
     from memqos.postmortem.changes import CurrentNode  # noqa: PLC0415
-    from memqos.postmortem.incident import KnownNode  # noqa: PLC0415
-    from memqos.postmortem.parser import ParsedLog  # noqa: PLC0415
-    from memqos.postmortem.pod_statuses import add_statuses  # noqa: PLC0415
+    from memqos.postmortem.parsing.parser import ParsedLog  # noqa: PLC0415
+    from memqos.postmortem.parsing.pod_statuses import add_statuses  # noqa: PLC0415
     from memqos.postmortem.rejections import find_rejections  # noqa: PLC0415
     from memqos.postmortem.report import explain_log  # noqa: PLC0415
 

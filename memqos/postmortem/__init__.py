@@ -1,5 +1,5 @@
 """Explain OOM kills from logs.
 
-`parser` turns a log into `events`, `accounting` adds up where the memory went, `kernel_rules`,
-`status_rules` and `userspace_rules` find the cause, and `report` groups the results by workload.
+`parsing` turns a log into `events`, `causes` explains each event, and `report` groups the results
+by workload. `changes` compares them with the node as it is now.
 """

@@ -15,10 +15,10 @@ from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_size
 from memqos.findings import Finding, Severity
 from memqos.manifests.owners import workload_name
-from memqos.postmortem import remedies
+from memqos.postmortem.causes import remedies
+from memqos.postmortem.causes.recurrence import Series, find_series, series_key
 from memqos.postmortem.events import KillCause
 from memqos.postmortem.explanations import KillExplanation, KillGroup
-from memqos.postmortem.recurrence import Series, find_series, series_key
 from memqos.postmortem.report import (
     OOMAnalysis,
     container_name,

@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from memqos._util import format_names, parse_int
 from memqos.findings import Finding, Location, Note
 from memqos.formats.timestamps import parse_timestamp
+from memqos.postmortem.causes.remedies import talosctl
+from memqos.postmortem.causes.status_rules import describe_termination
 from memqos.postmortem.events import OOMEvent, Termination
-from memqos.postmortem.parser import ParsedLog
-from memqos.postmortem.pod_statuses import is_host_of
-from memqos.postmortem.remedies import talosctl
-from memqos.postmortem.status_rules import describe_termination
+from memqos.postmortem.parsing.parser import ParsedLog
+from memqos.postmortem.parsing.pod_statuses import is_host_of
 from memqos.rules import postmortem as rules
 
 

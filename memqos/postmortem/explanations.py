@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from memqos.findings import Finding
-from memqos.postmortem.incident import Incident, is_certain
+from memqos.postmortem.causes.incident import Incident, is_certain
 
 
 @frozen(kw_only=True)

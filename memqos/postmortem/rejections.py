@@ -10,9 +10,9 @@ from memqos.advice import fix
 from memqos.findings import Finding, Location
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, qos_class, to_bytes, workload_of
-from memqos.postmortem.api_objects import status_messages
-from memqos.postmortem.pod_statuses import PodObjects
-from memqos.postmortem.remedies import run
+from memqos.postmortem.causes.remedies import run
+from memqos.postmortem.parsing.api_objects import status_messages
+from memqos.postmortem.parsing.pod_statuses import PodObjects
 from memqos.qos import QOSClass
 from memqos.quantity import bytes_quantity
 from memqos.rules.postmortem import NUMA_REJECTION

@@ -14,7 +14,29 @@ from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding, Location, Note, Report
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, limits_declared, workload_of
-from memqos.postmortem.accounting import account_memory
+from memqos.postmortem.causes.accounting import account_memory
+from memqos.postmortem.causes.incident import (
+    UNKNOWN_NODE,
+    Incident,
+    KnownNode,
+    is_certain,
+    uncertainty_label,
+)
+from memqos.postmortem.causes.kernel_rules import (
+    blamed_programs,
+    diagnose_kernel_kill,
+    explain_victim_choice,
+    missing_statistics,
+    victim_program,
+)
+from memqos.postmortem.causes.recurrence import add_peaks, as_possible_leak, find_rising_limits
+from memqos.postmortem.causes.status_rules import describe_termination
+from memqos.postmortem.causes.talos_memory import fired_on_node_pressure
+from memqos.postmortem.causes.userspace_rules import (
+    diagnose_talos_nodes,
+    diagnose_userspace_kill,
+    find_runaway,
+)
 from memqos.postmortem.events import (
     CONTAINER_ID,
     KillCause,
@@ -26,37 +48,15 @@ from memqos.postmortem.events import (
 )
 from memqos.postmortem.exits import describe_exit, unchecked_exits
 from memqos.postmortem.explanations import KillExplanation, KillGroup
-from memqos.postmortem.incident import (
-    UNKNOWN_NODE,
-    Incident,
-    KnownNode,
-    is_certain,
-    uncertainty_label,
-)
-from memqos.postmortem.kernel_rules import (
-    blamed_programs,
-    diagnose_kernel_kill,
-    explain_victim_choice,
-    missing_statistics,
-    victim_program,
-)
-from memqos.postmortem.log_lines import seconds_between
-from memqos.postmortem.parser import ParsedLog, parse_log
-from memqos.postmortem.pod_statuses import (
+from memqos.postmortem.parsing.log_lines import seconds_between
+from memqos.postmortem.parsing.parser import ParsedLog, parse_log
+from memqos.postmortem.parsing.pod_statuses import (
     PodObjects,
     add_statuses,
     name_likely_victims,
     nodes_of_log,
 )
-from memqos.postmortem.recurrence import add_peaks, as_possible_leak, find_rising_limits
-from memqos.postmortem.status_rules import describe_termination
 from memqos.postmortem.summaries import summarize
-from memqos.postmortem.talos_memory import fired_on_node_pressure
-from memqos.postmortem.userspace_rules import (
-    diagnose_talos_nodes,
-    diagnose_userspace_kill,
-    find_runaway,
-)
 from memqos.quantity import format_bytes
 from memqos.rules.postmortem import PROCESS_MEMORY
 from memqos.serialize import document, pick

@@ -5,9 +5,9 @@ from __future__ import annotations
 from attrs import evolve
 
 from memqos._util import counted
+from memqos.postmortem.causes.incident import is_certain
 from memqos.postmortem.events import KillCause, Killer, KillOutcome
 from memqos.postmortem.explanations import KillExplanation, KillGroup
-from memqos.postmortem.incident import is_certain
 from memqos.rules.postmortem import PROTECTED_PAGE_CACHE
 
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from memqos.adapters import read_cgroups, read_validation_input
-from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.oom.reader import read_oom_tree
 
 

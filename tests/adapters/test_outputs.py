@@ -138,7 +138,7 @@ def test_only_audited_modules_write_files() -> None:
     assert writers == {
         "files.py",
         "recorder.py",  # appends to what `open_state_file` opens
-        "checkpoint_writer.py",  # keeps owner, mode and attributes of the checkpoint
+        "writer.py",  # keeps owner, mode and attributes of the checkpoint
         "snapshot.py",  # fills a directory that only memqos can write to
         "kill.py",  # cgroup.kill
         "run.py",  # /dev/null in place of a closed output

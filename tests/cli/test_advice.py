@@ -14,7 +14,7 @@ import pytest
 from attrs import evolve
 
 from memqos import validate_checkpoint
-from memqos.adapters.node.checkpoint_reader import read_validation_input
+from memqos.adapters.node.checkpoint.reader import read_validation_input
 from memqos.advice import KUBELET_CONFIGURATION
 from memqos.cgroup.paths import find_pod
 from memqos.errors import MemqosError

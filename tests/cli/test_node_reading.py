@@ -11,9 +11,10 @@ import pytest
 from memqos import node_audit
 from memqos.adapters import plan
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node import audit, kubelet_config
+from memqos.adapters.node import audit
+from memqos.adapters.node.kubelet import config as kubelet_config
 from memqos.kubelet.config import KubeletConfig, same_settings
-from memqos.memory_manager import reading
+from memqos.memory_manager.startup import reading
 from memqos.rules.kubelet import CONFIG_DIR_MISSING
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES

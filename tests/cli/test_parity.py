@@ -15,8 +15,8 @@ from memqos import Report, audit_cgroups, parse_quantity, plan_cgroups, validate
 from memqos.adapters import audit_node, read_cgroups, read_validation_input
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.audit import read_audit_input
-from memqos.adapters.node.checkpoint_reader import ReadOptions, read_node_inputs
-from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.checkpoint.reader import ReadOptions, read_node_inputs
+from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.advice import KUBELET_CONFIGURATION
 from memqos.errors import MemqosError
 from memqos.findings import Note

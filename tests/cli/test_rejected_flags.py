@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.node.kubelet_sources import OVERRIDES_RECORD
-from memqos.adapters.node.kubelet_version import VERSION_RECORD
+from memqos.adapters.node.kubelet.sources import OVERRIDES_RECORD
+from memqos.adapters.node.kubelet.version import VERSION_RECORD
 from memqos.adapters.node.memory import CHECKPOINT
 from tests.support.examples import EXAMPLES
 from tests.support.kubelet_files import HEADER, MAIN, repaired_checkpoint

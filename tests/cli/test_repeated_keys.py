@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.errors import InputError
 from memqos.kubelet.config import require_settings
 from memqos.kubelet.sources.loader import parse_kubelet

@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from memqos import plan_cgroups
-from memqos.adapters.node.kubelet_config import KubeletReader
-from memqos.adapters.node.kubelet_sources import FAULTS_RECORD
+from memqos.adapters.node.kubelet.config import KubeletReader
+from memqos.adapters.node.kubelet.sources import FAULTS_RECORD
 from memqos.errors import InputError
 from memqos.formats import goyaml
 from memqos.kubelet.config import require_settings

@@ -18,11 +18,15 @@ from attrs import astuple, frozen
 
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES
-from memqos.memory_manager.allocation import summarize_allocation
-from memqos.memory_manager.assignments import AssignmentFailure, apply_assignments, assignments
 from memqos.memory_manager.checkpoint.encoder import encode_v1
-from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, default_state
-from memqos.memory_manager.numa_admission import admit_container
+from memqos.memory_manager.policy.allocation import summarize_allocation
+from memqos.memory_manager.policy.assignments import (
+    AssignmentFailure,
+    apply_assignments,
+    assignments,
+)
+from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, default_state
+from memqos.memory_manager.policy.numa_admission import admit_container
 from memqos.memory_manager.state import Block, CheckpointContent
 from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance.build import build_admission

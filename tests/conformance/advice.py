@@ -16,7 +16,7 @@ from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
-from memqos.memory_manager.validate import ValidationInput, evaluate
+from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_qos.model import Plan
 from memqos.quantity import parse_quantity
 from tests.conformance.queries import Query, random_cgroups, random_gates

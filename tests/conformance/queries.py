@@ -19,9 +19,13 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 from attrs import evolve, fields_dict
 
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
-from memqos.memory_manager.assignments import AppliedAssignments, apply_assignments, assignments
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v3
-from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, default_state
+from memqos.memory_manager.policy.assignments import (
+    AppliedAssignments,
+    apply_assignments,
+    assignments,
+)
+from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, default_state
 from memqos.memory_manager.state import Block, CheckpointContent, MachineState, MemoryTable
 from tests.support import vectors
 from tests.support.boots import boots, configs

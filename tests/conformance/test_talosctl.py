@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.advice import fix
 from memqos.kubelet.config import same_settings
 from memqos.kubelet.distribution_table import TALOS

@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from memqos.adapters.node.cgroups import TREE_FILES
+from memqos.adapters.node.cgroup.tree import TREE_FILES
 from tests.support.examples import EXAMPLES, STATIC_CONFIG
 from tests.support.nodes import HEAD
 from tests.support.program import memqos

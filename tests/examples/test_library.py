@@ -31,10 +31,10 @@ from memqos import (
 from memqos.adapters import read_cgroups
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
-from memqos.memory_manager.kubelet_log import explain_log
-from memqos.memory_manager.machine import Machine
+from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.remediation.advice import advise
-from memqos.memory_manager.validate import ValidationInput
+from memqos.memory_manager.reports.kubelet_log import explain_log
+from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.canary.report import measure_events
 from memqos.oom.candidates import select_victim_in_tree

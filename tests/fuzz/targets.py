@@ -38,14 +38,14 @@ from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
 from memqos.manifests.node import parse_node
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_manager.checkpoint.loader import load
-from memqos.memory_manager.kubelet_log import explain_log
 from memqos.memory_manager.log_lines import startup_lines
-from memqos.memory_manager.machine import (
+from memqos.memory_manager.policy.machine import (
     find_logged_machine,
     parse_machine_info,
     parse_mem_total,
     parse_numa_node,
 )
+from memqos.memory_manager.reports.kubelet_log import explain_log
 from memqos.memory_qos.plan.usage import parse_summary
 from memqos.oom.action_log import parse_actions
 from memqos.oom.recording import replay

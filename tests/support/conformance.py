@@ -17,11 +17,11 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
-from memqos.memory_manager.config import MemoryManagerConfig, check_reserved_memory
-from memqos.memory_manager.machine import Machine, NUMANode
-from memqos.memory_manager.prediction import predict_startup
-from memqos.memory_manager.static_policy import check_memory_manager
-from memqos.memory_manager.validate import ValidationInput
+from memqos.memory_manager.policy.config import MemoryManagerConfig, check_reserved_memory
+from memqos.memory_manager.policy.machine import Machine, NUMANode
+from memqos.memory_manager.policy.static_policy import check_memory_manager
+from memqos.memory_manager.startup.prediction import predict_startup
+from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_qos.config import resolve_config
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver

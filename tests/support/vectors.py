@@ -14,8 +14,8 @@ from memqos.kubelet.config import MemoryReservation
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
-from memqos.memory_manager.config import MemoryManagerConfig, check_reserved_memory
-from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
+from memqos.memory_manager.policy.config import MemoryManagerConfig, check_reserved_memory
+from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode
 from memqos.memory_manager.state import CheckpointContent
 from memqos.quantity import Quantity, bytes_quantity
 

@@ -11,7 +11,7 @@ import memqos
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
 from memqos.manifests.node import NodeFacts
-from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
+from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode
 from memqos.oom.config import parse_oom_config
 
 

@@ -10,7 +10,7 @@ from attrs import evolve
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.node.audit import read_audit_input
-from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.formats.api_fields import FieldValidation
 from memqos.rules.kubelet import REJECTED
 from memqos.rules.memory_qos import AUDIT, PLAN

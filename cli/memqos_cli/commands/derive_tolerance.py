@@ -9,7 +9,7 @@ import click
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import IOMEM, open_image_source, read_image, read_image_file
 from memqos.core.iomem import KernelImage
-from memqos.memory_manager.tolerance_report import ToleranceReport
+from memqos.memory_manager.reports.tolerance import ToleranceReport
 from memqos_cli.options.common import (
     explaining_argument,
     file_option,

@@ -12,7 +12,7 @@ from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import InputError
 from memqos.findings import Report
 from memqos.kubelet.reservation_advice import KubeletSetup
-from memqos.postmortem.incident import UNKNOWN_NODE, KnownNode
+from memqos.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
 from memqos.postmortem.report import explain_text
 from memqos.rules.postmortem import CAUSES
 from memqos_cli.options.common import (

@@ -9,8 +9,8 @@ import click
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
-from memqos.adapters.node.events import measure_readings, measure_snapshots
-from memqos.adapters.node.readings import find_copied_mount, is_snapshot, read_repeatedly
+from memqos.adapters.node.cgroup.events import measure_readings, measure_snapshots
+from memqos.adapters.node.cgroup.readings import find_copied_mount, is_snapshot, read_repeatedly
 from memqos.cgroup.tree import CgroupTree
 from memqos.memory_qos.canary.report import MeasuredEvents
 from memqos.memory_qos.hierarchy import CgroupNames

@@ -11,13 +11,13 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
-from memqos.adapters.node.boot_unit import Installation, prepare_unit
-from memqos.adapters.node.checkpoint_reader import NodeInputs
-from memqos.adapters.node.rebaseline import rebaseline_inputs
+from memqos.adapters.node.checkpoint.boot_unit import Installation, prepare_unit
+from memqos.adapters.node.checkpoint.reader import NodeInputs
+from memqos.adapters.node.checkpoint.rebaseline import rebaseline_inputs
 from memqos.errors import HostIOError
-from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
-from memqos.memory_manager.scenarios import after_update
+from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, WriteResult
+from memqos.memory_manager.reports.scenarios import after_update
 from memqos_cli.installation import (
     absolute_program,
     code_paths,

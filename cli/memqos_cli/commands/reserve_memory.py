@@ -8,8 +8,8 @@ from typing import Any
 import click
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.reservation import plan_node_reservation
-from memqos.memory_manager.numa_admission import parse_requests
+from memqos.adapters.node.checkpoint.reservation import plan_node_reservation
+from memqos.memory_manager.policy.numa_admission import parse_requests
 from memqos_cli.options.common import kubelet_version_option, parsed_with, require_one_stdin
 from memqos_cli.options.kubelet import open_source, reservation_options
 from memqos_cli.options.report import ReportCommand, answer_options

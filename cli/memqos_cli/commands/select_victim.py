@@ -9,8 +9,8 @@ from typing import Any
 import click
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.access import read_pod_names
-from memqos.adapters.node.node_name import read_node_name
+from memqos.adapters.node.checkpoint.access import read_pod_names
+from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.oom.reader import select_host_victim
 from memqos.oom.candidates import Guards
 from memqos_cli.options.common import (

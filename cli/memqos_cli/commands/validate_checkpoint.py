@@ -7,11 +7,11 @@ from functools import partial
 import click
 
 from memqos.adapters.fs.metrics_file import MetricsFile
-from memqos.adapters.node.checkpoint_report import report_node
+from memqos.adapters.node.checkpoint.report import report_node
 from memqos.errors import InputError
-from memqos.memory_manager.prediction import NothingCheckedError, OtherMachineError
-from memqos.memory_manager.report import CheckpointContents
-from memqos.memory_manager.scenarios import Scenarios, what_if
+from memqos.memory_manager.reports.scenarios import Scenarios, what_if
+from memqos.memory_manager.reports.validation import CheckpointContents
+from memqos.memory_manager.startup.prediction import NothingCheckedError, OtherMachineError
 from memqos.rules.kubelet import REJECTED
 from memqos.rules.memory_manager import CHECKPOINT, REBOOT
 from memqos_cli.installation import standalone_program

@@ -131,6 +131,6 @@ def command(
 
 def _name_reader(host: Host) -> Callable[[], Mapping[str, str]]:
     """Return a reader of pod names. Only dry runs use it, because it could delay a kill."""
-    from memqos.adapters.node.access import read_pod_names  # noqa: PLC0415 - slow
+    from memqos.adapters.node.checkpoint.access import read_pod_names  # noqa: PLC0415 - slow
 
     return partial(read_pod_names, host)

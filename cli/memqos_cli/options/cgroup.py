@@ -10,7 +10,7 @@ from click.core import ParameterSource
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.manifests import load_manifests
-from memqos.adapters.node.cgroups import cgroup_of
+from memqos.adapters.node.cgroup.tree import cgroup_of
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.pod import Pod

@@ -12,18 +12,18 @@ from attrs import evolve, frozen
 from memqos._util import did_you_mean, sentence
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, open_host
-from memqos.adapters.node.checkpoint_reader import (
+from memqos.adapters.node.checkpoint.reader import (
     NodeInputs,
     ReadOptions,
     is_checkpoint_file,
     read_node_inputs,
 )
-from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.memory import IOMEM
 from memqos.errors import InputError
 from memqos.kubelet.sources.flags import parse_flag
-from memqos.memory_manager.prediction import UnknownVerdictError
 from memqos.memory_manager.reasons import UnknownReason
+from memqos.memory_manager.startup.prediction import UnknownVerdictError
 from memqos_cli.options.common import (
     INPUT_PATH,
     combine,

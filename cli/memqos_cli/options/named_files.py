@@ -113,7 +113,7 @@ def suggest_command(arguments: Iterable[str]) -> str:
 
 def failed_start_notes(text: str, name: str) -> list[Note]:
     """Name the command that explains a log, if the log shows that kubelet failed to start."""
-    from memqos.memory_manager.kubelet_log import shows_failed_start  # noqa: PLC0415 - slow
+    from memqos.memory_manager.reports.kubelet_log import shows_failed_start  # noqa: PLC0415 - slow
 
     kind = FileKind.STARTUP_LOG
     note = Note(f"this is {kind.value}; {_run_hint(kind, name)}", is_essential=True)

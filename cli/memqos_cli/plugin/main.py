@@ -14,7 +14,7 @@ from click.exceptions import Exit
 
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.fs.files import read_input
-from memqos.adapters.node.readings import is_snapshot
+from memqos.adapters.node.cgroup.readings import is_snapshot
 from memqos.adapters.process import exit_on_signals
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.options.common import passed_parameters, require_one_stdin

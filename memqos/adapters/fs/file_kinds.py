@@ -22,7 +22,7 @@ from memqos.formats.compression import is_tar
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.manifests.kinds import WORKLOAD_KINDS
 from memqos.manifests.kustomization import KUSTOMIZATIONS
-from memqos.memory_manager.kubelet_log import is_kubelet_log, shows_failed_start
+from memqos.memory_manager.reports.kubelet_log import is_kubelet_log, shows_failed_start
 
 
 _MAX_SEARCHED = 200

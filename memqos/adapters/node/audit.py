@@ -9,7 +9,7 @@ from attrs import evolve
 from memqos.adapters.errors import describe_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
-from memqos.adapters.node.cgroups import (
+from memqos.adapters.node.cgroup.tree import (
     AUDIT_FILES,
     EVENT_FILES,
     read_cgroups,
@@ -17,8 +17,8 @@ from memqos.adapters.node.cgroups import (
     read_log_names,
 )
 from memqos.adapters.node.distribution import read_distribution
-from memqos.adapters.node.kubelet_config import KubeletReader
-from memqos.adapters.node.kubelet_flags import find_root_dir
+from memqos.adapters.node.kubelet.config import KubeletReader
+from memqos.adapters.node.kubelet.flags import find_root_dir
 from memqos.adapters.node.memory import is_live_node, locate_checkpoint, read_checkpoint
 from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.advice import MissingInput, MissingInputError

@@ -16,7 +16,12 @@ from memqos.core import KernelImage, parse_iomem
 from memqos.core.iomem import strip_line_prefixes
 from memqos.errors import FileKind, HostIOError, InputError, WrongFileError
 from memqos.formats.compression import is_tar
-from memqos.memory_manager.machine import Machine, NUMANode, parse_mem_total, parse_numa_node
+from memqos.memory_manager.policy.machine import (
+    Machine,
+    NUMANode,
+    parse_mem_total,
+    parse_numa_node,
+)
 
 
 CHECKPOINT = "var/lib/kubelet/memory_manager_state"

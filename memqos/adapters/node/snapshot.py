@@ -28,7 +28,7 @@ from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, host_io_err
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import compression_of
 from memqos.adapters.node.capture_time import CAPTURE_TIME, encode_capture_time, read_uptime
-from memqos.adapters.node.cgroup_mount import (
+from memqos.adapters.node.cgroup.mount import (
     CGROUP_MARKERS,
     CGROUP_MOUNT,
     HIERARCHY_RECORD,
@@ -36,19 +36,20 @@ from memqos.adapters.node.cgroup_mount import (
     read_cgroup_version,
     read_mount,
 )
-from memqos.adapters.node.cgroups import LOG_DIRECTORIES, TREE_FILES, read_mglru, read_tree
+from memqos.adapters.node.cgroup.tree import LOG_DIRECTORIES, TREE_FILES, read_mglru, read_tree
 from memqos.adapters.node.cpus import ONLINE_CPUS, read_cpu_checkpoint
 from memqos.adapters.node.distribution import (
     DISTRIBUTION_RECORD,
     FLAGS_SOURCE_RECORD,
     read_distribution,
 )
-from memqos.adapters.node.kubelet_flags import (
+from memqos.adapters.node.kubelet.flags import (
     ROOT_DIR_RECORD,
     find_root_dir,
     read_recorded_root_dir,
 )
-from memqos.adapters.node.kubelet_sources import (
+from memqos.adapters.node.kubelet.node_name import NODE_NAME_RECORD, read_node_name
+from memqos.adapters.node.kubelet.sources import (
     FAULTS_RECORD,
     NEXT_START_RECORD,
     NO_CONFIG_DIR_RECORD,
@@ -62,14 +63,14 @@ from memqos.adapters.node.kubelet_sources import (
     read_next_start,
     running_sources,
 )
-from memqos.adapters.node.kubelet_state import (
+from memqos.adapters.node.kubelet.state import (
     AGE_RECORD,
     REBASELINED,
     RUNNING_RECORD,
     is_rebaselined,
     read_kubelet_state,
 )
-from memqos.adapters.node.kubelet_version import VERSION_RECORD, read_kubelet_version
+from memqos.adapters.node.kubelet.version import VERSION_RECORD, read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
@@ -81,7 +82,6 @@ from memqos.adapters.node.memory import (
     read_kernel,
     read_machine,
 )
-from memqos.adapters.node.node_name import NODE_NAME_RECORD, read_node_name
 from memqos.adapters.node.page_size import SMAPS, read_page_size
 from memqos.adapters.node.swap import SWAPS
 from memqos.core import parse_iomem

@@ -5,9 +5,9 @@ from __future__ import annotations
 from functools import cache
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.config_files import ConfigFiles
 from memqos.adapters.node.distribution import read_distribution
-from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.kubelet.config import KubeletReader
+from memqos.adapters.node.kubelet.config_files import ConfigFiles
 from memqos.advice import Advice
 from memqos.errors import MemqosError
 from memqos.findings import Finding, Report
@@ -40,8 +40,8 @@ def _startup_fixes(
     host: Host, kubelet: KubeletReader, distribution: Distribution
 ) -> dict[str, Advice]:
     # Most nodes do not need these modules.
-    from memqos.adapters.node.checkpoint_reader import read_node_inputs  # noqa: PLC0415
-    from memqos.adapters.node.checkpoint_report import report_node  # noqa: PLC0415
+    from memqos.adapters.node.checkpoint.reader import read_node_inputs  # noqa: PLC0415
+    from memqos.adapters.node.checkpoint.report import report_node  # noqa: PLC0415
 
     try:
         inputs = read_node_inputs(host, kubelet)._replace(distribution=distribution)

@@ -17,8 +17,8 @@ from attrs import frozen
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error, open_file, standard_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
-from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT
-from memqos.adapters.node.cgroups import (
+from memqos.adapters.node.cgroup.mount import CGROUP_MOUNT
+from memqos.adapters.node.cgroup.tree import (
     OOM_FILES,
     check_v2,
     read_tree,

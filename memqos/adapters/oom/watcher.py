@@ -12,8 +12,8 @@ from attrs import define, evolve, field
 
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.cgroup_mount import CGROUP_MOUNT
-from memqos.adapters.node.cgroups import OOM_FILES, check_v2, read_tree, require_cgroups
+from memqos.adapters.node.cgroup.mount import CGROUP_MOUNT
+from memqos.adapters.node.cgroup.tree import OOM_FILES, check_v2, read_tree, require_cgroups
 from memqos.adapters.oom.kill import (
     CgroupGoneError,
     KillReport,

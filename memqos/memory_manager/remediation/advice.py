@@ -20,16 +20,16 @@ from memqos.kubelet.validation.rejections import (
     UNPINNED,
     describe_changes,
 )
-from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadFailure
-from memqos.memory_manager.config import (
+from memqos.memory_manager.policy.assignments import AssignmentFailure
+from memqos.memory_manager.policy.config import (
     POD_LEVEL_GATE,
     ToleranceSource,
     excess_reservation,
     reservation_doubt,
 )
-from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
-from memqos.memory_manager.prediction import hidden_excess, predict_startup, require_verdict
+from memqos.memory_manager.policy.result import STARTING, ValidationResult
+from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import (
     OPTION_ERRORS,
     POLICY_ERRORS,
@@ -47,10 +47,14 @@ from memqos.memory_manager.remediation.config_fixes import (
 )
 from memqos.memory_manager.remediation.rebaseline import try_rebaseline, unknown_field_refusal
 from memqos.memory_manager.remediation.tolerances import repair_tolerance
-from memqos.memory_manager.result import STARTING, ValidationResult
+from memqos.memory_manager.startup.drift_cause import explain_drift, is_crash_kernel_loss
+from memqos.memory_manager.startup.prediction import (
+    hidden_excess,
+    predict_startup,
+    require_verdict,
+)
+from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_manager.state import MEMORY, memory_map
-from memqos.memory_manager.state_comparison import Difference
-from memqos.memory_manager.validate import ValidationInput, evaluate
 from memqos.quantity import (
     bytes_quantity,
     format_bytes,

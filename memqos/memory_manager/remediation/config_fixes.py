@@ -24,19 +24,19 @@ from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
 from memqos.kubelet.validation.memory_manager import memory_manager_errors, whole_reservations
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD, repair_options
 from memqos.kubelet.validation.rejections import VALIDATION_STAGES
-from memqos.memory_manager.config import (
+from memqos.memory_manager.policy.config import (
     excess_reservation,
     node_reservation,
     recorded_reservations,
     reservation_doubt,
     settings_from_config,
 )
-from memqos.memory_manager.machine import Machine, SystemReserved
+from memqos.memory_manager.policy.machine import Machine, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
 from memqos.memory_manager.remediation.tolerances import usual_tolerance
+from memqos.memory_manager.startup.validate import ValidationInput, evaluate, uses_kep_6232
 from memqos.memory_manager.state import MEMORY
-from memqos.memory_manager.validate import ValidationInput, evaluate, uses_kep_6232
 from memqos.quantity import bytes_quantity
 from memqos.versions import Feature, kubelet_has
 

@@ -14,8 +14,8 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
 )
 from memqos.kubelet.reservations import split_evenly
-from memqos.memory_manager.config import node_reservation
-from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved
+from memqos.memory_manager.policy.config import node_reservation
+from memqos.memory_manager.policy.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import bytes_quantity
 

@@ -17,13 +17,13 @@ from memqos.memory_manager.checkpoint.encoder import (
     machine_state_document,
 )
 from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, load, unknown_fields
-from memqos.memory_manager.config import ToleranceSource
-from memqos.memory_manager.prediction import require_verdict
+from memqos.memory_manager.policy.config import ToleranceSource
+from memqos.memory_manager.policy.result import STARTING, ValidationResult
+from memqos.memory_manager.policy.static_policy import check_memory_manager
 from memqos.memory_manager.reasons import SIZE_DIFFERS, Reason, Verdict
-from memqos.memory_manager.result import STARTING, ValidationResult
+from memqos.memory_manager.startup.prediction import require_verdict
+from memqos.memory_manager.startup.validate import ValidationInput, evaluate, with_coverage
 from memqos.memory_manager.state import MachineState
-from memqos.memory_manager.static_policy import check_memory_manager
-from memqos.memory_manager.validate import ValidationInput, evaluate, with_coverage
 from memqos.quantity import format_bytes
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 

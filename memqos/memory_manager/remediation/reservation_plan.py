@@ -28,11 +28,10 @@ from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.choices import new_values, require_known_policy
 from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
 from memqos.kubelet.validation.rejections import decide, doubtful_refusal, state_caution
-from memqos.memory_manager.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.checkpoint.loader import LoadFailure
-from memqos.memory_manager.config import placeholder_machine, recorded_reservations
-from memqos.memory_manager.numa_admission import Admission, admit_container
-from memqos.memory_manager.prediction import startup_doubt
+from memqos.memory_manager.policy.allocation import Allocation, summarize_allocation
+from memqos.memory_manager.policy.config import placeholder_machine, recorded_reservations
+from memqos.memory_manager.policy.numa_admission import Admission, admit_container
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.advice import Remedy
 from memqos.memory_manager.remediation.numa_split import image_headroom
@@ -43,7 +42,8 @@ from memqos.memory_manager.remediation.reserved_memory import (
     reserve_memory,
 )
 from memqos.memory_manager.remediation.steps import default_access, plan_steps
-from memqos.memory_manager.validate import (
+from memqos.memory_manager.startup.prediction import startup_doubt
+from memqos.memory_manager.startup.validate import (
     ValidationInput,
     evaluate,
     seen_state_files,

@@ -15,12 +15,12 @@ from memqos.kubelet.sources.fragment import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
-from memqos.memory_manager.config import (
+from memqos.memory_manager.policy.config import (
     excess_reservation,
     node_reservation,
     recorded_reservations,
 )
-from memqos.memory_manager.machine import Machine, SystemReserved, default_state
+from memqos.memory_manager.policy.machine import Machine, SystemReserved, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.advice import (
     Action,
@@ -41,8 +41,8 @@ from memqos.memory_manager.remediation.numa_split import (
     reservable_memory,
     split_reservation,
 )
+from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_manager.state import MEMORY, CheckpointContent
-from memqos.memory_manager.validate import ValidationInput, evaluate
 from memqos.quantity import format_bytes
 from memqos.versions import DEFAULT_KUBELET
 

@@ -17,7 +17,7 @@ from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.talos import Method, TalosNode
-from memqos.memory_manager.validate import ValidationInput, is_draft
+from memqos.memory_manager.startup.validate import ValidationInput, is_draft
 from memqos.quantity import bytes_quantity
 
 

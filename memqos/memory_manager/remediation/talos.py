@@ -16,10 +16,10 @@ from memqos.findings import Finding
 from memqos.kubelet.config import same_settings
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
-from memqos.memory_manager.config import recorded_reservations
+from memqos.memory_manager.policy.config import recorded_reservations
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.numa_split import configured_reservations
-from memqos.memory_manager.validate import ValidationInput, evaluate
+from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.rules.memory_manager import TALOS_DELETES_CHECKPOINT
 from memqos.versions import TalosFeature, TalosVersion, talos_has
 

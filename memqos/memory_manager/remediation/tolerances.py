@@ -5,8 +5,8 @@ from __future__ import annotations
 from attrs import evolve
 
 from memqos.core.iomem import KernelImage, omits_kernel
-from memqos.memory_manager.config import Tolerance, ToleranceSource, resolve_tolerance
-from memqos.memory_manager.validate import ValidationInput
+from memqos.memory_manager.policy.config import Tolerance, ToleranceSource, resolve_tolerance
+from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.quantity import bytes_quantity
 
 

@@ -20,7 +20,7 @@ from memqos.adapters.fs import archive
 from memqos.adapters.fs.archive import Archive
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
-from memqos.adapters.node.cgroups import TREE_FILES, read_cgroups
+from memqos.adapters.node.cgroup.tree import TREE_FILES, read_cgroups
 from memqos.adapters.node.memory import KUBELET_CONFIG, read_checkpoint, read_image, read_machine
 from memqos.adapters.node.snapshot import Snapshot, save_snapshot, take_snapshot
 from memqos.errors import HostIOError, InputError

@@ -15,7 +15,7 @@ import pytest
 from memqos.adapters import doctor
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node import audit, kernel_log
-from memqos.adapters.node.checkpoint_reader import read_node_inputs
+from memqos.adapters.node.checkpoint.reader import read_node_inputs
 from memqos.cgroup.tree import CgroupTree
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES

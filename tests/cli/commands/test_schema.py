@@ -14,7 +14,7 @@ from memqos.core.iomem import ImageStatus
 from memqos.core.victim import Eligibility
 from memqos.findings import Severity
 from memqos.memory_manager.checkpoint.loader import ChecksumStatus, Format
-from memqos.memory_manager.config import ToleranceSource
+from memqos.memory_manager.policy.config import ToleranceSource
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.updates import When

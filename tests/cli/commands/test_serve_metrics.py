@@ -9,7 +9,7 @@ import pytest
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.audit import read_audit_input
-from memqos.adapters.node.kubelet_config import KubeletReader
+from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos_cli.collectors import MetricsCache, NodeCollectors

@@ -123,7 +123,7 @@ def outcome(command: list[str], root: Path) -> tuple[int, Any]:
     if command[0] == "measure-events":
         root_arguments = ["--before", root, "--after", root]
     # Without its time, a snapshot can be compared with itself, as a directory can.
-    with patch("memqos.adapters.node.cgroups.read_capture_time", return_value=None):
+    with patch("memqos.adapters.node.cgroup.tree.read_capture_time", return_value=None):
         result: CommandResult = memqos(*command, *root_arguments, "-o", "json")
     if not result.out:
         assert result.err.count("\n") == 1

@@ -6,9 +6,13 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import read_machine
-from memqos.memory_manager.assignments import AssignmentFailure, apply_assignments, assignments
 from memqos.memory_manager.checkpoint.encoder import encode_v3
-from memqos.memory_manager.machine import default_state
+from memqos.memory_manager.policy.assignments import (
+    AssignmentFailure,
+    apply_assignments,
+    assignments,
+)
+from memqos.memory_manager.policy.machine import default_state
 from memqos.memory_manager.state import Block, CheckpointContent, ContainerAssignments
 
 

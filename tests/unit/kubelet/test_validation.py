@@ -15,14 +15,14 @@ from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.manifests.node import NodeFacts
-from memqos.memory_manager.config import placeholder_machine
-from memqos.memory_manager.machine import Machine, NUMANode
-from memqos.memory_manager.prediction import predict_startup
+from memqos.memory_manager.policy.config import placeholder_machine
+from memqos.memory_manager.policy.machine import Machine, NUMANode
+from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.advice import advise
-from memqos.memory_manager.report import NodeContext, report_validation
-from memqos.memory_manager.result import ValidationResult
-from memqos.memory_manager.validate import Coverage, ValidationInput
+from memqos.memory_manager.reports.validation import NodeContext, report_validation
+from memqos.memory_manager.startup.prediction import predict_startup
+from memqos.memory_manager.startup.validate import Coverage, ValidationInput
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.versions import NEWEST_KUBELET
 from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings

@@ -5,9 +5,9 @@ from collections.abc import Collection
 import pytest
 
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
+from memqos.postmortem.causes.incident import KnownNode
 from memqos.postmortem.changes import CurrentNode
-from memqos.postmortem.incident import KnownNode
-from memqos.postmortem.parser import parse_log
+from memqos.postmortem.parsing.parser import parse_log
 from memqos.postmortem.report import explain_log
 from tests.support.oom_logs import (
     CONTAINER,

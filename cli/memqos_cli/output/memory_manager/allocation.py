@@ -11,8 +11,8 @@ from memqos_cli.output.terminal import table
 
 
 if TYPE_CHECKING:
-    from memqos.memory_manager.allocation import Allocation, Holding
-    from memqos.memory_manager.numa_admission import Admission
+    from memqos.memory_manager.policy.allocation import Allocation, Holding
+    from memqos.memory_manager.policy.numa_admission import Admission
 
 
 def allocation_text(allocation: Allocation) -> str:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 
 from memqos._util import counted
-from memqos.adapters.node.checkpoint_reader import NodeInputs
+from memqos.adapters.node.checkpoint.reader import NodeInputs
 from memqos.advice import no_action
 from memqos.findings import Note
-from memqos.memory_manager.prediction import depends_on_version
+from memqos.memory_manager.policy.result import ValidationResult, first_failure
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.advice import Remedy
-from memqos.memory_manager.report import (
+from memqos.memory_manager.reports.validation import (
     CheckpointContents,
     CheckpointValidation,
     Scope,
@@ -19,9 +19,9 @@ from memqos.memory_manager.report import (
     scope_of,
     state_notes,
 )
-from memqos.memory_manager.result import ValidationResult, first_failure
+from memqos.memory_manager.startup.prediction import depends_on_version
+from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_manager.state import memory_map
-from memqos.memory_manager.validate import ValidationInput
 from memqos.quantity import format_bytes, format_change, format_size
 from memqos_cli.output.advice import advice_text
 from memqos_cli.output.headline import problem_headlines

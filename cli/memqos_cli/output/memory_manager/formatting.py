@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from memqos.findings import Finding
-from memqos.memory_manager.config import DriftAssumption
+from memqos.memory_manager.policy.config import DriftAssumption
 from memqos_cli.output.screen import sentence
 
 

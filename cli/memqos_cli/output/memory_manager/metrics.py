@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from memqos.adapters.node.checkpoint_reader import NodeInputs
+from memqos.adapters.node.checkpoint.reader import NodeInputs
+from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.reasons import Verdict
-from memqos.memory_manager.result import ValidationResult
 from memqos_cli.output.prometheus import gauge, render
 
 
 if TYPE_CHECKING:
     from prometheus_client import Metric
 
-    from memqos.memory_manager.scenarios import Scenario, Scenarios
+    from memqos.memory_manager.reports.scenarios import Scenario, Scenarios
 
 
 def validation_metrics(

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from memqos._util import counted
-from memqos.adapters.node.checkpoint_reader import NodeInputs
-from memqos.memory_manager.drift_cause import explain_drift
-from memqos.memory_manager.rebaseline_report import CheckpointRebaseline, WriteResult
+from memqos.adapters.node.checkpoint.reader import NodeInputs
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
-from memqos.memory_manager.validate import uses_kep_6232
+from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, WriteResult
+from memqos.memory_manager.startup.drift_cause import explain_drift
+from memqos.memory_manager.startup.validate import uses_kep_6232
 from memqos.rules.memory_manager import REBASELINE_REFUSED
 from memqos_cli.output.memory_manager.checkpoint import (
     drift_table,

@@ -10,11 +10,11 @@ from memqos._util import counted, join_words, parse_int
 from memqos.advice import Advice, MissingInput
 from memqos.core._expression import OOMClass
 from memqos.findings import Finding
-from memqos.postmortem.accounting import Consumer, MemoryKind
+from memqos.postmortem.causes.accounting import Consumer, MemoryKind
+from memqos.postmortem.causes.incident import is_certain, uncertainty_label
 from memqos.postmortem.events import KillCause, KillOutcome, TalosAction
 from memqos.postmortem.exits import MONTHS
 from memqos.postmortem.explanations import KillExplanation, KillGroup
-from memqos.postmortem.incident import is_certain, uncertainty_label
 from memqos.postmortem.report import (
     LISTED_CONSUMERS,
     PRESSURE_WITHOUT_EVICTION,

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.events import measure_readings
-from memqos.adapters.node.readings import read_repeatedly
+from memqos.adapters.node.cgroup.events import measure_readings
+from memqos.adapters.node.cgroup.readings import read_repeatedly
 from tests.support.cgroups import capture, scenario, write_tree
 from tests.support.program import PROGRAM, memqos, validator
 from tests.support.tools import run_tool

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.memory_manager.config import placeholder_machine
-from memqos.memory_manager.prediction import predict_startup
-from memqos.memory_manager.validate import ValidationInput
+from memqos.memory_manager.policy.config import placeholder_machine
+from memqos.memory_manager.startup.prediction import predict_startup
+from memqos.memory_manager.startup.validate import ValidationInput
 from tests.support.fixes import other_failures
 from tests.support.nodes import (
     ACTIVE_SWAP,

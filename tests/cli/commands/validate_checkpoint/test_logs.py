@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs import file_kinds, files
-from memqos.adapters.node import checkpoint_reader
+from memqos.adapters.node.checkpoint import reader as checkpoint_reader
 from tests.support.cases import CASES
 from tests.support.program import memqos
 

@@ -10,8 +10,8 @@ from attrs import evolve
 
 from memqos import validate_checkpoint
 from memqos.adapters import validate_node
-from memqos.adapters.node.checkpoint_reader import read_validation_input
-from memqos.adapters.node.kubelet_state import REBASELINED
+from memqos.adapters.node.checkpoint.reader import read_validation_input
+from memqos.adapters.node.kubelet.state import REBASELINED
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.fixes import first_fix

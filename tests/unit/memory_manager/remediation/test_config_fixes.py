@@ -5,15 +5,15 @@ from typing import Any
 
 import pytest
 
-from memqos.memory_manager.config import placeholder_machine
-from memqos.memory_manager.machine import Machine
+from memqos.memory_manager.policy.config import placeholder_machine
+from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.remediation.config_fixes import (
     explain_reservation,
     loses_pinning,
     repair_config,
 )
-from memqos.memory_manager.validate import evaluate, with_coverage
+from memqos.memory_manager.startup.validate import evaluate, with_coverage
 from tests.support.static_node import (
     GIB,
     MIB,

@@ -6,7 +6,7 @@ import pytest
 
 from memqos.core import parse_iomem
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
-from memqos.memory_manager.machine import Machine, NUMANode
+from memqos.memory_manager.policy.machine import Machine, NUMANode
 from memqos.memory_manager.remediation.numa_split import (
     configured_reservations,
     image_headroom,

@@ -13,13 +13,13 @@ from memqos.memory_manager.checkpoint.checksum import (
     data_checksum,
 )
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encode_v3
-from memqos.memory_manager.config import Tolerance, ToleranceSource
-from memqos.memory_manager.machine import Machine
+from memqos.memory_manager.policy.config import Tolerance, ToleranceSource
+from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.rebaseline import Change, rebaseline
-from memqos.memory_manager.report import validate_checkpoint
+from memqos.memory_manager.reports.validation import validate_checkpoint
+from memqos.memory_manager.startup.validate import with_coverage
 from memqos.memory_manager.state import CheckpointContent
-from memqos.memory_manager.validate import with_coverage
 from tests.support.static_node import (
     GIB,
     MIB,

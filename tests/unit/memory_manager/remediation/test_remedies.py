@@ -8,7 +8,6 @@ from memqos.advice import AdviceType, MissingInput
 from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config, with_source
 from memqos.kubelet.validation.rejections import UNPINNED
-from memqos.memory_manager.prediction import predict_startup
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.advice import (
     Action,
@@ -20,7 +19,8 @@ from memqos.memory_manager.remediation.advice import (
     explain_large_drift,
     reset_needs_drain,
 )
-from memqos.memory_manager.validate import ValidationInput, with_coverage
+from memqos.memory_manager.startup.prediction import predict_startup
+from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
 from tests.support.static_node import (
     GIB,
     IOMEM,

@@ -7,10 +7,10 @@ from attrs import evolve
 
 from memqos.core import parse_iomem
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config, with_source
-from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, parse_machine_info
-from memqos.memory_manager.prediction import predict_startup
+from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, parse_machine_info
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
-from memqos.memory_manager.validate import ValidationInput
+from memqos.memory_manager.startup.prediction import predict_startup
+from memqos.memory_manager.startup.validate import ValidationInput
 
 
 MIB = 1024 * 1024

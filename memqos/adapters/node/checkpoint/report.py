@@ -1,0 +1,148 @@
+"""Check a node's checkpoint, with the paths, lines and privileges of that node."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+
+from attrs import evolve
+
+from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.checkpoint.reader import NodeInputs, ReadOptions, read_node_inputs
+from memqos.adapters.node.distribution import read_talos_version
+from memqos.adapters.node.kubelet.config import KubeletReader, includes_copy
+from memqos.adapters.node.kubelet.config_files import ConfigFiles
+from memqos.adapters.program import find_program
+from memqos.errors import InputError, require_optional
+from memqos.findings import Report
+from memqos.memory_manager.policy.result import ValidationResult
+from memqos.memory_manager.remediation.steps import NodeAccess
+from memqos.memory_manager.remediation.talos import TalosNode
+from memqos.memory_manager.reports.validation import (
+    CheckpointValidation,
+    NodeContext,
+    report_log,
+    report_validation,
+)
+from memqos.memory_manager.startup.prediction import predict_startup
+from memqos.memory_manager.startup.validate import is_draft
+from memqos.versions import parse_version_argument
+
+
+def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
+    """Return the paths and privileges that suggested commands must use.
+
+    `program` is the command that starts memqos, if that is not the script that pip installs.
+    """
+    path = inputs.checkpoint_file
+    config = inputs.validation.config if inputs.validation else None
+    access = NodeAccess(
+        name=inputs.node_name,
+        checkpoint=inputs.node_checkpoint,
+        unit=inputs.unit,
+        distribution=inputs.distribution,
+        shows_flags=config is not None and config.source.shows_flags,
+        is_draft=inputs.validation is not None and is_draft(inputs.validation),
+        edits_copy=includes_copy(inputs.names.config_files, inputs.host),
+        talos=TalosNode(read_talos_version(inputs.host, config), inputs.validation),
+    )
+    if path is None:  # the commands are for another machine
+        return access
+    is_hidden = inputs.image is not None and inputs.image.status == "hidden"
+    needs_root = is_hidden or not os.access(os.path.dirname(path) or ".", os.W_OK)
+    is_local = inputs.host.root == "/" and not inputs.is_copy
+    return evolve(
+        access,
+        checkpoint=path if is_local else inputs.node_checkpoint,
+        local_copy=path if inputs.is_copy else None,
+        is_local=is_local,
+        needs_root=needs_root,
+        recheck_helps=is_hidden and os.geteuid() != 0,
+        program=tuple(program) or (find_program(needs_root=needs_root),),
+        arguments=tuple(inputs.names.arguments()),
+    )
+
+
+def report_node(
+    inputs: NodeInputs,
+    *,
+    result: ValidationResult | None = None,
+    first_start: bool = False,
+    program: Sequence[str] = (),
+) -> CheckpointValidation:
+    """Validate a node's checkpoint or explain its log, and locate the findings.
+
+    Args:
+        inputs: The result of `read_node_inputs`.
+        result: The result to report, if the checkpoint was already validated.
+        first_start: Whether to accept a node with neither a checkpoint nor a configuration.
+        program: See `node_access`.
+
+    Raises:
+        InputError: The result depends on unknown data, or the log has no known error.
+    """
+    node = NodeContext(
+        access=node_access(inputs, program),
+        source="-" if inputs.names.checkpoint == "-" else inputs.checkpoint_path,
+        pod_names=inputs.pod_names,
+        notes=inputs.notes,
+        names=inputs.names,
+    )
+    if inputs.validation is None:
+        from memqos.memory_manager.reports.kubelet_log import explain_log  # noqa: PLC0415  # startup time
+
+        try:
+            diagnosis = explain_log(inputs.log or "", inputs.image)
+        except InputError as error:
+            raise error.locate(source=inputs.checkpoint_path) from None
+        return report_log(diagnosis, inputs.image, node)
+    result = result or predict_startup(inputs.validation, first_start=first_start)
+    validation = report_validation(inputs.validation, result, node)
+    files = ConfigFiles(
+        inputs.host, inputs.names.config_files, inputs.validation.config, inputs.distribution
+    )
+    if validation.reboot_risk is not None:
+        (risk,) = files.add_locations(Report(findings=[validation.reboot_risk])).findings
+        validation = evolve(validation, reboot_risk=risk)
+    return evolve(validation, report=files.add_locations(validation.report))
+
+
+def validate_node(
+    root: Root = "/",
+    *,
+    kubelet_version: str | int | None = None,
+    drift_tolerance: str | None = None,
+) -> CheckpointValidation:
+    """Check whether kubelet starts on a node, as ``memqos validate-checkpoint`` does.
+
+    Source: the startup checks of kubelet's Memory Manager, CPU Manager and Topology Manager.
+
+    Args:
+        root: The node's root directory or snapshot; this machine by default.
+        kubelet_version: Such as ``"1.38"``. Replaces the detected version.
+        drift_tolerance: A ``memory-drift-tolerance`` to simulate, such as ``auto`` or ``64Mi``.
+
+    Returns:
+        The result and the findings.
+
+    Raises:
+        HostIOError: A file cannot be read.
+        InputError: A file is invalid, or the result depends on data that the node lacks.
+        TypeError: An argument has the wrong type.
+    """
+    return report_node(read_root(root, kubelet_version, drift_tolerance))
+
+
+def read_root(
+    root: Root,
+    kubelet_version: str | int | None,
+    drift_tolerance: str | None,
+    *,
+    allow_unread: bool = False,
+) -> NodeInputs:
+    """Read a node, given the arguments of `validate_node` and of `KubeletReader`."""
+    require_optional(drift_tolerance, str, "drift_tolerance")
+    version = None if kubelet_version is None else parse_version_argument(kubelet_version)
+    host = open_host(root)
+    kubelet = KubeletReader(host, version=version, allow_unread=allow_unread)
+    return read_node_inputs(host, kubelet, ReadOptions(drift_tolerance=drift_tolerance))

@@ -1,0 +1,88 @@
+"""Plan the reserved memory of a node."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from attrs import evolve
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.checkpoint.access import read_node_access, read_pod_names
+from memqos.adapters.node.checkpoint.reader import read_reservation_input
+from memqos.adapters.node.distribution import read_distribution, read_talos_version
+from memqos.adapters.node.kubelet.config import includes_copy
+from memqos.adapters.node.kubelet.config_files import ConfigFiles
+from memqos.kubelet.config import with_source
+from memqos.kubelet.validation.next_start import (
+    explain_failures,
+    question_deletion,
+    report_next_start,
+    without_checked,
+)
+from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
+from memqos.memory_manager.remediation.steps import plan_steps
+from memqos.memory_manager.remediation.talos import TalosNode
+from memqos.memory_manager.startup.validate import ValidationInput, is_draft
+
+
+def plan_node_reservation(
+    host: Host,
+    *,
+    reservations: Mapping[str, Any],
+    numa_nodes: Sequence[int] = (),
+    requests: Mapping[str, int] | None = None,
+    kubelet_version: int | None = None,
+    kubelet_config: Sequence[str] = (),
+    machine_info: str | None = None,
+    checkpoint: str | None = None,
+) -> tuple[ReservationPlan, str]:
+    """Return the result of `plan_reservation` for a node, and the source of its NUMA topology.
+
+    That function and `read_reservation_input` describe the arguments and the errors.
+    """
+    inputs, machine_source = read_reservation_input(
+        host,
+        kubelet_version=kubelet_version,
+        kubelet_config=kubelet_config,
+        machine_info=machine_info,
+        checkpoint=checkpoint,
+        needs_checkpoint=bool(requests) and not (reservations or numa_nodes),
+    )
+    if config := inputs.config:  # An upgrade of Talos does not update the installer image.
+        release = read_talos_version(host, config)
+        inputs = evolve(inputs, config=with_source(config, talos_version=release))
+    plan = plan_reservation(
+        inputs,
+        reservations=reservations,
+        numa_nodes=numa_nodes,
+        requests=requests,
+        pod_names=read_pod_names(host),
+    )
+    report = explain_failures(plan.report, config)
+    if config and (start := config.source.next_start):
+        report += report_next_start(without_checked(start, reservations), report)
+    return _place_advice(evolve(plan, report=report), host, inputs, kubelet_config), machine_source
+
+
+def _place_advice(
+    plan: ReservationPlan, host: Host, inputs: ValidationInput, names: Sequence[str]
+) -> ReservationPlan:
+    """Return the plan with the node's own files, flags and commands in its advice."""
+    advice, config = plan.advice, inputs.config
+    if advice is None:
+        return plan
+    distribution = read_distribution(host, config)
+    if plan.rollout:
+        root_dir = config.root_dir if config and names else None
+        access = evolve(
+            read_node_access(host, root_dir),
+            is_draft=is_draft(inputs),
+            edits_copy=includes_copy(names, host),
+            distribution=distribution,
+            talos=TalosNode(read_talos_version(host, config), inputs),
+            shows_flags=config is not None and config.source.shows_flags,
+        )
+        advice = plan_steps(plan.rollout, access)
+    files = ConfigFiles(host, names, config, distribution)
+    return evolve(plan, advice=files.place_advice(question_deletion(advice, config)))

@@ -1,0 +1,463 @@
+"""Read the configuration and version of a kubelet. Every node command does this here."""
+
+from __future__ import annotations
+
+import copy
+import os
+import re
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property, reduce
+from typing import Any, Union
+
+from attrs import evolve
+
+from memqos.adapters.fs.files import files_below, read_input
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.distribution import read_distribution
+from memqos.adapters.node.kubelet.sources import (
+    SourceFinder,
+    find_node_config,
+    find_overrides,
+    may_hide_config_dir,
+    next_sources,
+    parse_file,
+    read_next_start,
+    read_node_files,
+    running_sources,
+)
+from memqos.adapters.node.kubelet.version import read_kubelet_version
+from memqos.adapters.node.memory import read_capacity
+from memqos.advice import MissingInput, MissingInputError
+from memqos.errors import HostIOError, MemqosError, UnreadSettingError
+from memqos.findings import Location, Note
+from memqos.formats.api_fields import FieldValidation
+from memqos.kubelet.config import KubeletConfig, require_settings, with_source
+from memqos.kubelet.distribution_table import EKS, TALOS, first_recognized
+from memqos.kubelet.edits import main_file_fields
+from memqos.kubelet.sources.command_line import for_version
+from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
+from memqos.kubelet.sources.flags import flag_name
+from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay, find_unread
+from memqos.kubelet.sources.overrides import (
+    DROP_IN_SUFFIX,
+    Overrides,
+    is_drop_in,
+    keep_reserved_cpu,
+)
+from memqos.kubelet.sources.talos_patch import TalosPatchError
+from memqos.kubelet.validation import is_rejected
+from memqos.versions import unsupported_config
+
+
+StrPath = Union[str, "os.PathLike[str]"]
+
+_NO_CONFIG = "no kubelet configuration was found, so defaults are assumed for unset fields"
+
+
+class KubeletReader:
+    """The configuration and version of a kubelet. Each is read once, on first use.
+
+    The configuration is that of kubelet's next start, unless the reader comes from `for_audit`.
+
+    Source: ``mergeKubeletConfigurations`` in ``cmd/kubelet/app/server.go``.
+
+    Args:
+        host: The node, or None to read only `files`, which replace only its configuration file.
+            Its flags, drop-ins and distribution defaults still apply, unless the files are
+            configz, are a platform's node pool configuration, or have their own.
+        files: Files or drop-in directories, in the order that kubelet merges them. ``-`` is
+            standard input. See `parse_fragment` for the formats.
+        flags: The fields that additional flags set; see `parse_flags` and `keep_reserved_cpu`.
+        version: The minor version, such as 37 for 1.37. None detects it.
+        validate: How to treat unknown fields.
+        allow_unread: Whether a configuration with an unread setting counts as not found, instead
+            of as an error. Repairs, metrics and unrelated checks must not depend on it.
+    """
+
+    def __init__(
+        self,
+        host: Host | None,
+        files: Iterable[StrPath] = (),
+        *,
+        flags: Mapping[str, Any] | None = None,
+        version: int | None = None,
+        validate: FieldValidation = FieldValidation.WARN,
+        allow_unread: bool = False,
+    ) -> None:
+        self.host = host
+        self.files = tuple(os.fspath(name) for name in files)
+        self.flags = flags or {}
+        self.requested_version = version
+        self.validate = validate
+        self.allow_unread = allow_unread
+        self.is_audit = False
+
+    @property
+    def config(self) -> KubeletConfig | None:
+        """The effective configuration, or None if there are no files and no flags.
+
+        Raises:
+            HostIOError: A file cannot be read, or a directory has no drop-ins.
+            InputError: A file is malformed or in an unsupported format, or a copy of a node lacks
+                kubelet's ``--config-dir``.
+        """
+        return self._for_version(self._audit_config if self.is_audit else self._next_config)
+
+    def _for_version(self, config: KubeletConfig | None) -> KubeletConfig | None:
+        if config is None or not config.source.flag_faults:
+            return config
+        faults = for_version(config.source.flag_faults, self.version, self._detected[0])
+        return with_source(config, flag_faults=tuple(faults))
+
+    @cached_property
+    def _next_config(self) -> KubeletConfig | None:
+        return self._read(next_sources)
+
+    @cached_property
+    def _audit_config(self) -> KubeletConfig | None:
+        """Combine the running flags with the files on disk, unless kubelet rejects that."""
+        if self.host is None or (self._given and self._given[1].shows_defaults):
+            return self._next_config
+        with suppress(MemqosError):  # The file that the process names may be gone.
+            config = self._read(running_sources)
+            if not self._is_rejected(self._for_version(config), self.host):
+                return config
+        with suppress(MemqosError):
+            require_settings(self._next_config, self.version)
+            return self._next_config
+        return self._read(running_sources)
+
+    def _is_rejected(self, config: KubeletConfig | None, host: Host) -> bool:
+        if config is None or config.source.running_gates is None:
+            return False
+        return is_rejected(config, self.version, read_capacity(host))
+
+    def _read(self, find: SourceFinder) -> KubeletConfig | None:
+        if self.host is None:
+            return self.given_config
+        if self._given is None:
+            source, config = find_node_config(self.host, find) or ("", None)
+        else:
+            source, config = self._given[0], _replace_file(self.host, self._given[1], find)
+        is_copy = may_hide_config_dir(self.host)
+        if config and config.missing_config_dir and is_copy and not config.fatal_faults:
+            raise MissingInputError(
+                MissingInput.DROP_INS,
+                f"kubelet's --config-dir {config.missing_config_dir} was not found. "
+                "If it does not exist on the node either, kubelet will not start",
+            )
+        parsed = self._parse(source, config)
+        is_node = self._given is None or read_node_files(self.host)
+        in_main_file = main_file_fields(config, source) if config and is_node else frozenset()
+        return parsed and with_source(
+            parsed,
+            distribution=read_distribution(self.host, parsed),
+            may_hide_reserved_cpu=not parsed.source.shows_flags,
+            main_file_fields=in_main_file,
+        )
+
+    def config_or_gap(self) -> tuple[KubeletConfig | None, Note | None]:
+        """Return `config`, for checks that also work without one.
+
+        Unseen drop-ins can change any field, so the node then counts as having no configuration,
+        and the note says why. That is still an error if it would leave `files` unused.
+        """
+        try:
+            return self.skip_unsupported(self.config)
+        except UnreadSettingError as error:
+            return self.skip_unread(error)
+        except MissingInputError as error:
+            if self.files or error.needs is not MissingInput.DROP_INS:
+                raise
+            return self.given_config, Note.from_error(error)
+
+    def skip_unsupported(
+        self, config: KubeletConfig | None
+    ) -> tuple[KubeletConfig | None, Note | None]:
+        """Return `config`, or a note in its place if kubelet is too old for memqos to read it."""
+        problem = config and unsupported_config(self.version)
+        return (None, Note(problem)) if problem else (config, None)
+
+    def skip_unread(self, error: UnreadSettingError) -> tuple[KubeletConfig | None, Note]:
+        """Like `config_or_gap`, after reading raised `error`. Raise it unless `allow_unread`."""
+        if not self.allow_unread:
+            raise error
+        return self._parse("", None), Note(str(error), MissingInput.KUBELET_CONFIG)
+
+    def with_version(self, version: int | None) -> KubeletReader:
+        """Return a reader that requests `version`, and does not read the configuration again."""
+        reader = copy.copy(self)
+        reader.requested_version = version
+        return reader
+
+    def for_audit(self) -> KubeletReader:
+        """Return a reader that prefers the running flags, because those made the cgroups."""
+        reader = copy.copy(self)
+        reader.is_audit = True
+        return reader
+
+    def with_proposed(self, file: str, version: int | None) -> KubeletReader:
+        """Return a reader in which `file` replaces `files`, or follows them as a Talos patch.
+
+        Raises:
+            InputError: The file is malformed, or is a Talos patch that memqos cannot merge.
+        """
+        reader = KubeletReader(self.host, [file], version=version, validate=self.validate)
+        _, base = self._given or ("", ConfigFragment(is_partial=self.host is None))
+        reader._given = _read_files([file], self.host, follows_talos=base.is_talos)
+        _, patch = reader._given or ("", ConfigFragment())
+        # If both are partial, they are two revisions of one patch.
+        if patch.talos_settings is None or patch.is_pool or base.is_partial:
+            return reader
+        if base.talos_settings is None:  # Generated files do not show which values are defaults.
+            raise TalosPatchError("comes without its machine configuration")
+        merged = apply_overlay(base, patch)
+        merged = evolve(merged, unread=find_unread(merged.unread, base, patch))
+        reader.files = (*self.files, file)
+        reader._given = " and ".join(reader.files), merged
+        return reader
+
+    @property
+    def given_config(self) -> KubeletConfig | None:
+        """The configuration in `files` and `flags` alone, for a kubelet on another machine."""
+        return self._parse(*self._given or ("", None))
+
+    @property
+    def own_config(self) -> KubeletConfig | None:
+        """The node's configuration without `files` and `flags`, or None unless all of it shows."""
+        try:
+            config = (KubeletReader(self.host) if self.files or self.flags else self).config
+            require_settings(config, None)
+        except MemqosError:  # This can be the reason that the user passed files.
+            return None
+        if config is None or config.source.is_partial:
+            return None
+        has_flags = self.flags or (self._given and self._given[1].flags)
+        return None if has_flags and not config.source.shows_flags else config
+
+    @property
+    def given_root_dir(self) -> str | None:
+        """The ``--root-dir`` that `files` specify, if any."""
+        return None if self._given is None else self._given[1].root_dir
+
+    @property
+    def version(self) -> int | None:
+        """The minor version, or None if it is unknown."""
+        return self._detected[0] if self.requested_version is None else self.requested_version
+
+    @property
+    def version_source(self) -> str:
+        """How `version` was determined."""
+        return self._detected[1] if self.requested_version is None else "specified"
+
+    @cached_property
+    def _given(self) -> tuple[str, ConfigFragment] | None:
+        return _read_files(self.files, self.host)
+
+    @cached_property
+    def _detected(self) -> tuple[int | None, str]:
+        detected = None if self.host is None else read_kubelet_version(self.host)
+        return detected or (None, "assumed")
+
+    def _parse(self, source: str, config: ConfigFragment | None) -> KubeletConfig | None:
+        if not self.flags:
+            return None if config is None else config.parse(source, self.validate)
+        # Flags that include the policy are taken as the Memory Manager's complete configuration.
+        is_pool = "memoryManagerPolicy" in self.flags
+        base = config or ConfigFragment(notes=(_NO_CONFIG,), is_partial=True, is_pool=is_pool)
+        flags = keep_reserved_cpu(self.flags, base)
+        return apply_overlay(base, ConfigFragment(flags=flags)).parse(source, self.validate)
+
+
+def _replace_file(host: Host, given: ConfigFragment, find: SourceFinder) -> ConfigFragment:
+    """Apply the node's flags, drop-ins and defaults to a configuration that the user supplied."""
+    if given.shows_defaults:  # configz already includes them, as kubelet runs with them
+        with suppress(MemqosError):
+            if start := read_next_start(host):
+                return evolve(given, next_start=evolve(start, is_whole=False))
+        return given
+    # A platform generates the flags and drop-ins from its node pool configuration, so those on
+    # the node come from the configuration that this one replaces.
+    distribution = first_recognized(given.distribution, read_distribution(host))
+    is_replaced = given.is_pool and distribution.generates_config
+    if is_replaced and distribution != EKS:
+        return given
+    try:
+        overrides = find_overrides(host, find)
+    except MemqosError as error:
+        # With the flags, or with the file of one of several kubelets, the user has chosen.
+        if not given.shows_flags and not isinstance(error, MissingInputError):
+            raise
+        note = f"the node's kubelet flags and drop-ins were not applied: {error}"
+        return evolve(given, notes=(*given.notes, note))
+    is_talos_patch = given.talos_settings is not None and given.is_partial
+    if is_talos_patch and (overrides is not None or read_distribution(host) == TALOS):
+        # The node keeps its other settings, and its files do not show which values are defaults.
+        raise TalosPatchError("comes without its machine configuration")
+    if overrides is None and read_distribution(host).flags_file:  # collect.sh saves no settings.
+        overrides = Overrides(parse_rancher_arguments([]))
+    if overrides is None:
+        return given
+    return overrides.replace_eks_pool(given) if is_replaced else overrides.replace_file(given)
+
+
+def _read_files(
+    paths: Sequence[str], host: Host | None, *, follows_talos: bool = False
+) -> tuple[str, ConfigFragment] | None:
+    """Merge the named files and drop-in directories; see `KubeletReader`.
+
+    Returns:
+        The name of the source to show in messages, and the configuration. None without names.
+    """
+    files = [file for name in paths for file in _files(name)]
+    if not files:
+        return None
+    # kubelet's own rules apply to a file that it loads, even if the user names that file.
+    own_files = {} if host is None else read_node_files(host)
+    parts: list[ConfigFragment] = []
+    referenced: list[str] = []
+    for file in files:
+        is_patch = is_drop_in(file, referenced) or any(part.fields for part in parts)
+        own = own_files.get(os.path.realpath(file))
+        is_talos = follows_talos or any(part.is_talos for part in parts)
+        parts.append(
+            own or parse_file(read_input(file), file, is_drop_in=is_patch, follows_talos=is_talos)
+        )
+        referenced += parts[-1].referenced_files
+    config = reduce(
+        apply_overlay,
+        (
+            evolve(part, is_partial=True) if is_drop_in(file, referenced) else part
+            for file, part in zip(files, parts)
+        ),
+    )
+    base_names = {os.path.basename(os.path.normpath(name)) for name in paths}
+    missing = (
+        file for file in config.referenced_files if os.path.basename(file) not in base_names
+    )
+    return " and ".join(files), evolve(
+        config,
+        unread=find_unread(config.unread, *parts),
+        referenced_files=tuple(missing),
+        fields_by_file=dict(item for part in parts for item in part.fields_by_file.items()),
+        shows_flags=(config.is_talos and config.is_pool)
+        or any(part.flags or part.fields is None or part.shows_defaults for part in parts),
+    )
+
+
+def _files(name: str) -> Iterator[str]:
+    if name == "-" or not os.path.isdir(name):
+        yield name
+        return
+    drop_ins = list(files_below(name, (DROP_IN_SUFFIX,)))
+    if not drop_ins:
+        raise HostIOError(
+            name,
+            f"the directory has no kubelet drop-ins (*{DROP_IN_SUFFIX}). Pass other files by name",
+        )
+    yield from sorted(drop_ins, key=lambda path: path.split("/"))  # as Go's filepath.WalkDir
+
+
+def includes_copy(names: Sequence[str], host: Host) -> bool:
+    """Return whether the node has configuration files, and `names` include any other file."""
+    own_files = read_node_files(host) if names else {}
+    files = (os.path.realpath(file) for name in names for file in _files(name))
+    return bool(own_files) and any(file not in own_files for file in files)
+
+
+def find_edit_target(names: Sequence[str], host: Host) -> tuple[str, ConfigFragment]:
+    """Return the main configuration file among `names`, and the files that set each field.
+
+    Raises:
+        HostIOError: A file cannot be read.
+        InputError: A file is malformed, or is standard input that was already read.
+    """
+    _, config = _read_files(names, host) or ("", ConfigFragment())
+    target = next(iter(config.fields_by_file), [*_files(names[-1])][-1])
+    if config.fields is not None:
+        config = evolve(
+            config, fields_by_file=_replace_file(host, config, next_sources).fields_by_file
+        )
+    return target, config
+
+
+def locate_setting(
+    keys: Iterable[str], texts: Mapping[str, str], flags: Container[str]
+) -> Location | None:
+    """Return the file and line of a setting in kubelet's configuration.
+
+    The `keys` are tried in order, and the first key that is set is used.
+
+    Args:
+        keys: KubeletConfiguration fields or feature gates, most relevant first.
+        texts: The text of each configuration file, by name; see `read_setting_sources`.
+        flags: The fields that kubelet's flags set.
+
+    Returns:
+        The location. If none of the keys is set, this is the first file, without a line number.
+        It is None if there are no files, or if a flag of the running kubelet sets the key.
+    """
+    for key in keys:
+        # Flags override fields, and later files override earlier ones.
+        flag = find_last_flag(key, texts)
+        if flag is None and key in flags:
+            return None
+        if location := flag or find_last_key(key, texts):
+            return Location(*location)
+    return next(map(Location, texts), None)
+
+
+def read_setting_sources(
+    names: Sequence[str], host: Host
+) -> tuple[dict[str, str], Mapping[str, Any]]:
+    """Return the text of each configuration file, and the fields set by kubelet's flags."""
+    if names:
+        return read_config_texts(names), {}
+    source, config = find_node_config(host) or ("", ConfigFragment())
+    paths = list(config.node_files)
+    if source.startswith(root := host.display("")):
+        paths.append(source.removeprefix(root))
+    return {host.display(path): host.find_text(path) for path in paths}, config.flags
+
+
+def find_last_flag(field: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
+    """Find the kubelet flag that corresponds to the configuration field `field`.
+
+    Return the file and line of the flag's last occurrence, or None if the flag is not found.
+
+    `texts` holds the text of each file, keyed by file name.
+    """
+    flag = flag_name(field)
+    if flag is None:
+        return None
+    # The bare name is not enough: system-reserved is also a value of enforceNodeAllocatable.
+    return _find_last(rf"""(?:--|name: ["']?){flag}(?![\w-])|\b{flag}["']? ?[:=]""", texts)
+
+
+def find_last_key(key: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
+    """Return the file and line where `key` is last set, or None if it is never set.
+
+    `texts` holds the text of each configuration file, keyed by file name.
+    """
+    return _find_last(rf"""\b{re.escape(key)}["']?[:= ]""", texts)
+
+
+def _find_last(pattern: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
+    search = re.compile(pattern).search
+    locations = [
+        (name, number)
+        for name, text in texts.items()
+        for number, line in enumerate(text.split("\n"), start=1)
+        if search(line.partition("#")[0])
+    ]
+    return locations[-1] if locations else None
+
+
+def read_config_texts(names: Iterable[str]) -> dict[str, str]:
+    """Return the text of each configuration file and drop-in, in merge order.
+
+    Pipes are skipped, because they cannot be read a second time.
+    """
+    files = (file for name in names for file in _files(name) if os.path.isfile(file))
+    return {file: read_input(file).decode("utf-8", "replace") for file in files}

@@ -1,0 +1,622 @@
+"""Discover the configuration file, drop-ins and flags of a node's kubelet."""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import Any, NamedTuple, Optional
+
+from attrs import evolve
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.kubelet.flags import (
+    K0S_UNITS,
+    MICROK8S_FLAG_FILE,
+    RANCHER_UNITS,
+    display_unit,
+    find_rancher_config,
+    find_rancher_file_to_edit,
+    has_whole_unit,
+    rancher_config,
+    rancher_flags,
+    read_command_line,
+    read_flag_files,
+    read_installation,
+    read_k0s_flags,
+    read_kubeadm_flags,
+    read_kubeadm_settings,
+    read_process,
+    read_rancher_file_arguments,
+    read_rancher_file_settings,
+    read_rancher_unit_arguments,
+    read_unit_flags,
+    read_unit_programs,
+    read_unit_settings,
+    unit_arguments,
+)
+from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.findings import Location
+from memqos.formats.documents import parse_documents
+from memqos.kubelet.distribution_table import DISTRIBUTIONS, K3S, RKE2
+from memqos.kubelet.faults import DecodeFault, NextStart, decode_faults
+from memqos.kubelet.process import Process
+from memqos.kubelet.sources.command_line import (
+    CommandLine,
+    check_flags,
+    decode_next_start,
+    locate_flags,
+)
+from memqos.kubelet.sources.flags import (
+    Flags,
+    file_has_settings,
+    has_flag,
+    list_flags,
+    parse_flag,
+    parse_flags,
+)
+from memqos.kubelet.sources.fragment import NO_FILE_DEFAULTS, ConfigFragment, find_unread
+from memqos.kubelet.sources.loader import check_passed_types, parse_fragment
+from memqos.kubelet.sources.next_start import (
+    RANCHER_DIRECTORY,
+    RKE2_CONFIG_DIR,
+    Installation,
+    compare,
+    find_launcher,
+    recheck,
+    unit_name,
+)
+from memqos.kubelet.sources.node_file import mentions_header, parse_node_file
+from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, decode_overrides
+from memqos.kubelet.sources.unread import NamedSetting
+
+
+#: The default configuration file and drop-in directory of each distribution.
+KUBELET_CONFIGS = (
+    ("var/lib/kubelet/config.yaml", ""),  # kubeadm
+    ("etc/kubernetes/kubelet/config.json", "etc/kubernetes/kubelet/config.json.d"),  # EKS
+    ("etc/kubernetes/kubelet/kubelet-config.json", ""),  # EKS with Amazon Linux 2
+    ("etc/kubernetes/kubelet.conf", ""),  # OpenShift
+    ("etc/kubernetes/kubelet.yaml", ""),  # Talos
+    (RKE2.flags_file, f"{RKE2.flags_file}.d"),
+    (K3S.flags_file, f"{K3S.flags_file}.d"),
+    (MICROK8S_FLAG_FILE, ""),
+    ("run/k0s/kubelet/config.yaml", ""),
+    ("var/lib/k0s/kubelet-config.yaml", ""),  # older k0s
+)
+_RANCHER_DROP_INS = "var/lib/rancher/{}/" + RANCHER_DIRECTORY
+#: At each start, k3s and RKE2 copy the paths in these flags to their drop-in directory.
+_RANCHER_COPIES = {"config": "10-cli-config.conf", "config-dir": "20-cli-config-dir"}
+#: The file in which a snapshot records the `Overrides` that its configuration includes.
+OVERRIDES_RECORD = "memqos/kubelet-overrides.json"
+#: The file in which a snapshot records why kubelet cannot decode its files, if it cannot.
+FAULTS_RECORD = "memqos/kubelet-faults.json"
+#: The file in which a snapshot records the `NextStart` of a running kubelet.
+NEXT_START_RECORD = "memqos/kubelet-edited-flags.json"
+#: A snapshot has this empty file if the node itself lacks ``--config-dir``, not only a copy of it.
+NO_CONFIG_DIR_RECORD = "memqos/kubelet-config-dir-missing"
+#: Where a snapshot repeats its configuration and records for the running flags, if they differ.
+RUNNING_PREFIX = "memqos/running/"
+
+
+class _Sources(NamedTuple):
+    """Where the kubelet of a node takes its configuration from.
+
+    Attributes:
+        name: The source to show in messages.
+        file: The path of the configuration file, or None if kubelet runs without one.
+        overrides: What kubelet merges with that file.
+        found_at: See `SourceFacts`.
+        lacks_file: Whether kubelet has a configuration file that was not found.
+        is_merged: Whether the file already includes the drop-ins, as in a snapshot.
+        is_rancher: Whether k3s or RKE2 generates the flags and drop-ins.
+        file_faults: The faults that a snapshot recorded for the original of `file`.
+    """
+
+    name: str
+    file: str | None
+    overrides: Overrides
+    found_at: str | None = None
+    lacks_file: bool = False
+    is_merged: bool = False
+    is_rancher: bool = False
+    file_faults: tuple[DecodeFault, ...] = ()
+
+    def with_command(self, **changes: Any) -> _Sources:
+        """Change attributes of `Overrides.command`."""
+        command = evolve(self.overrides.command, **changes)
+        return self._replace(overrides=self.overrides._replace(command=command))
+
+    def with_unread(self, *named: NamedSetting) -> _Sources:
+        """Record the settings that a unit or a distribution's file names, but the flags lack."""
+        command = self.overrides.command
+        return self.with_command(unread=(*command.unread, *find_unread(named, command)))
+
+    def with_running_gates(self, flags: Flags) -> _Sources:
+        """Record the feature gates among the flags of the running kubelet, or of k3s."""
+        values = (list_flags(flags.get("kubelet-arg")) or flags).get("feature-gates", ())
+        gates = parse_flag("feature-gates", values).get("featureGates", {})
+        return self.with_command(running_gates=gates)
+
+
+#: `next_sources` or `running_sources`.
+SourceFinder = Callable[[Host], Optional[_Sources]]
+
+
+def next_sources(host: Host) -> _Sources | None:
+    """Find the sources of kubelet's next start. The errors are those of `find_node_config`."""
+    if host.root != "/" and host.exists(OVERRIDES_RECORD):
+        saved = _snapshot_sources(host)
+        # A snapshot of 0.7.0 has the running flags, and a record only if they were edited.
+        default = None if saved.overrides.command.running_gates is None else NextStart()
+        return saved.with_command(next_start=read_next_start(host) or default)
+    process, flags = read_process(host)
+    installation, start = _compare_process(host, process, flags)
+    if process is None or installation is None or start is None:
+        sources = _process_sources(host, flags) if flags else _stopped_sources(host)
+        return sources and sources.with_command(next_start=start)
+    if installation.launcher == "k3s" or (installation.launcher == "rke2" and start.is_whole):
+        sources = _next_rancher_sources(host, process, flags, installation, start)
+    elif start.is_whole:
+        words = list(filter(None, process.argv[1:]))
+        line = installation.command._replace(running=flags, running_words=words)
+        sources = _command_sources(host, line)
+    else:
+        sources = _process_sources(host, flags, installation.command.flags)
+    if sources is None:
+        return None
+    executable = host.link_target(f"proc/{process.pid}/exe")
+    faults = tuple(
+        recheck(fault, installation.command.flags, executable)
+        for fault in sources.overrides.command.flag_faults
+    )
+    return sources.with_running_gates(flags).with_command(next_start=start, flag_faults=faults)
+
+
+def running_sources(host: Host) -> _Sources | None:
+    """Like `next_sources`, but with the flags of the running kubelet, if it shows them."""
+    if host.root != "/" and host.exists(RUNNING_PREFIX + OVERRIDES_RECORD):
+        return _snapshot_sources(host, RUNNING_PREFIX)
+    _, flags = read_process(host)
+    return _process_sources(host, flags) if flags else next_sources(host)
+
+
+def read_next_start(host: Host) -> NextStart | None:
+    """Compare a running kubelet with its files. Return None if there is nothing to compare."""
+    if host.root == "/" or not host.exists(NEXT_START_RECORD):
+        return _compare_process(host, *read_process(host))[1]
+    source = host.display(NEXT_START_RECORD)
+    documents = parse_documents(host.read(NEXT_START_RECORD), source)
+    try:
+        return decode_next_start(documents[0].data if documents else None)
+    except InputError as error:
+        raise error.locate(source=source) from None
+
+
+def _compare_process(
+    host: Host, process: Process | None, flags: Flags
+) -> tuple[Installation | None, NextStart | None]:
+    # MicroK8s and MicroShift show no flags, and are read as if they were stopped.
+    if process is None or not (flags or find_launcher(process.argv[0], flags) == "k3s"):
+        return None, None
+    try:
+        installation = read_installation(host, process, flags)
+        return installation, compare(installation)
+    except HostIOError as error:  # A healthy node can keep its files private, or repeat a key.
+        return None, NextStart(unread_file=error.path)
+    except InputError as error:
+        return None, NextStart(unread_file=error.source or "")
+
+
+def find_node_config(
+    host: Host, find: SourceFinder = next_sources
+) -> tuple[str, ConfigFragment] | None:
+    """Find kubelet's configuration on a node, and merge its sources.
+
+    Returns:
+        The name of the source to show in messages, and the configuration. None if no
+        configuration is found.
+
+    Raises:
+        HostIOError: A file cannot be read.
+        InputError: A file is malformed, or running kubelets disagree.
+    """
+    sources = find(host)
+    if sources is None or sources.lacks_file:
+        return None
+    command = sources.overrides.command
+    overrides = Overrides(command) if sources.is_merged else sources.overrides
+    config = overrides.merge(_read_main_file(host, sources))
+    if config.fields is None and not config.referenced_files and not config.defaults:
+        config = evolve(config, defaults=NO_FILE_DEFAULTS)
+    if sources.is_rancher and config.fields is not None:
+        # Advice must edit the arguments, because they override the files.
+        document = config.document()
+        config = evolve(
+            command,
+            node_files=config.node_files,
+            flags={name: document[name] for name in command.flags},
+            defaults=document,
+            unread=config.unread,
+            faults=config.faults,
+            notes=config.notes,
+        )
+    # The node has no other source.
+    return sources.name, evolve(config, found_at=sources.found_at, is_partial=False, is_pool=False)
+
+
+def find_overrides(host: Host, find: SourceFinder) -> Overrides | None:
+    """Find the flags, drop-ins and defaults of a node's kubelet, without reading its file.
+
+    The errors are those of `find_node_config`.
+    """
+    sources = find(host)
+    return None if sources is None else sources.overrides
+
+
+def read_node_files(host: Host) -> dict[str, ConfigFragment]:
+    """Return the files that the node's kubelet loads, by their real paths on this machine.
+
+    The result is empty if they cannot be read, because the user may pass others in their place.
+    """
+    parts = []
+    with suppress(MemqosError):
+        if sources := next_sources(host):
+            parts = [_read_main_file(host, sources), *(sources.overrides.drop_ins or ())]
+    return {
+        os.path.realpath(host.display(path)): part
+        for part in filter(None, parts)
+        for path in part.node_files
+    }
+
+
+def _read_main_file(host: Host, sources: _Sources) -> ConfigFragment | None:
+    if sources.file is None:
+        return None
+    _require_saved(host, sources.file)
+    if sources.found_at == sources.file and not mentions_header(data := host.read(sources.file)):
+        # Another distribution can use the same path for a kubeconfig or a file of flags.
+        file = parse_file(data, host.display(sources.file))
+        return evolve(file, node_files=(sources.file,), unread=())
+    is_guessed = not sources.overrides.command.shows_flags
+    # k3s and RKE2 copy the file to their drop-ins.
+    file = _read_file(host, sources.file, is_drop_in=sources.is_rancher, is_guessed=is_guessed)
+    return evolve(file, faults=(*sources.file_faults, *file.faults))
+
+
+def _require_saved(host: Host, file: str) -> None:
+    """Raise HostIOError if a snapshot has a directory in place of a configuration file."""
+    if file != KUBELET_CONFIGS[0][0] or not host.is_snapshot():
+        return
+    try:
+        host.read(file)
+    except HostIOError as error:
+        if error.errno != errno.EISDIR:
+            raise
+        message = (
+            "the kubelet configuration is not in this snapshot, because memqos could not read or "
+            "parse it; to see why, run memqos on the node"
+        )
+        raise HostIOError(error.path, message, error.errno) from None
+
+
+def _snapshot_sources(host: Host, prefix: str = "") -> _Sources:
+    paths = (KUBELET_CONFIGS[0][0], OVERRIDES_RECORD, FAULTS_RECORD)
+    file, record, faults = (prefix + path for path in paths)
+    overrides = decode_overrides(host.read(record), host.display(record))
+    sources = _Sources(
+        host.display(file), file, overrides, lacks_file=not host.has_file(file), is_merged=True
+    )
+    if not host.exists(faults):
+        return sources
+    main, drop_ins = decode_faults(host.read(faults), host.display(faults))
+    return sources.with_command(faults=drop_ins)._replace(file_faults=main)
+
+
+def _stopped_sources(host: Host) -> _Sources | None:
+    """Search the systemd units, and then the default paths."""
+    distribution, unit, arguments = read_rancher_unit_arguments(host)
+    if arguments:
+        file = find_rancher_config(host, distribution)
+        sources = _rancher_command_sources(host, distribution, file, arguments, unit)
+        return sources.with_unread(*read_unit_settings(host, RANCHER_UNITS))
+    flags = read_unit_flags(host, "kubelet")
+    has_file = "config" in flags and host.exists(flags["config"][-1].lstrip("/"))
+    if has_file or ("config" not in flags and "memory-manager-policy" in flags):
+        sources = _command_sources(host, read_command_line(host, flags))
+    elif "config" not in flags and host.has_file(KUBELET_CONFIGS[0][0]) and has_whole_unit(host):
+        note = (
+            f"kubelet's unit has no --config, so kubelet does not read /{KUBELET_CONFIGS[0][0]}. "
+            "If that is a mistake, restore the flag instead of applying any other fix"
+        )
+        command = read_command_line(host, flags)
+        sources = _command_sources(host, command).with_command(notes=(note,))
+    else:
+        return _guess_sources(host, flags)
+    return sources.with_unread(*_kubelet_unit_settings(host))
+
+
+def _kubelet_unit_settings(host: Host) -> list[NamedSetting]:
+    """Return the settings that kubelet's unit names. Without a unit, kubeadm's is assumed."""
+    named = list(read_unit_settings(host, ["kubelet"]))
+    has_unit = has_flag(read_unit_flags(host, "kubelet"))
+    return named if has_unit else [*named, *read_kubeadm_settings(host)]
+
+
+def _process_sources(host: Host, flags: Flags, next_flags: Flags | None = None) -> _Sources:
+    """Return the sources of the running flags. RKE2 will copy the files that `next_flags` name."""
+    if given := flags.get("kubelet-arg"):
+        file = find_rancher_config(host, "k3s")
+        running = list_flags([*read_rancher_file_arguments(host, file), *given])
+        sources = _rancher_command_sources(host, "k3s", file, given, "k3s", running=running)
+    elif flags.get("config-dir") == [RKE2_CONFIG_DIR]:
+        # RKE2 regenerates these flags and files, so advice must point to its own configuration.
+        name = find_rancher_file_to_edit(host, find_rancher_config(host, "rke2"))
+        originals = {
+            flag: paths
+            for flag, paths in (next_flags or {}).items()
+            if flag in _RANCHER_COPIES and host.exists(paths[-1].lstrip("/"))
+        }
+        arguments = _as_arguments({**flags, **originals})
+        sources = _rancher_sources(host, "rke2", arguments, name, running=flags)
+    else:
+        texts = read_flag_files(host, ["kubelet"])
+        sources = _command_sources(host, CommandLine(flags, texts, running=flags))
+    return sources.with_running_gates(flags)
+
+
+def _next_rancher_sources(
+    host: Host, process: Process, flags: Flags, installation: Installation, start: NextStart
+) -> _Sources | None:
+    """Return the sources in the files of a running k3s or RKE2."""
+    launcher, unit = installation.launcher, installation.unit
+    file = rancher_config(launcher, [unit])
+    service = unit_name(process.cgroup) or launcher
+    if flags and not start.is_whole:
+        given, name = flags["kubelet-arg"], launcher
+    elif unit:
+        given, name = unit_arguments(unit), display_unit(host, service)
+    else:  # With --kubelet-cgroups, k3s leaves the cgroup of its unit.
+        owner, name, given = read_rancher_unit_arguments(host)
+        file = find_rancher_config(host, launcher)
+        if owner != launcher:
+            return _installed_rancher_sources(host, launcher, file)
+    running = list_flags(flags.get("kubelet-arg")) or flags
+    sources = _rancher_command_sources(host, launcher, file, given, name, running=running)
+    if launcher == "rke2":  # Its process shows that no other key of the file reaches kubelet.
+        return sources.with_command(unread=())
+    return sources if flags else sources.with_unread(*read_unit_settings(host, [service]))
+
+
+def _guess_sources(host: Host, unit_flags: Flags) -> _Sources | None:
+    """Search the default paths. A container or a partial copy does not show the whole unit."""
+    kubeadm_file = KUBELET_CONFIGS[0][0]
+    has_unit = has_flag(unit_flags)
+    flags = unit_flags if has_unit else read_kubeadm_flags(host)
+    if has_flag(flags) and host.has_file(kubeadm_file):
+        flags = {"config": [kubeadm_file], **flags}
+        sources = _command_sources(host, read_command_line(host, flags), shows_flags=has_unit)
+        return sources.with_unread(*_kubelet_unit_settings(host))
+    if default_sources := _default_sources(host):
+        return default_sources
+    if not has_flag(flags):
+        return None
+    sources = _command_sources(host, read_command_line(host, flags), shows_flags=has_unit)
+    sources = sources._replace(lacks_file="config" in flags or not has_unit)
+    return sources.with_unread(*_kubelet_unit_settings(host))
+
+
+def _default_sources(host: Host) -> _Sources | None:
+    """Return the first configuration that exists in a distribution's default location."""
+    for file, directory in KUBELET_CONFIGS:
+        if file.startswith("etc/rancher/"):
+            distribution = file.split("/")[2]
+            path = find_rancher_config(host, distribution)
+            sources = _installed_rancher_sources(host, distribution, path)
+        else:
+            path = file
+            sources = _file_sources(host, file, directory) if host.has_file(file) else None
+        if sources is not None:
+            if not host.has_file(path) and host.exists(f"{path}.d"):
+                path += ".d"
+            return sources._replace(found_at=None if path == KUBELET_CONFIGS[0][0] else path)
+    return None
+
+
+def _file_sources(host: Host, file: str, directory: str) -> _Sources:
+    if file == MICROK8S_FLAG_FILE:
+        command = parse_file(host.read(file), host.display(file))
+        command = evolve(command, node_files=(file,), shows_flags=True)
+        return _Sources(host.display(file), None, Overrides(command))
+    command = _k0s_arguments(host) if "k0s" in file else ConfigFragment()
+    drop_ins = [_read_file(host, path) for path in _list_drop_ins(host, directory)]
+    named = read_unit_settings(host, K0S_UNITS) if "k0s" in file else _kubelet_unit_settings(host)
+    sources = _Sources(host.display(file), file, Overrides(command, drop_ins or None))
+    return sources.with_unread(*named)
+
+
+def _command_sources(host: Host, line: CommandLine, *, shows_flags: bool = True) -> _Sources:
+    """Return the sources that a kubelet command line specifies."""
+    flags, faults = check_flags(line)
+    file = flags["config"][-1].lstrip("/") if "config" in flags else None
+    directory = flags.get("config-dir", [""])[-1]
+    paths = _list_drop_ins(host, directory.lstrip("/"))
+    command = ConfigFragment(
+        flags=parse_flags(flags),
+        flag_locations=locate_flags(flags, line.texts),
+        flag_faults=faults,
+        shows_flags=shows_flags,
+        missing_config_dir=_missing_directory(host, directory),
+    )
+    drop_ins = [_read_file(host, path) for path in paths] if directory else None
+    last = paths[-1] if paths else file  # the last file wins
+    name = "kubelet's command line" if last is None else host.display(last)
+    return _Sources(name, file, Overrides(command, drop_ins))
+
+
+def _missing_directory(host: Host, directory: str) -> str | None:
+    """Return the value of ``--config-dir`` if kubelet cannot find it, and so exits.
+
+    Source: ``mergeKubeletConfigurations`` returns the error of ``filepath.WalkDir``.
+    """
+    if not directory or directory.rstrip("/").endswith(RANCHER_DIRECTORY):
+        return None
+    return None if host.has_file(directory.lstrip("/")) else directory
+
+
+def may_hide_config_dir(host: Host) -> bool:
+    """Return whether the node can have a ``--config-dir`` that is not below the root."""
+    return host.root != "/" and not host.exists(NO_CONFIG_DIR_RECORD)
+
+
+def _k0s_arguments(host: Host) -> ConfigFragment:
+    """Return the extra flags that k0s passes to kubelet."""
+    flags = read_k0s_flags(host)
+    if "kubelet-extra-args" not in flags or not has_flag(flags):
+        return ConfigFragment(shows_flags=bool(flags))
+    texts = read_flag_files(host, K0S_UNITS)
+    flags, faults = check_flags(CommandLine(flags, texts))
+    command = ConfigFragment(flags=parse_flags(flags), flag_faults=faults, shows_flags=True)
+    return evolve(command, flag_locations=locate_flags(flags, texts))
+
+
+def _rancher_command_sources(
+    host: Host,
+    distribution: str,
+    file: str,
+    given: list[str],
+    name: str,
+    *,
+    running: Flags | None = None,
+) -> _Sources:
+    """Like `_rancher_sources`, for a command line that adds to the configuration file."""
+    in_file = read_rancher_file_arguments(host, file)
+    if not given or file_has_settings(list_flags(in_file), list_flags(given)):
+        name = find_rancher_file_to_edit(host, file)
+    sources = _rancher_sources(host, distribution, [*in_file, *given], name, running=running)
+    return sources.with_unread(*read_rancher_file_settings(host, file))
+
+
+def _rancher_sources(
+    host: Host,
+    distribution: str,
+    arguments: Iterable[str],
+    name: str,
+    *,
+    shows_flags: bool = True,
+    running: Flags | None = None,
+) -> _Sources:
+    """Return the file, drop-ins and arguments that k3s or RKE2 passes to kubelet."""
+    flags = rancher_flags(distribution, arguments)
+    texts = read_flag_files(host, RANCHER_UNITS, find_rancher_config(host, distribution))
+    flags, faults = check_flags(CommandLine(flags, texts, running=running or {}))
+    other_flags = {flag: flags[flag] for flag in flags if flag not in _RANCHER_COPIES}
+    document = {"kubelet-arg": _as_arguments(other_flags)}
+    command = evolve(
+        parse_fragment(json.dumps(document).encode(), name),
+        unread=(),
+        distribution=DISTRIBUTIONS[distribution],
+        is_pool=False,
+        flag_faults=faults,
+        flag_locations=locate_flags(flags, texts),
+        shows_flags=shows_flags,
+        missing_config_dir=_missing_directory(host, flags.get("config-dir", [""])[-1]),
+    )
+    paths = _rancher_files(host, distribution, flags)
+    position = _RANCHER_COPIES["config"]
+    file = paths.pop(position, None)
+    parts = {entry: _read_file(host, path) for entry, path in paths.items()}
+    defaults = f"00-{distribution}-defaults.conf"
+    if defaults in parts:  # k3s and RKE2 write this file again before they start kubelet.
+        parts[defaults] = evolve(parts[defaults], faults=())
+    earlier = [part for entry, part in parts.items() if entry < position]
+    later = [part for entry, part in parts.items() if entry > position]
+    return _Sources(name, file, Overrides(command, later or None, earlier), is_rancher=True)
+
+
+def _as_arguments(flags: Mapping[str, list[str]]) -> list[str]:
+    return [f"{name}={value}" for name, values in flags.items() for value in values]
+
+
+def _rancher_files(host: Host, distribution: str, flags: Flags) -> dict[str, str]:
+    """List the drop-ins that kubelet will read when k3s or RKE2 next starts, in merge order.
+
+    At each start, k3s and RKE2 copy the files from ``--config`` and ``--config-dir`` into their
+    own drop-in directory. Those copies may be outdated, so each name in that directory is mapped
+    to the path of the original file.
+
+    Source: extractConfigArgs in pkg/daemons/agent/agent.go of k3s.
+    """
+    directory = _RANCHER_DROP_INS.format(distribution)
+    paths = {path.removeprefix(f"{directory}/"): path for path in _list_drop_ins(host, directory)}
+    for flag, copy_name in _RANCHER_COPIES.items():
+        source = flags.get(flag, [""])[-1].strip("/")
+        if not source or source.startswith(directory):
+            continue
+        for path in [source] if flag == "config" else _list_drop_ins(host, source):
+            paths[f"{copy_name}{path.removeprefix(source)}"] = path
+    return {name: paths[name] for name in sorted(paths, key=lambda name: name.split("/"))}
+
+
+def _installed_rancher_sources(host: Host, distribution: str, file: str) -> _Sources | None:
+    """Return the sources in the files of k3s or RKE2, or None if it is not installed."""
+    arguments = read_rancher_file_arguments(host, file)
+    drop_ins = _RANCHER_DROP_INS.format(distribution)
+    if not (arguments or host.has_file(file) or host.exists(drop_ins)):
+        return None
+    has_unit = any(read_unit_programs(host, RANCHER_UNITS))
+    name = find_rancher_file_to_edit(host, file)
+    sources = _rancher_sources(host, distribution, arguments, name, shows_flags=has_unit)
+    return sources.with_unread(
+        *read_rancher_file_settings(host, file), *read_unit_settings(host, RANCHER_UNITS)
+    )
+
+
+def _list_drop_ins(host: Host, directory: str) -> list[str]:
+    """Return the drop-ins in a directory, in kubelet's order."""
+    paths = []
+    pending = [directory] if directory else []
+    while pending:  # depth-first and by name, as Go's filepath.WalkDir
+        path = pending.pop()
+        is_link = path != directory and host.is_link(path)
+        names = None if is_link else _list_if_directory(host, path)
+        if names is not None:
+            pending += [f"{path}/{name}" for name in reversed(names)]
+        elif path.endswith(DROP_IN_SUFFIX):
+            paths.append(path)
+    return paths
+
+
+def _list_if_directory(host: Host, path: str) -> list[str] | None:
+    try:
+        return host.list(path)
+    except HostIOError as error:
+        if error.errno not in (errno.ENOENT, errno.ENOTDIR):
+            raise
+        return None
+
+
+def _read_file(
+    host: Host, path: str, *, is_drop_in: bool = True, is_guessed: bool = False
+) -> ConfigFragment:
+    name = host.display(path)
+    config = parse_node_file(host.read(path), name, is_drop_in=is_drop_in, is_guessed=is_guessed)
+    return evolve(_record_fields(config, name), node_files=(path,))
+
+
+def parse_file(
+    data: bytes, name: str, *, is_drop_in: bool = False, follows_talos: bool = False
+) -> ConfigFragment:
+    """Parse a file in any supported format, and record which fields it sets."""
+    config = parse_fragment(data, name, is_drop_in=is_drop_in, follows_talos=follows_talos)
+    config = evolve(config, flag_locations=dict.fromkeys(config.flags, Location(name)))
+    return _record_fields(check_passed_types(config, name, is_drop_in=is_drop_in), name)
+
+
+def _record_fields(config: ConfigFragment, name: str) -> ConfigFragment:
+    if not config.fields and not config.fields_setting:
+        return config
+    place = f"{config.fields_setting} of {name}" if config.fields_setting else name
+    return evolve(config, fields_by_file={place: frozenset(config.fields or ())})

@@ -1,0 +1,100 @@
+"""Decide what the files that were read from a node can show, and what must be assumed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from attrs import evolve, frozen
+
+from memqos.advice import MissingInput
+from memqos.errors import InputError
+from memqos.findings import Note
+from memqos.memory_manager.policy.config import recorded_machine
+from memqos.memory_manager.startup.memory_loss import memory_loss_warnings
+from memqos.memory_manager.startup.prediction import choose_version, require_matching_machine
+from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
+
+
+_LOCAL_MACHINE = Note(
+    "the checkpoint is compared with this machine's memory, "
+    "but the file may come from a different node",
+    MissingInput.MATCHING_MACHINE,
+)
+
+
+@frozen(kw_only=True)
+class NodeReading:
+    """What was read for the validation of a checkpoint.
+
+    Attributes:
+        inputs: The checkpoint, the configuration and the machine, as they were found.
+        name: The name of the checkpoint's file, if the user passed one.
+        is_other_root: Whether the files are in a snapshot or a directory, rather than in ``/``.
+        is_collected: Whether they come from a tool that tries to record kubelet's version.
+        uses_local_machine: Whether a checkpoint from outside kubelet's default directory is
+            compared with the machine that runs memqos.
+        has_run_kubelet: Whether that machine has a root directory of kubelet.
+        backups: The contents of earlier checkpoints, oldest first.
+        checkpoint_notes: Problems with the checkpoint's file.
+        machine_notes: Problems with the NUMA topology.
+        image_note: Why the size of the kernel image is unknown or doubtful.
+    """
+
+    inputs: ValidationInput
+    name: str | None = None
+    is_other_root: bool = False
+    is_collected: bool = False
+    uses_local_machine: bool = False
+    has_run_kubelet: bool = True
+    backups: Sequence[bytes] = ()
+    checkpoint_notes: tuple[Note, ...] = ()
+    machine_notes: tuple[Note, ...] = ()
+    image_note: Note | None = None
+
+
+def assess(reading: NodeReading) -> tuple[ValidationInput, tuple[Note, ...]]:
+    """Return the inputs with their assumptions, and the notes that matter for their result.
+
+    Raises:
+        OtherMachineError: The checkpoint does not match a machine that has never run kubelet.
+        MissingInputError: That comparison depends on fields that the configuration omits.
+    """
+    missing = tuple(_missing_inputs(reading))
+    inputs = choose_version(with_coverage(reading.inputs, missing_inputs=missing))
+    if reading.uses_local_machine and not reading.has_run_kubelet:
+        try:
+            require_matching_machine(inputs)
+        except InputError as error:
+            raise error.locate(source=reading.name) from None
+    return inputs, tuple(_notes(reading, inputs))
+
+
+def assess_reservation(inputs: ValidationInput) -> ValidationInput:
+    """Return the inputs of `plan_reservation`. An unknown machine is taken from the checkpoint."""
+    inputs = choose_version(inputs)
+    if inputs.coverage.machine_known or not inputs.resolved.stored_state:
+        return inputs
+    return evolve(inputs, machine=recorded_machine(inputs.resolved.stored_state))
+
+
+def _missing_inputs(reading: NodeReading) -> Iterator[MissingInput]:
+    """Yield the inputs that are missing from a snapshot, such as one from collect.sh."""
+    if not reading.is_other_root:
+        return
+    lacks_config = reading.inputs.config is None
+    if lacks_config:
+        yield MissingInput.KUBELET_CONFIG
+    if reading.inputs.kubelet_version is None and (lacks_config or reading.is_collected):
+        yield MissingInput.KUBELET_VERSION
+
+
+def _notes(reading: NodeReading, inputs: ValidationInput) -> Iterator[Note]:
+    has_machine = inputs.coverage.machine_known
+    if has_machine:
+        yield from reading.checkpoint_notes
+    yield from reading.machine_notes
+    yield from map(Note, memory_loss_warnings(inputs, reading.backups))
+    if reading.uses_local_machine:
+        yield _LOCAL_MACHINE
+    if reading.image_note and has_machine and inputs.resolved.settings.policy_name == "Static":
+        yield reading.image_note

@@ -1,0 +1,71 @@
+"""Separate the configuration errors that cannot change an updated checkpoint from the others."""
+
+from __future__ import annotations
+
+from itertools import groupby
+from typing import NamedTuple
+
+from memqos.findings import Finding
+from memqos.kubelet.config import KubeletConfig, with_source
+from memqos.kubelet.edits import edited_fields
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, effective_gates, resolve_gates
+from memqos.kubelet.validation import validate_config
+from memqos.kubelet.validation.rejections import VALIDATION_STAGES
+from memqos.memory_manager.policy.config import POD_LEVEL_GATE
+from memqos.memory_manager.state import MEMORY
+from memqos.quantity import is_hugepages
+
+
+class Correction(NamedTuple):
+    """A corrected configuration, and the errors of the original that it no longer has."""
+
+    config: KubeletConfig
+    errors: tuple[Finding, ...] = ()
+
+
+def correct_unrelated(config: KubeletConfig, minor_version: int, *, kep_6232: bool) -> Correction:
+    """Apply the fix of each error, unless it changes a setting that the checkpoint depends on.
+
+    The arguments are those of `validate_config`.
+    """
+
+    def errors_of(candidate: KubeletConfig) -> tuple[Finding, ...]:
+        return validate_config(candidate, minor_version, kep_6232=kep_6232).findings
+
+    original = errors_of(config)
+    if not original:
+        return Correction(config)
+    faults = (fault for fault in config.source.flag_faults if fault.affects_checkpoint)
+    config = with_source(config, flag_faults=tuple(faults))
+    settings = _checkpoint_settings(config, minor_version)
+    for _ in range(VALIDATION_STAGES):
+        # All rejected feature gates have the same fix.
+        for fields, _errors in groupby(
+            errors_of(config), lambda error: edited_fields(error.advice)
+        ):
+            corrected = config.with_fields(fields)
+            if _checkpoint_settings(corrected, minor_version) == settings:
+                config = corrected
+    remaining = errors_of(config)
+    return Correction(config, tuple(error for error in original if error not in remaining))
+
+
+def _checkpoint_settings(config: KubeletConfig, minor_version: int) -> tuple[object, ...]:
+    """Return the settings with which the Memory Manager calculates or compares its state."""
+    configured = effective_gates(config, minor_version)
+    enabled = resolve_gates(configured, minor_version).on
+    gates = [
+        configured.get(name, name in enabled) for name in (POD_LEVEL_GATE, DRIFT_TOLERANCE_GATE)
+    ]
+    reservations = [
+        {name: size for name, size in reserved.items() if name == MEMORY or is_hugepages(name)}
+        for reserved in (config.system_reserved, config.kube_reserved)
+    ]
+    return (
+        config.memory_manager_policy,
+        config.memory_manager_policy_options,
+        config.reserved_memory,
+        config.memory_available,
+        reservations,
+        gates,
+    )

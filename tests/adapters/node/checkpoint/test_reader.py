@@ -1,0 +1,119 @@
+"""Tests for collecting the inputs of checkpoint validation from a node."""
+
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pyfakefs.fake_filesystem import FakeFilesystem
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.checkpoint.access import find_unit
+from memqos.adapters.node.checkpoint.reader import (
+    ReadOptions,
+    _uses_local_machine,
+    find_origin,
+    read_node_inputs,
+    read_validation_input,
+)
+from memqos.adapters.node.memory import CHECKPOINT
+from memqos.errors import InputError
+from memqos.memory_manager.reports.validation import validate_checkpoint
+from memqos.memory_manager.startup.prediction import OtherMachineError
+from tests.support.processes import add_process
+
+
+DRIFTED = Path(__file__).parents[4] / "examples/kep-6232"
+
+
+@pytest.mark.parametrize(
+    ("cgroup", "unit"),
+    [
+        ("0::/system.slice/kubelet.service\n", "kubelet"),
+        ("0::/system.slice/snap.kubelet-eks.daemon.service\n", "snap.kubelet-eks.daemon"),
+        ("0::/\n", "kubelet"),
+    ],
+)
+def test_unit_comes_from_the_kubelet_cgroup_on_systemd_nodes(
+    cgroup: str, unit: str, tmp_path: Path
+) -> None:
+    add_process(tmp_path, 4711, "kubelet", cgroup=cgroup)
+    assert find_unit(Host(str(tmp_path))) is None
+    (tmp_path / "run/systemd/system").mkdir(parents=True)
+
+    assert find_unit(Host(str(tmp_path))) == unit
+
+
+def test_saved_node_is_read_with_an_assumed_version() -> None:
+    start = read_validation_input(str(DRIFTED))
+
+    assert (start.minor_version, start.version_assumed) == (37, True)
+    assert validate_checkpoint(start).starts
+
+
+@pytest.mark.parametrize(
+    ("root", "options", "expected"),
+    [
+        ("/", ReadOptions("state.json"), True),
+        ("/", ReadOptions(), False),
+        ("/", ReadOptions("/var/lib/kubelet/memory_manager_state.backup"), False),
+        ("/", ReadOptions("state.json", machine_info="machine.json"), False),
+        ("/copy", ReadOptions("state.json"), False),
+    ],
+)
+def test_only_an_external_checkpoint_may_be_from_another_machine(
+    root: str, options: ReadOptions, *, expected: bool
+) -> None:
+    assert _uses_local_machine(Host(root), options) is expected
+
+
+def test_checkpoint_next_to_pods_is_compared_with_this_machine(fs: FakeFilesystem) -> None:
+    fs.add_real_directory(DRIFTED / "sys", target_path="/sys")
+    fs.add_real_directory(DRIFTED / "proc", target_path="/proc")
+    fs.add_real_file(DRIFTED / CHECKPOINT, target_path="/data/state.json")
+    options = ReadOptions("/data/state.json")
+    with pytest.raises(OtherMachineError):
+        read_node_inputs(Host("/"), options=options)
+    fs.create_dir("/data/pods")
+
+    (note,) = read_node_inputs(Host("/"), options=options).notes
+
+    assert note.needs == "matching-machine"
+
+
+def test_snapshot_passed_as_a_checkpoint_raises(tmp_path: Path) -> None:
+    with pytest.raises(InputError, match="is a directory"):
+        read_node_inputs(Host("/"), options=ReadOptions(checkpoint=str(tmp_path)))
+    for kind in ("tar", "gztar"):
+        archive = shutil.make_archive(str(tmp_path / "node"), kind, "examples/kep-6232")
+        with pytest.raises(InputError, match="is a snapshot"):
+            read_node_inputs(Host("/"), options=ReadOptions(checkpoint=archive))
+
+
+@pytest.mark.parametrize(
+    ("root", "checkpoint", "options", "origin"),
+    [
+        ("/", None, {}, "is_live has_kubelet describes_node"),
+        ("/", "/var/lib/kubelet/memory_manager_state", {}, "is_live has_kubelet describes_node"),
+        ("/host", None, {}, "is_live has_kubelet describes_node"),
+        ("/snapshot", None, {}, "is_copy has_kubelet describes_node"),
+        ("/", "/copy", {}, "is_copy has_kubelet"),
+        ("/", "/copy", {"machine_info": "machine.json"}, "is_copy is_remote has_kubelet"),
+        ("/", "/kubelet.log", {"is_log": True}, "is_copy is_remote has_kubelet"),
+        ("/", None, {"root_dir": "/absent"}, "is_live"),
+    ],
+    ids=["live", "live file", "mounted", "snapshot", "copy", "machine", "log", "configuration"],
+)
+def test_origin_says_whether_the_machine_is_the_node(
+    root: str, checkpoint: str | None, options: dict[str, Any], origin: str, fs: FakeFilesystem
+) -> None:
+    for path in (
+        "/var/lib/kubelet/pods",
+        "/host/var/lib/kubelet/pods",
+        "/snapshot/var/lib/kubelet",
+    ):
+        fs.create_dir(path)
+
+    found = find_origin(Host(root), checkpoint, **{"machine_info": None, **options})
+
+    assert [name for name, value in found._asdict().items() if value] == origin.split()
