@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 
-from memqos._util import counted, parse_int
+from memqos._util import parse_int
 from memqos.errors import InputError, redact
+from memqos.wording import counted
 
 
 _UNIT_NS = {

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Protocol
 
 from attrs import Factory, evolve, field, frozen
 
-from memqos._util import StrEnum, did_you_mean, nearest
+from memqos._util import StrEnum
 from memqos.advice import (
     Advice,
     AdviceType,
@@ -19,12 +19,14 @@ from memqos.advice import (
     SkippedCheck,
     fix,
 )
-from memqos.errors import InputError, MemqosError, NodeRequestError, require_type
+from memqos.arguments import require_type
+from memqos.errors import InputError, MemqosError, NodeRequestError
 from memqos.rules import LEVELS
 from memqos.rules import Rule as Rule  # noqa: PLC0414 - checks import it with Finding
 from memqos.rules import Severity as Severity  # noqa: PLC0414 - checks import it with Finding
 from memqos.rules.catalog import RULES
 from memqos.serialize import pick, plain
+from memqos.wording import did_you_mean, nearest
 
 
 class Status(StrEnum):

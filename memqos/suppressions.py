@@ -10,12 +10,12 @@ from typing import Optional
 
 from attrs import Factory, evolve, frozen
 
-from memqos._util import counted, did_you_mean, format_names
 from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats import fields
 from memqos.manifests.pod import Pod, object_path
 from memqos.rules.manifests import INVALID_IGNORE, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
+from memqos.wording import counted, did_you_mean, format_names
 
 
 #: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.

@@ -11,7 +11,8 @@ from enum import Enum
 from typing import NamedTuple
 
 from memqos._util import parse_int
-from memqos.errors import InputError, plain_scalar
+from memqos.arguments import plain_scalar
+from memqos.errors import InputError
 
 
 class Feature(Enum):

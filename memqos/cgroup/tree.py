@@ -7,9 +7,7 @@ from typing import TypeVar
 
 from attrs import evolve, field, frozen
 
-from memqos.cgroup.paths import MOUNT, is_below
-from memqos.errors import (
-    InputError,
+from memqos.arguments import (
     plain_int,
     plain_optional_int,
     plain_scalar,
@@ -18,6 +16,8 @@ from memqos.errors import (
     require_optional,
     require_type,
 )
+from memqos.cgroup.paths import MOUNT, is_below
+from memqos.errors import InputError
 from memqos.findings import Note
 
 

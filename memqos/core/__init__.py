@@ -33,11 +33,11 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.core._expression import CompiledExpression, OOMClass
-    from memqos.core._policy import OOMPolicy, TalosRules
     from memqos.core.calculator import ContainerMemory, container_memory
     from memqos.core.drift import DriftResult, compare_drift
+    from memqos.core.expression import CompiledExpression, OOMClass
     from memqos.core.iomem import ImageStatus, KernelImage, Segment, parse_iomem
+    from memqos.core.policy import OOMPolicy, TalosRules
     from memqos.core.trigger import ClauseValue, TriggerResult, evaluate_trigger
     from memqos.core.victim import (
         Candidate,
@@ -75,8 +75,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "_expression": "CompiledExpression OOMClass",
-            "_policy": "OOMPolicy TalosRules",
+            "expression": "CompiledExpression OOMClass",
+            "policy": "OOMPolicy TalosRules",
             "calculator": "ContainerMemory container_memory",
             "drift": "DriftResult compare_drift",
             "iomem": "ImageStatus KernelImage Segment parse_iomem",

@@ -8,7 +8,8 @@ from __future__ import annotations
 from typing import TypeVar
 
 from memqos._util import StrEnum
-from memqos.errors import InputError, plain_scalar, require_type, require_unsigned
+from memqos.arguments import plain_scalar, require_type, require_unsigned
+from memqos.errors import InputError
 from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
 from memqos.quantity import MAX_INT64
 from memqos.versions import (

@@ -10,6 +10,7 @@ from typing import Literal
 
 from attrs import frozen
 
+from memqos.arguments import require_page_size
 from memqos.core._arguments import (
     validate_choice,
     validate_factor,
@@ -18,7 +19,7 @@ from memqos.core._arguments import (
     validate_size,
     validate_version,
 )
-from memqos.errors import InputError, require_page_size
+from memqos.errors import InputError
 from memqos.qos import QOSClass, ReservationPolicy
 from memqos.versions import Feature, kubelet_has
 

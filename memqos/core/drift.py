@@ -6,8 +6,9 @@ from collections.abc import Mapping
 
 from attrs import frozen
 
+from memqos.arguments import require_type
 from memqos.core._arguments import validate_unsigned
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError
 
 
 @frozen(kw_only=True)

@@ -8,8 +8,7 @@ from typing import ClassVar
 from attrs import field, frozen
 
 from memqos._util import StrEnum, parse_int
-from memqos.errors import (
-    InputError,
+from memqos.arguments import (
     plain_int,
     plain_optional_int,
     plain_scalar,
@@ -17,6 +16,7 @@ from memqos.errors import (
     require_optional,
     require_type,
 )
+from memqos.errors import InputError
 
 
 # Kernel images are tens of MiB. A span above this limit indicates a stray entry.

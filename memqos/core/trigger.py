@@ -11,18 +11,19 @@ from typing import Any
 
 from attrs import frozen
 
-from memqos._util import nearest
+from memqos.arguments import require_type
 from memqos.cel.errors import EvaluationError
-from memqos.core._expression import (
+from memqos.core.expression import (
     NEVER_NS,
     SINCE_TRIGGER,
     TRIGGER_NAMES,
     CompiledExpression,
     OOMClass,
 )
-from memqos.core._policy import OOMPolicy, policy_or_default
+from memqos.core.policy import OOMPolicy, policy_or_default
 from memqos.core.victim import to_oom_class
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError
+from memqos.wording import nearest
 
 
 @frozen

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, field, frozen
 
-from memqos._util import StrEnum, counted, sentence
+from memqos._util import StrEnum
 from memqos.advice import Command, MissingInput, Step
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.doctor.fixes import urgency
@@ -20,6 +20,7 @@ from memqos.memory_qos.audit.headroom import NodeMemory
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
 from memqos.rules.kubelet import NOT_RUNNING
+from memqos.wording import counted, sentence
 
 
 if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import evolve, frozen
 
-from memqos._util import counted, format_names
 from memqos.advice import fix
 from memqos.doctor.areas import Area, AreaName
 from memqos.doctor.fixes import reconcile_fixes, urgency
@@ -15,6 +14,7 @@ from memqos.findings import Finding, Report, Severity, expand_findings
 from memqos.memory_qos.audit.headroom import NodeMemory
 from memqos.quantity import format_bytes
 from memqos.serialize import document, pick
+from memqos.wording import counted, format_names
 
 
 if TYPE_CHECKING:

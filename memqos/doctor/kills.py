@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import evolve
 
-from memqos._util import counted, sentence
 from memqos.advice import Advice, MissingInput, SkippedCheck, fix
 from memqos.cgroup.paths import find_pod
 from memqos.core.calculator import request_protection
@@ -23,6 +22,7 @@ from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
 from memqos.qos import QOSClass
 from memqos.rules import memory_qos as rules
 from memqos.suppressions import ANNOTATIONS, Suppressions, suppress
+from memqos.wording import counted, sentence
 
 
 if TYPE_CHECKING:  # A healthy node needs few of these.

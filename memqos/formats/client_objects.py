@@ -9,7 +9,8 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Protocol, Union
 
-from memqos.errors import InputError, plain_scalar
+from memqos.arguments import plain_scalar
+from memqos.errors import InputError
 from memqos.formats.documents import Document, parse_documents
 from memqos.formats.fields import MAX_DEPTH
 

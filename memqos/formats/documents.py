@@ -14,7 +14,8 @@ from typing import Any, Protocol
 
 from attrs import evolve, frozen
 
-from memqos.errors import InputError, YAMLSyntaxError, plain_scalar
+from memqos.arguments import plain_scalar
+from memqos.errors import InputError, YAMLSyntaxError
 from memqos.formats.fields import MAX_DEPTH
 from memqos.formats.json_stream import JSONError, JSONLines, JSONStream, JSONValue
 

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos._util import join_words
 from memqos.advice import KUBELET_CONFIGURATION, Advice, Edit, Step
 from memqos.findings import Finding, Report
 from memqos.kubelet.config import FIELDS, KubeletConfig
@@ -23,6 +22,7 @@ from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import is_drop_in
 from memqos.rules.kubelet import DECODING_ERRORS, FLAG_INVALID
+from memqos.wording import join_words
 
 
 #: Observed with ``kubeadm upgrade node`` 1.34.

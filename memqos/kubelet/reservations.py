@@ -11,7 +11,6 @@ from typing import Final
 
 from attrs import evolve
 
-from memqos._util import nearest
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import InputError, QuantityError
 from memqos.kubelet.config import (
@@ -30,6 +29,7 @@ from memqos.quantity import (
     parse_quantity,
 )
 from memqos.versions import Feature, first_kubelet, kubelet_has
+from memqos.wording import nearest
 
 
 #: What Talos reserves while ``systemReserved`` has no entries, besides memory.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from memqos._util import nearest
+from memqos.wording import nearest
 
 
 _CORE = ""

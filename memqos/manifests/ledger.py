@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from attrs import Factory, define, evolve
 
-from memqos._util import counted, format_names, join_words
 from memqos.advice import MissingInput, SkippedCheck
 from memqos.errors import InputError, MemqosError, redact_urls
 from memqos.findings import Finding, Note, Report
@@ -22,6 +21,7 @@ from memqos.manifests.rendering import (
     not_rendered,
     target_kind,
 )
+from memqos.wording import counted, format_names, join_words
 
 
 class Fate(Enum):

@@ -8,10 +8,9 @@ from typing import NamedTuple, SupportsIndex
 
 from attrs import asdict, evolve, field, frozen
 
-from memqos._util import format_names, parse_int
+from memqos._util import parse_int
 from memqos.advice import MissingInput
-from memqos.errors import (
-    InputError,
+from memqos.arguments import (
     plain_int,
     plain_optional_int,
     plain_scalar,
@@ -22,10 +21,12 @@ from memqos.errors import (
     require_type,
     require_unsigned,
 )
+from memqos.errors import InputError
 from memqos.findings import Note
 from memqos.formats import fields
 from memqos.manifests.names import node_argument, parse_name
 from memqos.quantity import format_bytes, is_hugepages
+from memqos.wording import format_names
 
 
 def _plain_pools(

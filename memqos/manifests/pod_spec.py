@@ -9,7 +9,6 @@ from typing import Any
 
 from attrs import evolve
 
-from memqos._util import nearest
 from memqos.errors import InputError, RequestAboveLimitError, UnrenderedError
 from memqos.formats import fields
 from memqos.manifests.affinity import parse_node_affinity
@@ -32,6 +31,7 @@ from memqos.manifests.pod import (
 from memqos.manifests.resource_lists import Requirements, ResourceList
 from memqos.qos import QOSClass
 from memqos.quantity import is_hugepages
+from memqos.wording import nearest
 
 
 NULL_AMOUNT_HINT = (

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from attrs import Factory, define, evolve, field, frozen
 
-from memqos._util import counted
-from memqos.errors import FileKind, InputError, require_optional
+from memqos.arguments import require_optional
+from memqos.errors import FileKind, InputError
 from memqos.findings import Note
 from memqos.formats import fields
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
@@ -38,6 +38,7 @@ from memqos.manifests.pod_spec import may_record_kill, namespace_of, resource_er
 from memqos.manifests.resolve import admit_valid
 from memqos.manifests.workload import Workload, identify, origin_of, parse_workload
 from memqos.quantity import NANO
+from memqos.wording import counted
 
 
 _MAX_LISTED = 5

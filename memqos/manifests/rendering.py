@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-from memqos._util import StrEnum, sentence
+from memqos._util import StrEnum
 from memqos.advice import Advice, Command, Step, fix
 from memqos.errors import (
     InputError,
@@ -17,6 +17,7 @@ from memqos.errors import (
 from memqos.findings import Finding, Location
 from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.rules.manifests import NOT_RENDERED
+from memqos.wording import sentence
 
 
 #: Not a complete command, because without the user's options it would plan another node.

@@ -10,7 +10,6 @@ from typing import TypeVar
 
 from attrs import evolve, frozen
 
-from memqos._util import counted, format_names
 from memqos.advice import MissingInput, SkippedCheck, fix
 from memqos.errors import FileKind, InputError, RequestAboveLimitError
 from memqos.findings import Finding, Location, Note, Report, Rule, Severity
@@ -23,6 +22,7 @@ from memqos.manifests.pod_spec import NULL_AMOUNT_HINT
 from memqos.manifests.workload import Workload, accepting_annotation
 from memqos.rules.manifests import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 from memqos.versions import DEFAULT_KUBELET
+from memqos.wording import counted, format_names
 
 
 #: A node about which nothing is known.

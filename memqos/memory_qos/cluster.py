@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from attrs import evolve, field, frozen
 
-from memqos._util import counted, format_names, parse_int
+from memqos._util import parse_int
 from memqos.advice import MissingInput
 from memqos.errors import InputError, MemqosError
 from memqos.findings import Finding, Note, Report, Severity, group_notes
@@ -45,6 +45,7 @@ from memqos.suppressions import (
     suppress,
 )
 from memqos.versions import kubelet_warning
+from memqos.wording import counted, format_names
 
 
 _NO_SOURCE: Final = Document(None, 1, 1, lambda _path: None)

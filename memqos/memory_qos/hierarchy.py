@@ -9,7 +9,6 @@ from functools import lru_cache
 
 from attrs import evolve, frozen
 
-from memqos._util import format_names, nearest
 from memqos.cgroup.paths import (
     QOS_CGROUPS,
     is_kubepods,
@@ -22,6 +21,7 @@ from memqos.findings import Finding
 from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.qos import QOSClass
+from memqos.wording import format_names, nearest
 
 
 #: Prefix of the roles in the subtree that the gate NodeSystemPartition adds after 1.37.

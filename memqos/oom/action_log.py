@@ -12,7 +12,7 @@ from typing import Any
 from attrs import frozen
 
 from memqos._util import StrEnum, parse_int
-from memqos.core._expression import (
+from memqos.core.expression import (
     NEVER_NS,
     SINCE_TRIGGER,
     TRIGGER_NAMES,

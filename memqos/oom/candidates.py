@@ -11,11 +11,12 @@ from typing import Final
 
 from attrs import asdict, evolve, frozen
 
-from memqos._util import format_names, parse_int, sentence
+from memqos._util import parse_int
+from memqos.arguments import require_type
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import CgroupTree, TreeFiles
 from memqos.core.victim import Candidate, ScoredCandidate, select_victim
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD
@@ -29,6 +30,7 @@ from memqos.oom.layout import (
 from memqos.oom.selection import VictimSelection, ranking_report
 from memqos.quantity import MAX_INT64, format_bytes
 from memqos.rules import oom as rules
+from memqos.wording import format_names, sentence
 
 
 _NO_PEAK = "the ranking depends on memory.peak, which this node lacks (it needs Linux 5.19)"

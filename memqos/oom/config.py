@@ -11,20 +11,19 @@ from typing import Any
 
 from attrs import Factory, evolve, frozen
 
-from memqos._util import nearest, sentence
 from memqos.advice import fix
-from memqos.cel.errors import CompileError, UnsupportedError
-from memqos.core._expression import CompiledExpression, compile_ranking, compile_trigger
-from memqos.core._policy import DEFAULT_RANKING, OOMPolicy, TalosRules
-from memqos.duration import parse_duration
-from memqos.errors import (
-    InputError,
+from memqos.arguments import (
     plain_optional_int,
     plain_scalar,
     require_optional,
     require_type,
     require_unsigned,
 )
+from memqos.cel.errors import CompileError, UnsupportedError
+from memqos.core.expression import CompiledExpression, compile_ranking, compile_trigger
+from memqos.core.policy import DEFAULT_RANKING, OOMPolicy, TalosRules
+from memqos.duration import parse_duration
+from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report
 from memqos.formats import fields
 from memqos.oom.config_loader import (
@@ -48,6 +47,7 @@ from memqos.versions import (
     parse_talos_version,
     talos_has,
 )
+from memqos.wording import nearest, sentence
 
 
 DEFAULT_INTERVAL_NS = 500_000_000

@@ -8,7 +8,7 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from memqos.cel.signatures import SIGNATURES
-from memqos.core._expression import (
+from memqos.core.expression import (
     CLASSES,
     RANKING_NAMES,
     TRIGGER_FUNCTIONS,

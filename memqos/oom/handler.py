@@ -10,8 +10,8 @@ from attrs import Factory, evolve, frozen
 from memqos._util import StrEnum
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import has_mglru
-from memqos.core._expression import NEVER_NS, CompiledExpression
-from memqos.core._policy import DEFAULT_TRIGGER
+from memqos.core.expression import NEVER_NS, CompiledExpression
+from memqos.core.policy import DEFAULT_TRIGGER
 from memqos.core.trigger import ClauseValue, clause_values, trigger_fires
 from memqos.core.victim import Candidate, Selection, select_victim
 from memqos.findings import Note, Status

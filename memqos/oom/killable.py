@@ -10,11 +10,11 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos._util import counted, join_words
 from memqos.advice import fix
-from memqos.core._expression import OOMClass
+from memqos.arguments import require_type
+from memqos.core.expression import OOMClass
 from memqos.core.victim import Candidate, Eligibility, ScoredCandidate, score_candidate
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import (
     ContainerRole,
@@ -34,6 +34,7 @@ from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.rules import oom as rules
 from memqos.serialize import document, pick
+from memqos.wording import counted, join_words
 
 
 _CLASSES = {

@@ -11,7 +11,7 @@ from attrs import evolve, frozen
 from memqos.advice import MissingInput, MissingInputError
 from memqos.cgroup.paths import is_kubepods
 from memqos.cgroup.tree import TreeFiles
-from memqos.core._expression import OOMClass
+from memqos.core.expression import OOMClass
 from memqos.errors import InputError
 from memqos.findings import Note
 

@@ -11,8 +11,8 @@ from attrs import evolve
 
 from memqos.advice import fix, no_action
 from memqos.cel.errors import EvaluationError
-from memqos.core._expression import NEVER_NS, CompiledExpression, OOMClass
-from memqos.core._policy import DEFAULT_RANKING, TalosRules
+from memqos.core.expression import NEVER_NS, CompiledExpression, OOMClass
+from memqos.core.policy import DEFAULT_RANKING, TalosRules
 from memqos.core.victim import Candidate, ScoredCandidate, score_candidate
 from memqos.findings import Finding, Rule, Severity
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES

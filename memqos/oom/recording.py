@@ -10,15 +10,15 @@ from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos._util import counted
 from memqos.advice import MissingInput
+from memqos.arguments import require_type
 from memqos.cgroup.paths import MOUNT, is_below
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import MGLRU, has_mglru
-from memqos.core._expression import CompiledExpression, OOMClass
+from memqos.core.expression import CompiledExpression, OOMClass
 from memqos.core.trigger import ClauseValue, clause_values
 from memqos.core.victim import Candidate, ScoredCandidate, Selection
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError
 from memqos.findings import Note, Report
 from memqos.formats import fields
 from memqos.formats.meminfo import meminfo_bytes
@@ -28,6 +28,7 @@ from memqos.oom.handler import Cycle, CycleOutcome, initial_cycle, run_cycle
 from memqos.oom.layout import Layout, class_sources, detect_layout, missing_cgroup_warnings
 from memqos.oom.variables import needs_psi
 from memqos.quantity import MAX_INT64
+from memqos.wording import counted
 
 
 # Larger than any real clock value.

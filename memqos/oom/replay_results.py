@@ -8,9 +8,8 @@ from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos._util import counted
 from memqos.advice import MissingInput
-from memqos.core._expression import CompiledExpression, OOMClass
+from memqos.core.expression import CompiledExpression, OOMClass
 from memqos.errors import InputError
 from memqos.findings import Note, Report
 from memqos.oom.action_log import ActionRecord, evaluate_actions, logged_values
@@ -20,6 +19,7 @@ from memqos.oom.lint_variables import lint_variables
 from memqos.oom.recording import ReplaySummary, Step, summarize
 from memqos.serialize import document, pick
 from memqos.versions import DEFAULT_TALOS
+from memqos.wording import counted
 
 
 #: The error for a change that only affects the choice of the victim.

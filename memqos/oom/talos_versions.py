@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from memqos.core._expression import OOMClass
-from memqos.core._policy import DEFAULT_TRIGGER, TalosRules
+from memqos.core.expression import OOMClass
+from memqos.core.policy import DEFAULT_TRIGGER, TalosRules
 from memqos.findings import Note
 from memqos.versions import (
     TalosFeature,

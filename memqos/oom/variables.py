@@ -16,7 +16,7 @@ from attrs import Factory, field, frozen
 from memqos._util import parse_int
 from memqos.cgroup.pressure import pressure_fields
 from memqos.cgroup.tree import TreeFiles
-from memqos.core._expression import NEVER_NS, SINCE_TRIGGER, SIZE_FILES, TRIGGER_NAMES, OOMClass
+from memqos.core.expression import NEVER_NS, SINCE_TRIGGER, SIZE_FILES, TRIGGER_NAMES, OOMClass
 from memqos.errors import InputError
 from memqos.oom.layout import CgroupSelector, Members
 

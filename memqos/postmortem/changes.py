@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.advice import Advice, no_action
 from memqos.cgroup.paths import find_pod, is_kubepods
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
@@ -27,6 +26,7 @@ from memqos.postmortem.report import (
 from memqos.postmortem.summaries import name_victim
 from memqos.quantity import format_bytes
 from memqos.rules.postmortem import PROTECTED_PAGE_CACHE
+from memqos.wording import counted
 
 
 _OWN_LIMITS = (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT, KillCause.OTHER_LIMIT)

@@ -9,7 +9,7 @@ from attrs import field, frozen
 
 from memqos._util import StrEnum
 from memqos.cgroup.paths import find_pod
-from memqos.core._expression import OOMClass
+from memqos.core.expression import OOMClass
 from memqos.errors import InputError
 from memqos.manifests.pod import Pod, to_bytes
 from memqos.qos import QOSClass

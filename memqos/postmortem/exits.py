@@ -6,7 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator
 
-from memqos._util import format_names, parse_int
+from memqos._util import parse_int
 from memqos.findings import Finding, Location, Note
 from memqos.formats.timestamps import parse_timestamp
 from memqos.postmortem.causes.remedies import talosctl
@@ -15,6 +15,7 @@ from memqos.postmortem.events import OOMEvent, Termination
 from memqos.postmortem.parsing.parser import ParsedLog
 from memqos.postmortem.parsing.pod_statuses import is_host_of
 from memqos.rules import postmortem as rules
+from memqos.wording import format_names
 
 
 _BOOT = re.compile(r"0\.[0-9]+")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
-from memqos._util import counted
 from memqos.advice import fix
 from memqos.findings import Finding, Location
 from memqos.manifests.owners import workload_name
@@ -16,6 +15,7 @@ from memqos.postmortem.parsing.pod_statuses import PodObjects
 from memqos.qos import QOSClass
 from memqos.quantity import bytes_quantity
 from memqos.rules.postmortem import NUMA_REJECTION
+from memqos.wording import counted
 
 
 _TOPOLOGY_REASON = "TopologyAffinityError"

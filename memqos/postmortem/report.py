@@ -8,7 +8,6 @@ from typing import Any
 
 from attrs import asdict, evolve, frozen
 
-from memqos._util import counted, join_words
 from memqos.advice import Advice, MissingInput, SkippedCheck
 from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding, Location, Note, Report
@@ -60,6 +59,7 @@ from memqos.postmortem.summaries import summarize
 from memqos.quantity import format_bytes
 from memqos.rules.postmortem import PROCESS_MEMORY
 from memqos.serialize import document, pick
+from memqos.wording import counted, join_words
 
 
 #: How many of the largest processes are reported for an event.

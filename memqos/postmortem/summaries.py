@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.postmortem.causes.incident import is_certain
 from memqos.postmortem.events import KillCause, Killer, KillOutcome
 from memqos.postmortem.explanations import KillExplanation, KillGroup
 from memqos.rules.postmortem import PROTECTED_PAGE_CACHE
+from memqos.wording import counted
 
 
 # A summary of this length fits in a headline, together with the status.

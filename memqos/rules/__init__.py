@@ -7,7 +7,8 @@ from typing import Any
 
 from attrs import field, frozen
 
-from memqos._util import StrEnum, clause
+from memqos._util import StrEnum
+from memqos.wording import clause
 
 
 class Severity(StrEnum):

@@ -11,7 +11,7 @@ from celpy.celtypes import BoolType, IntType, UintType
 
 from memqos import OOMPolicy
 from memqos.core import Candidate, OOMClass, select_victim
-from memqos.core._policy import DEFAULT_RANKING
+from memqos.core.policy import DEFAULT_RANKING
 from tests.benchmarks.timing import format_ratios
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.cel.types import DOUBLE, DURATION
-from memqos.core._expression import CLASSES, TRIGGER, compile_ranking, compile_trigger
+from memqos.core.expression import CLASSES, TRIGGER, compile_ranking, compile_trigger
 
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"

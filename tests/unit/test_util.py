@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos._util import counted, parse_int
+from memqos._util import parse_int
 from memqos.errors import InputError
 
 
@@ -13,8 +13,3 @@ def test_parse_int_honors_the_base_and_rejects_long_text() -> None:
     assert (parse_int("-12"), parse_int("ff", 16), parse_int(b"7")) == (-12, 255, 7)
     with pytest.raises(InputError, match=r"too long \(5000 characters\)"):
         parse_int(LONG)
-
-
-def test_counted_pluralizes_unless_the_count_is_one() -> None:
-    assert [counted(number, "pod") for number in (0, 1, 2000)] == ["0 pods", "1 pod", "2,000 pods"]
-    assert [counted(number, "process") for number in (1, 2)] == ["1 process", "2 processes"]

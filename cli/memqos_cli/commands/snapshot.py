@@ -8,7 +8,6 @@ from pathlib import Path
 
 import click
 
-from memqos._util import counted
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.snapshot import (
@@ -19,6 +18,7 @@ from memqos.adapters.node.snapshot import (
 )
 from memqos.adapters.process import exit_on_signals
 from memqos.errors import HostIOError, InputError
+from memqos.wording import counted
 from memqos_cli.options.common import (
     file_option,
     require_one_stdin,

@@ -14,7 +14,6 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from memqos._util import did_you_mean
 from memqos.adapters.fs.files import has_unread_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
@@ -27,6 +26,7 @@ from memqos.versions import (
     DEFAULT_KUBELET,
     parse_kubelet_version,
 )
+from memqos.wording import did_you_mean
 from memqos_cli.options.defaults import apply_settings
 from memqos_cli.options.source import find_source
 from memqos_cli.output.progress import disable_progress

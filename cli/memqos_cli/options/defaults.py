@@ -15,10 +15,10 @@ import click
 from attrs import field, frozen
 from click.core import ParameterSource
 
-from memqos._util import did_you_mean
 from memqos.adapters.fs.files import files_below, read_input
 from memqos.errors import InputError, MemqosError
 from memqos.formats import fields
+from memqos.wording import did_you_mean
 from memqos_cli.options.source import find_source
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import note

@@ -9,7 +9,6 @@ from typing import Any
 import click
 from attrs import evolve, frozen
 
-from memqos._util import did_you_mean, sentence
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.checkpoint.reader import (
@@ -24,6 +23,7 @@ from memqos.errors import InputError
 from memqos.kubelet.sources.flags import parse_flag
 from memqos.memory_manager.reasons import UnknownReason
 from memqos.memory_manager.startup.prediction import UnknownVerdictError
+from memqos.wording import did_you_mean, sentence
 from memqos_cli.options.common import (
     INPUT_PATH,
     combine,

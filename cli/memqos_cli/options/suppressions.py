@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import click
 
-from memqos._util import counted
 from memqos.adapters.fs.files import read_input
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
 from memqos.rules.memory_qos import CODES
 from memqos.suppressions import Baseline, Suppressions, parse_baseline, parse_ignore_rules
+from memqos.wording import counted
 from memqos_cli.options.common import combine
 from memqos_cli.options.defaults import SETTINGS_FILE, read_settings
 from memqos_cli.output.terminal import note

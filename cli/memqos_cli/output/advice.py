@@ -10,7 +10,6 @@ from typing import Final
 
 from attrs import evolve
 
-from memqos._util import clause, counted, join_words
 from memqos.adapters.errors import describe_error
 from memqos.advice import (
     KERNEL_COMMAND_LINE,
@@ -28,6 +27,7 @@ from memqos.findings import Note
 from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
 from memqos.rules.memory_qos import EVICTS_PODS
 from memqos.rules.skipped import describe_check
+from memqos.wording import clause, counted, join_words
 from memqos_cli.output.terminal import color, escape, fill
 
 

@@ -6,11 +6,11 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.advice import KUBELET_CONFIGURATION, Advice, Step, fix
 from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding
 from memqos.kubelet.edits import INSTALLER_CAUTION
+from memqos.wording import counted
 from memqos_cli.output.advice import advice_text, brief_advice, steps_text
 from memqos_cli.output.model import Describe, Output, Screen
 from memqos_cli.output.replicas import group_by

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable
 
 from attrs import evolve
 
-from memqos._util import format_names
 from memqos.findings import Finding
 from memqos.manifests.rendering import Cause
 from memqos.rules.manifests import NOT_RENDERED
+from memqos.wording import format_names
 
 
 _TARGETS_PER_CAUSE = 3

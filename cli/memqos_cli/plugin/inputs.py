@@ -11,7 +11,6 @@ from typing import Any, Final
 
 import click
 
-from memqos._util import counted
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.reader_pod import (
     PodStartTimeoutError,
@@ -25,6 +24,7 @@ from memqos.findings import Note
 from memqos.kubelet.sources.configz import parse_configz
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.manifests.node import NodeFacts, parse_node
+from memqos.wording import counted
 from memqos_cli.options.plugin import (
     COMMAND_INPUTS,
     CONNECTION_OPTIONS,

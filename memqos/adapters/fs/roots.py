@@ -8,7 +8,8 @@ from typing import Union
 
 from memqos.adapters.fs.files import decode_log, open_file, read_input
 from memqos.adapters.fs.host import Host
-from memqos.errors import HostIOError, WrongFileError, require_type
+from memqos.arguments import require_type
+from memqos.errors import HostIOError, WrongFileError
 
 
 #: The path of ``/``, a mounted host or a snapshot, or a `Host` that is already open.

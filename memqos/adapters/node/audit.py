@@ -22,8 +22,9 @@ from memqos.adapters.node.kubelet.flags import find_root_dir
 from memqos.adapters.node.memory import is_live_node, locate_checkpoint, read_checkpoint
 from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.advice import MissingInput, MissingInputError
+from memqos.arguments import require_booleans
 from memqos.cgroup.tree import CgroupTree
-from memqos.errors import MemqosError, require_booleans
+from memqos.errors import MemqosError
 from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig, require_settings
 from memqos.kubelet.distribution_table import first_recognized

@@ -8,7 +8,6 @@ from contextlib import contextmanager
 
 from attrs import define, field
 
-from memqos._util import counted
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.adapters.oom.watcher import Observation
@@ -17,6 +16,7 @@ from memqos.findings import Note
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.handler import Cycle, CycleOutcome
 from memqos.oom.recording import Sample
+from memqos.wording import counted
 
 
 # The minimum time between textfile updates, unless there is an action to report.

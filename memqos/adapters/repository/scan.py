@@ -14,7 +14,6 @@ from typing import Union
 
 from attrs import Factory, define, evolve
 
-from memqos._util import join_words
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.manifests import (
     EXTENSIONS,
@@ -59,6 +58,7 @@ from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
 from memqos.manifests.rendering import (
     target_kind,
 )
+from memqos.wording import join_words
 
 
 _MAX_PARALLEL_TOOLS = 8

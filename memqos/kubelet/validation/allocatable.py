@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from memqos._util import nearest, sentence
 from memqos.findings import Finding, Rule
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.reservations import needs_binary_units, repair_reservation, reservation_error
@@ -13,6 +12,7 @@ from memqos.kubelet.validation.choices import ENFORCE_KEYS
 from memqos.kubelet.validation.rejections import decide, reject
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has
+from memqos.wording import nearest, sentence
 
 
 def enforce_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:

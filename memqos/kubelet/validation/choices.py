@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from memqos._util import format_names
 from memqos.errors import InputError, redact
 from memqos.findings import Note
 from memqos.kubelet.config import EVICTION_SIGNALS, KubeletConfig
 from memqos.qos import ReservationPolicy
 from memqos.versions import NEWEST_KUBELET
+from memqos.wording import format_names
 
 
 MEMORY_POLICIES = ("None", "Static")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from memqos._util import nearest, sentence
 from memqos.duration import parse_duration
 from memqos.errors import InputError
 from memqos.findings import Finding
@@ -19,6 +18,7 @@ from memqos.kubelet.reservations import needs_binary_units
 from memqos.kubelet.validation.rejections import REPORTS, reject
 from memqos.quantity import nearest_quantity
 from memqos.rules import kubelet as rules
+from memqos.wording import nearest, sentence
 
 
 _DEFAULT_THRESHOLD = "100Mi"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
-from memqos._util import nearest
 from memqos.advice import Step
 from memqos.errors import redact
 from memqos.findings import Finding
@@ -21,6 +20,7 @@ from memqos.kubelet.validation.rejections import REPORTS, decide, reject
 from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, first_kubelet, kubelet_has
+from memqos.wording import nearest
 
 
 POLICY_GATE = "NodeMemoryReservationPolicy"

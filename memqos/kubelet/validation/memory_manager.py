@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from memqos._util import join_words, sentence
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import redact
 from memqos.findings import Finding, Location
@@ -31,6 +30,7 @@ from memqos.kubelet.validation.rejections import (
 )
 from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
 from memqos.rules import kubelet as rules
+from memqos.wording import join_words, sentence
 
 
 _MEMORY = "memory"

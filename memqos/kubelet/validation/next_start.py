@@ -7,7 +7,6 @@ from typing import Any
 
 from attrs import evolve
 
-from memqos._util import join_words
 from memqos.advice import Advice, MissingInput, SkippedCheck, fix
 from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import KubeletConfig
@@ -15,6 +14,7 @@ from memqos.kubelet.faults import EditedFlag, NextStart
 from memqos.kubelet.sources.command_line import READ_FLAGS, flag_setting
 from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS, flag_form, parse_flag
 from memqos.rules.memory_manager import FLAG_EDITED
+from memqos.wording import join_words
 
 
 _RELOAD = "an edited unit or drop-in needs 'systemctl daemon-reload' before the restart"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from memqos._util import nearest, parse_int
+from memqos._util import parse_int
 from memqos.errors import QuantityError
 from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
@@ -14,6 +14,7 @@ from memqos.kubelet.validation.rejections import ManagerError, reject
 from memqos.quantity import parse_quantity
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has
+from memqos.wording import nearest
 
 
 OPTIONS_FIELD = "memoryManagerPolicyOptions"

@@ -7,13 +7,13 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos._util import join_words, sentence
 from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.findings import Finding, Note, Report, Rule
 from memqos.kubelet.config import ConfigSource, KubeletConfig
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation.choices import new_values
 from memqos.versions import DEFAULT_KUBELET
+from memqos.wording import join_words, sentence
 
 
 CPU_CHECKPOINT = "cpu_manager_state"

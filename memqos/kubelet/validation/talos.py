@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from memqos._util import join_words, nearest
 from memqos.advice import fix
 from memqos.findings import Finding, Note, Report, Severity
 from memqos.formats.fields import is_field_name
@@ -22,6 +21,7 @@ from memqos.kubelet.sources.talos_patch import DELETE
 from memqos.kubelet.validation.policy_options import OPTIONS_FIELD
 from memqos.rules.kubelet import CONFIG_UNDECODABLE, UNKNOWN_KUBELET_FIELD
 from memqos.versions import NEWEST_KUBELET, talos_kubernetes
+from memqos.wording import join_words, nearest
 
 
 PROTECTED_FIELDS: Final = (

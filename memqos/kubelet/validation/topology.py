@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator
 
-from memqos._util import nearest, parse_int, sentence
+from memqos._util import parse_int
 from memqos.errors import redact
 from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
@@ -13,6 +13,7 @@ from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES, TOPOLOGY_SCOPES
 from memqos.kubelet.validation.rejections import reject
 from memqos.rules import kubelet as rules
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
+from memqos.wording import nearest, sentence
 
 
 DEFAULT_NUMA_LIMIT = 8

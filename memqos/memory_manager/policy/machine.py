@@ -9,14 +9,14 @@ from attrs import field, frozen
 
 from memqos._util import parse_int
 from memqos.advice import MissingInput, MissingInputError
-from memqos.errors import (
-    InputError,
+from memqos.arguments import (
     plain_int,
     plain_scalar,
     require_booleans,
     require_items,
     require_unsigned,
 )
+from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.memory_manager.state import MEMORY, UINT64, MachineState, MemoryTable, NUMANodeState
 from memqos.quantity import bytes_quantity

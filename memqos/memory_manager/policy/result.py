@@ -6,7 +6,6 @@ from typing import Union
 
 from attrs import field, frozen
 
-from memqos._util import counted, sentence
 from memqos.advice import SkippedCheck
 from memqos.findings import Finding, Note
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
@@ -27,6 +26,7 @@ from memqos.memory_manager.state import MachineState, memory_map
 from memqos.quantity import format_bytes, format_change, is_hugepages
 from memqos.rules import kubelet as kubelet_rules
 from memqos.rules import memory_manager as rules
+from memqos.wording import counted, sentence
 
 
 STARTING = (Verdict.EXACT, Verdict.TOLERATED)

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping
 
 from attrs import Factory, evolve, field, frozen
 
-from memqos._util import StrEnum, join_words, sentence
+from memqos._util import StrEnum
 from memqos.advice import AdviceType, MissingInputError
+from memqos.arguments import require_type
 from memqos.core.iomem import ImageStatus, KernelImage
-from memqos.errors import require_type
 from memqos.findings import Finding
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
@@ -62,6 +62,7 @@ from memqos.quantity import (
     is_hugepages,
 )
 from memqos.rules.kubelet import FLAG_INVALID
+from memqos.wording import join_words, sentence
 
 
 # Correcting one setting can reveal an error in another.

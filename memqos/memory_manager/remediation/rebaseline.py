@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from attrs import evolve, field, frozen
 
-from memqos._util import format_names
-from memqos.errors import require_type
+from memqos.arguments import require_type
 from memqos.memory_manager.checkpoint.encoder import (
     encode_v1,
     encode_v2,
@@ -26,6 +25,7 @@ from memqos.memory_manager.startup.validate import ValidationInput, evaluate, wi
 from memqos.memory_manager.state import MachineState
 from memqos.quantity import format_bytes
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
+from memqos.wording import format_names
 
 
 _ENCODERS = {Format.V1: encode_v1, Format.V2: encode_v2, Format.V3: encode_v3}

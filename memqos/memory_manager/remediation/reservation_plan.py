@@ -7,7 +7,6 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos._util import sentence
 from memqos.advice import (
     KUBELET_CONFIGURATION,
     Advice,
@@ -18,7 +17,8 @@ from memqos.advice import (
     Step,
     fix,
 )
-from memqos.errors import InputError, require_type
+from memqos.arguments import require_type
+from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report
 from memqos.kubelet.config import KubeletConfig, config_notes, require_settings
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates, unverified_gates
@@ -54,6 +54,7 @@ from memqos.rules import memory_manager as rules
 from memqos.rules.kubelet import GATE_INVALID
 from memqos.serialize import document, pick
 from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, kubelet_warning
+from memqos.wording import sentence
 
 
 _NO_CONFIG = Note(

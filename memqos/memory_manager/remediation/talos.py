@@ -11,7 +11,6 @@ from enum import Enum, auto
 
 from attrs import evolve, frozen
 
-from memqos._util import join_words
 from memqos.findings import Finding
 from memqos.kubelet.config import same_settings
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT
@@ -22,6 +21,7 @@ from memqos.memory_manager.remediation.numa_split import configured_reservations
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.rules.memory_manager import TALOS_DELETES_CHECKPOINT
 from memqos.versions import TalosFeature, TalosVersion, talos_has
+from memqos.wording import join_words
 
 
 _RECORDED_FIELDS = frozenset({"memoryManagerPolicy", "reservedMemory"})

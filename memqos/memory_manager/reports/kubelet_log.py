@@ -15,8 +15,9 @@ from attrs import evolve, frozen
 
 from memqos._util import parse_int
 from memqos.advice import MissingInput, MissingInputError, SkippedCheck
+from memqos.arguments import require_type
 from memqos.core.iomem import KernelImage
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError
 from memqos.formats.log_envelope import blank_quoted_objects, is_in_json_string
 from memqos.formats.long_logs import numbered_lines
 from memqos.memory_manager.log_lines import (

@@ -7,13 +7,13 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos._util import sentence
 from memqos.advice import fix
 from memqos.findings import Finding, Note, Report, Severity
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.reports.validation import CheckpointValidation, validation_fields
 from memqos.rules import memory_manager as rules
 from memqos.serialize import document, pick
+from memqos.wording import sentence
 
 
 @frozen(kw_only=True)

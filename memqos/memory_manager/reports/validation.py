@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from attrs import evolve, field, frozen
 
-from memqos._util import sentence
 from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
 from memqos.core.iomem import KernelImage
 from memqos.findings import Finding, Location, Note, Report
@@ -65,6 +64,7 @@ from memqos.quantity import bytes_quantity, format_bytes
 from memqos.rules import memory_manager as rules
 from memqos.rules.kubelet import CONFIG_DIR_MISSING, FLAG_INVALID, GATE_INVALID
 from memqos.serialize import document, pick
+from memqos.wording import sentence
 
 
 if TYPE_CHECKING:

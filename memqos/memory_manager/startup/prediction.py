@@ -9,7 +9,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from memqos.advice import MissingInput, MissingInputError
-from memqos.errors import require_booleans, require_type
+from memqos.arguments import require_booleans, require_type
 from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig, require_settings, unknown_reservations
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try

@@ -14,9 +14,7 @@ from typing import Any, SupportsIndex
 from attrs import evolve, field, frozen
 
 from memqos.advice import MissingInput, SkippedCheck
-from memqos.core.iomem import KernelImage
-from memqos.errors import (
-    InputError,
+from memqos.arguments import (
     plain_int,
     plain_optional_int,
     plain_scalar,
@@ -24,6 +22,8 @@ from memqos.errors import (
     require_optional,
     require_type,
 )
+from memqos.core.iomem import KernelImage
+from memqos.errors import InputError
 from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig, config_notes
 from memqos.kubelet.feature_gates import (

@@ -8,12 +8,12 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
-from memqos._util import counted
 from memqos.advice import MissingInput, MissingInputError, SkippedCheck, fix
+from memqos.arguments import require_booleans, require_optional, require_type
 from memqos.cgroup.paths import is_below
 from memqos.cgroup.tree import CgroupTree, tree_notes
 from memqos.cgroup.values import MAX
-from memqos.errors import InputError, require_booleans, require_optional, require_type
+from memqos.errors import InputError
 from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet.config import KubeletConfig
@@ -83,6 +83,7 @@ from memqos.memory_qos.protection import EffectiveProtection, effective_protecti
 from memqos.rules import memory_qos as rules
 from memqos.serialize import document, pick
 from memqos.suppressions import suppress_for_pods
+from memqos.wording import counted
 
 
 _GATE_OFF = KubeletConfig(feature_gates={"MemoryQoS": False})

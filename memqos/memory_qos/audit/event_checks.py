@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from attrs import frozen
 
-from memqos._util import counted
 from memqos.advice import Advice, AdviceType, Command, Step, fix, no_action, workaround
 from memqos.cgroup.paths import find_pod, is_below, parent_of
 from memqos.cgroup.values import MAX
@@ -22,6 +21,7 @@ from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.sizing import limit_daemon
 from memqos.quantity import bytes_quantity, format_bytes
 from memqos.rules import memory_qos as rules
+from memqos.wording import counted
 
 
 #: The stall percentages at which KEP-2570 reports significant throttling and suspects a livelock.

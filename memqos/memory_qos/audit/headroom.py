@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos._util import join_words
 from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix, workaround
 from memqos.cgroup.paths import is_below, parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
@@ -32,6 +31,7 @@ from memqos.qos import QOSClass
 from memqos.quantity import bytes_quantity, format_bytes
 from memqos.rules import memory_qos as rules
 from memqos.serialize import pick
+from memqos.wording import join_words
 
 
 # An eviction signal is close to its threshold within this share of the node's capacity.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from memqos._util import counted
 from memqos.advice import Command, Step, no_action, workaround
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import CgroupTree
@@ -19,6 +18,7 @@ from memqos.memory_qos.plan.node_checks import kernel_livelock
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
+from memqos.wording import counted
 
 
 _REMOUNT = ("mount", "-o", "remount,nsdelegate,memory_recursiveprot", "none", MOUNT)

@@ -8,8 +8,8 @@ from typing import SupportsIndex
 from attrs import field, frozen
 
 from memqos.advice import MissingInput, SkippedCheck, fix
+from memqos.arguments import plain_int, plain_scalar
 from memqos.cgroup.values import MAX
-from memqos.errors import plain_int, plain_scalar
 from memqos.findings import Finding, Report, Severity
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode

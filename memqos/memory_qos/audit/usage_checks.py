@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.advice import fix, no_action
 from memqos.cgroup.paths import parent_of
 from memqos.cgroup.pressure import parse_pressure
@@ -33,6 +32,7 @@ from memqos.memory_qos.plan.usage_checks import limit_with_headroom
 from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
+from memqos.wording import counted
 
 
 # A cgroup thrashes if it has read back this multiple of its limit. Streaming reads nothing twice.

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.advice import Advice, Command, Step, fix, workaround
 from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
@@ -30,6 +29,7 @@ from memqos.memory_qos.plan.values import page_floor
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
+from memqos.wording import counted
 
 
 #: The `Finding.cause` of all values that the configuration does not set. They are one problem.

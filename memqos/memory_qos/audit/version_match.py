@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.advice import fix
 from memqos.findings import Finding, Severity, expand_findings
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
@@ -14,6 +13,7 @@ from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BURSTABLE
 from memqos.rules import memory_qos as rules
 from memqos.versions import DEFAULT_KUBELET, VERIFIED_KUBELETS
+from memqos.wording import counted
 
 
 _MISMATCHES = rules.STALE | {

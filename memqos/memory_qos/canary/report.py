@@ -7,9 +7,10 @@ from typing import Any
 
 from attrs import evolve, frozen
 
+from memqos.arguments import require_type
 from memqos.cgroup.paths import is_below
 from memqos.cgroup.tree import CgroupTree
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError
 from memqos.findings import Note, Report
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.advice import for_talos

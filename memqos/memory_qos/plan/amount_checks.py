@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 
 from attrs import evolve
 
-from memqos._util import format_names, sentence
 from memqos.advice import KUBELET_CONFIGURATION, Edit, Step, fix
 from memqos.core.calculator import request_protection
 from memqos.errors import QuantityError
@@ -44,6 +43,7 @@ from memqos.rules.memory_qos import (
     REQUEST_NEAR_LIMIT,
 )
 from memqos.versions import NEWEST_KUBELET
+from memqos.wording import format_names, sentence
 
 
 _REQUEST, _LIMIT = ((side, "memory") for side in SIDES)

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import evolve
 
-from memqos._util import counted, parse_int
+from memqos._util import parse_int
 from memqos.advice import Advice, Step, fix
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Rule
@@ -28,6 +28,7 @@ from memqos.memory_qos.model import (
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import MAX_INT64, format_bytes
 from memqos.rules import memory_qos as rules
+from memqos.wording import counted
 
 
 def behavior_change(old: Plan, new: Plan) -> BehaviorChange:

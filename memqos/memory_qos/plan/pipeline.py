@@ -8,7 +8,8 @@ from typing import Literal
 from attrs import evolve
 
 from memqos.advice import Advice
-from memqos.errors import InputError, require_booleans
+from memqos.arguments import require_booleans
+from memqos.errors import InputError
 from memqos.findings import Finding, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import place_fix

@@ -7,7 +7,7 @@ from functools import partial
 
 from attrs import evolve
 
-from memqos._util import counted, parse_int
+from memqos._util import parse_int
 from memqos.advice import Advice, Command, Edit, Step, fix, no_action
 from memqos.findings import Finding, Rule, Severity
 from memqos.kubelet.feature_gates import effective_gates
@@ -31,6 +31,7 @@ from memqos.qos import ADVISED_RATIO, QOSClass, ReservationPolicy
 from memqos.quantity import NANO, format_bytes
 from memqos.rules import memory_qos as rules
 from memqos.versions import Feature, kubelet_has
+from memqos.wording import counted
 
 
 #: What happens if memory.min equals the limit. Measured on kubelet 1.34.3.

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator
 
 from attrs import evolve
 
-from memqos._util import join_words
 from memqos.advice import Advice
 from memqos.errors import InputError
 from memqos.findings import Report, Rule
@@ -18,6 +17,7 @@ from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.pod_edits import apply_edit
 from memqos.memory_qos.plan.values import plan_files
 from memqos.qos import QOSClass
+from memqos.wording import join_words
 
 
 #: Side effects under one plan, by the pod before and after an edit.

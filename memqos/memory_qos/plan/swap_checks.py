@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.advice import fix, no_action
 from memqos.cgroup.values import parse_size
 from memqos.findings import Finding, Severity
@@ -17,6 +16,7 @@ from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.swap import explicit_swap_limit
 from memqos.qos import QOSClass
 from memqos.rules import memory_qos as rules
+from memqos.wording import counted
 
 
 # Stands in for an unknown size where only the presence of a value matters.

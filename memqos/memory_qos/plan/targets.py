@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.advice import MissingInput, fix
 from memqos.findings import Finding, Report
 from memqos.kubelet.config import KubeletConfig, with_source
@@ -39,6 +38,7 @@ from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.memory_qos.plan.values import node_after_change
 from memqos.memory_qos.plan.what_if import WhatIf, mark_existing, override, what_if_note
 from memqos.rules.memory_qos import NOTHING_PREVIEWED, STALE_PROTECTION
+from memqos.wording import counted
 
 
 class ProposedChange(NamedTuple):

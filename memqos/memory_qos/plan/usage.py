@@ -7,7 +7,6 @@ from typing import Any, NamedTuple
 
 from attrs import frozen
 
-from memqos._util import format_names
 from memqos.advice import MissingInput
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat, parse_size
@@ -16,6 +15,7 @@ from memqos.findings import Note
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.quantity import MAX_INT64
+from memqos.wording import format_names
 
 
 class Usage(NamedTuple):

@@ -9,7 +9,6 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.advice import Advice, MissingInput, SkippedCheck, fix, no_action
 from memqos.cgroup.values import parse_size
 from memqos.core.calculator import memory_high
@@ -24,6 +23,7 @@ from memqos.memory_qos.protection import CgroupMemory, protect
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
+from memqos.wording import counted
 
 
 #: How far anonymous memory must be able to grow before it reaches memory.high.

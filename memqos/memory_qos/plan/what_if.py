@@ -7,7 +7,6 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos._util import join_words
 from memqos.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix
 from memqos.errors import InputError
 from memqos.findings import Note
@@ -18,6 +17,7 @@ from memqos.kubelet.validation.features import POLICY_GATE
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.qos import GATED_POLICIES, ReservationPolicy
 from memqos.versions import DEFAULT_KUBELET, Feature, first_kubelet, kubelet_has
+from memqos.wording import join_words
 
 
 _FACTOR, _POLICY = "memoryThrottlingFactor", "memoryReservationPolicy"

@@ -6,7 +6,6 @@ from collections.abc import Collection, Mapping
 
 from attrs import evolve, field, frozen
 
-from memqos._util import join_words
 from memqos.advice import Advice
 from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding, Rule
@@ -18,6 +17,7 @@ from memqos.postmortem.causes.accounting import MemoryAccount
 from memqos.postmortem.events import KillCause, OOMEvent, recorded_bytes
 from memqos.qos import QOSClass
 from memqos.rules.postmortem import PROTECTED_PAGE_CACHE, UNDETERMINED
+from memqos.wording import join_words
 
 
 def diagnosis(

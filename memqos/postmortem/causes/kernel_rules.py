@@ -12,7 +12,6 @@ from functools import partial
 
 from attrs import evolve
 
-from memqos._util import counted, join_words
 from memqos.advice import Advice, AdviceType, MissingInput, SkippedCheck
 from memqos.findings import Finding, Rule, Severity
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
@@ -24,6 +23,7 @@ from memqos.postmortem.causes.status_rules import diagnose_termination
 from memqos.postmortem.events import KillCause, KilledProcess, KillOutcome
 from memqos.quantity import format_bytes
 from memqos.rules import postmortem as rules
+from memqos.wording import counted, join_words
 
 
 #: The shares of the memory above which a consumer is the cause, or a possible cause.

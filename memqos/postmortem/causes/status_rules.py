@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.advice import Advice
 from memqos.duration import describe_duration
 from memqos.findings import Finding, Rule
@@ -15,6 +14,7 @@ from memqos.postmortem.causes.incident import Incident, diagnosis
 from memqos.postmortem.events import Termination
 from memqos.quantity import format_bytes
 from memqos.rules import postmortem as rules
+from memqos.wording import counted
 
 
 # A runtime needs several MiB to start a container, so a limit above this leaves it ample room.

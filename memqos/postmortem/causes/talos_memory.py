@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from memqos.advice import Advice, Step, fix
-from memqos.core._expression import OOMClass
+from memqos.core.expression import OOMClass
 from memqos.core.victim import to_oom_class
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.oom.killable import component_limit, control_plane_limit

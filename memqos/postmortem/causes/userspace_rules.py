@@ -8,7 +8,6 @@ from functools import lru_cache
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.errors import MissingDependencyError
 from memqos.findings import Finding, Location, Report
@@ -44,6 +43,7 @@ from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.rules import postmortem as rules
 from memqos.rules.oom import LIMIT_MOVES_KILL
+from memqos.wording import counted
 
 
 _HANDLER_ADVICE = {

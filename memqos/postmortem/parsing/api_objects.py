@@ -12,7 +12,7 @@ from typing import Any
 
 from attrs import evolve
 
-from memqos.core._expression import OOMClass
+from memqos.core.expression import OOMClass
 from memqos.errors import InputError
 from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.names import is_object_name, is_pod_reference

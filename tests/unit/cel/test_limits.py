@@ -9,7 +9,7 @@ import pytest
 
 from memqos.cel.checker import MAX_DEPTH
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
-from memqos.core._expression import compile_ranking
+from memqos.core.expression import compile_ranking
 from tests.support.cel_vectors import outcome
 from tests.support.expressions import random_case
 

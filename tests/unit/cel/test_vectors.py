@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
-from memqos.core._expression import compile_ranking, compile_trigger
+from memqos.core.expression import compile_ranking, compile_trigger
 from tests.support.cel_vectors import (
     UNSUPPORTED,
     cases,

@@ -7,7 +7,7 @@ from attrs import evolve
 
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.cel.types import DOUBLE, DURATION, INT, STRING, UINT, map_of, optional_of
-from memqos.core._expression import (
+from memqos.core.expression import (
     NEVER_NS,
     RANKING_NAMES,
     SIZE_FILES,
@@ -19,7 +19,7 @@ from memqos.core._expression import (
     compile_trigger,
     multiply_qos_vectors,
 )
-from memqos.core._policy import DEFAULT_TRIGGER
+from memqos.core.policy import DEFAULT_TRIGGER
 
 
 def test_default_trigger_splits_into_three_clauses() -> None:

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from memqos import OOMPolicy
-from memqos.core._expression import OOMClass
+from memqos.core.expression import OOMClass
 from memqos.core.victim import (
     Candidate,
     Eligibility,

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from memqos.core._expression import NEVER_NS, OOMClass, compile_trigger
+from memqos.core.expression import NEVER_NS, OOMClass, compile_trigger
 from memqos.errors import InputError
 from memqos.oom.action_log import (
     ActionRecord,

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from memqos.cgroup.paths import MOUNT
-from memqos.core._expression import OOMClass
+from memqos.core.expression import OOMClass
 from memqos.core.victim import (
     Candidate,
     Selection,

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from memqos.core._policy import DEFAULT_RANKING, DEFAULT_TRIGGER
+from memqos.core.policy import DEFAULT_RANKING, DEFAULT_TRIGGER
 from memqos.errors import InputError
 from memqos.oom.config import ConfigError, OOMConfig, parse_oom_config
 

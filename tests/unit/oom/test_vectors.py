@@ -11,8 +11,8 @@ from attrs import evolve
 
 from memqos.cel.errors import CompileError, EvaluationError
 from memqos.cgroup.tree import TreeFiles
-from memqos.core._expression import NEVER_NS, OOMClass, compile_ranking, compile_trigger
-from memqos.core._policy import DEFAULT_RANKING, DEFAULT_TRIGGER
+from memqos.core.expression import NEVER_NS, OOMClass, compile_ranking, compile_trigger
+from memqos.core.policy import DEFAULT_RANKING, DEFAULT_TRIGGER
 from memqos.core.victim import select_victim
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig, parse_oom_config

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
-from memqos._util import counted
 from memqos.adapters.node.checkpoint.reader import NodeInputs
 from memqos.advice import no_action
 from memqos.findings import Note
@@ -23,6 +22,7 @@ from memqos.memory_manager.startup.prediction import depends_on_version
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_manager.state import memory_map
 from memqos.quantity import format_bytes, format_change, format_size
+from memqos.wording import counted
 from memqos_cli.output.advice import advice_text
 from memqos_cli.output.headline import problem_headlines
 from memqos_cli.output.memory_manager.allocation import allocation_text

@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
-from memqos._util import counted, format_names
 from memqos.manifests.pod import object_path
 from memqos.memory_qos.config import LEGACY_POLICY
 from memqos.memory_qos.model import (
@@ -21,6 +20,7 @@ from memqos.memory_qos.plan.summary import SUMMARY_ROWS, by_largest_min, by_leas
 from memqos.memory_qos.updates import When
 from memqos.rules.memory_qos import NOTHING_PREVIEWED
 from memqos.versions import Feature, kubelet_has
+from memqos.wording import counted, format_names
 from memqos_cli.output.memory_qos.labels import size_cell
 from memqos_cli.output.memory_qos.preview import threshold_texts
 from memqos_cli.output.replicas import group_by, group_name

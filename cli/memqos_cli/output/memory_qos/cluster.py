@@ -10,7 +10,6 @@ from typing import Final
 
 from attrs import evolve
 
-from memqos._util import counted
 from memqos.advice import MissingInput
 from memqos.findings import Finding, Severity, Status
 from memqos.memory_qos.cluster import (
@@ -21,6 +20,7 @@ from memqos.memory_qos.cluster import (
     abbreviate_names,
 )
 from memqos.memory_qos.updates import When
+from memqos.wording import counted
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
 from memqos_cli.output.memory_qos.preview import behavior_text, upgrade_text, usage_text

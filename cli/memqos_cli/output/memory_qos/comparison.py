@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
-from memqos._util import counted
 from memqos.memory_qos.canary.comparison import (
     Change,
     ContainerComparison,
@@ -14,6 +13,7 @@ from memqos.memory_qos.canary.comparison import (
     QueryComparison,
 )
 from memqos.quantity import format_bytes
+from memqos.wording import counted
 from memqos_cli.output.memory_qos.labels import short_text
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import printable, table, utc

@@ -10,7 +10,7 @@ from operator import attrgetter
 
 from attrs import evolve
 
-from memqos._util import clause, counted, parse_int, sentence
+from memqos._util import parse_int
 from memqos.advice import MissingInput
 from memqos.findings import Finding, Note, Severity, Status
 from memqos.manifests.ledger import Ledger
@@ -29,6 +29,7 @@ from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
 from memqos.rules.manifests import NOT_RENDERED
 from memqos.rules.memory_qos import NOTHING_PREVIEWED, THROTTLED_WITHOUT_SWAP
+from memqos.wording import clause, counted, sentence
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.change import (
     affected_text,

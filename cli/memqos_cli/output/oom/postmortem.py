@@ -6,9 +6,9 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from memqos._util import counted, join_words, parse_int
+from memqos._util import parse_int
 from memqos.advice import Advice, MissingInput
-from memqos.core._expression import OOMClass
+from memqos.core.expression import OOMClass
 from memqos.findings import Finding
 from memqos.postmortem.causes.accounting import Consumer, MemoryKind
 from memqos.postmortem.causes.incident import is_certain, uncertainty_label
@@ -25,6 +25,7 @@ from memqos.postmortem.report import (
 from memqos.postmortem.summaries import describe_outcome, victim_name
 from memqos.quantity import format_bytes
 from memqos.rules import postmortem as rules
+from memqos.wording import counted, join_words
 from memqos_cli.output.advice import (
     HINTS,
     advice_text,

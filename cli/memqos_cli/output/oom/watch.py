@@ -10,7 +10,6 @@ from contextlib import suppress
 
 from attrs import frozen
 
-from memqos._util import counted
 from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.oom.recorder import rotated_path
 from memqos.adapters.oom.watch_outputs import Counters
@@ -19,6 +18,7 @@ from memqos.errors import HostIOError
 from memqos.findings import Note, Status
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.handler import CycleOutcome
+from memqos.wording import counted
 from memqos_cli.output.advice import note_text
 from memqos_cli.output.oom.labels import cgroup_label, score_label
 from memqos_cli.output.prometheus import counter, render

@@ -19,7 +19,8 @@ from memqos.adapters.node.checkpoint.writer import (
     remove_leftovers,
     replace_checkpoint,
 )
-from memqos.errors import HostIOError, InputError, require_booleans, require_optional
+from memqos.arguments import require_booleans, require_optional
+from memqos.errors import HostIOError, InputError
 from memqos.findings import Note
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult, for_repair, rebaseline
 from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, WriteResult

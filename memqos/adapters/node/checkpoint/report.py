@@ -13,7 +13,8 @@ from memqos.adapters.node.distribution import read_talos_version
 from memqos.adapters.node.kubelet.config import KubeletReader, includes_copy
 from memqos.adapters.node.kubelet.config_files import ConfigFiles
 from memqos.adapters.program import find_program
-from memqos.errors import InputError, require_optional
+from memqos.arguments import require_optional
+from memqos.errors import InputError
 from memqos.findings import Report
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.steps import NodeAccess

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.core._policy import DEFAULT_TRIGGER
+from memqos.core.policy import DEFAULT_TRIGGER
 from tests.support.oom_commands import STORM, config_file, unwrap
 from tests.support.program import memqos
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from hack.generate_example_actions import RECORDINGS, action_records, example
-from memqos.core._policy import DEFAULT_TRIGGER
+from memqos.core.policy import DEFAULT_TRIGGER
 from memqos.oom.config import parse_oom_config
 from memqos.oom.recording import Sample, replay, summarize
 from tests.support.oom_commands import config_file

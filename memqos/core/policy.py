@@ -10,9 +10,10 @@ from functools import cache
 
 from attrs import field, frozen
 
+from memqos.arguments import plain_scalar, require_type
 from memqos.cel.errors import CompileError
-from memqos.core._expression import CompiledExpression, OOMClass, compile_ranking, compile_trigger
-from memqos.errors import InputError, plain_scalar, require_type
+from memqos.core.expression import CompiledExpression, OOMClass, compile_ranking, compile_trigger
+from memqos.errors import InputError
 
 
 DEFAULT_TRIGGER = """\
