@@ -33,11 +33,11 @@ from memqos.formats.fields import SIZE_HINT
 from memqos.manifests.amounts import MEMORY_AMOUNT, MEMORY_KEY, is_compose
 from memqos.manifests.kinds import resembles_manifest
 from memqos.manifests.kustomization import KUSTOMIZATIONS
-from memqos.manifests.ledger import Omissions
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.objects import detach_item, is_manifest
 from memqos.manifests.reader import DEFAULT_OPTIONS, Entry, ReadOptions, Role, read_manifests
 from memqos.manifests.rendering import Cause, RenderError, is_template_error
+from memqos.manifests.scan_record import Omissions
 
 
 #: The largest input. In a JSON list that the user named, the limit applies to each item.

@@ -20,7 +20,7 @@ from memqos.errors import HostIOError, InputError
 from memqos.findings import Finding, Location, Note, Report, expand_findings
 from memqos.formats.documents import Document, parse_documents
 from memqos.formats.fields import lookup, member
-from memqos.manifests.amounts import StatedResources
+from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.chart import is_named_after
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.pod import Pod
@@ -48,7 +48,7 @@ class SourceMap:
     """
 
     workloads: Mapping[str, Workload] = field(factory=dict)
-    amounts: Mapping[str, StatedResources] = field(factory=dict)
+    amounts: Mapping[str, ResourcesBlock] = field(factory=dict)
     config: Mapping[str, str] = field(factory=dict)
     current_config: Mapping[str, str] = field(factory=dict)
     patches: Mapping[str, Sequence[Patch]] = field(factory=dict)
@@ -117,7 +117,7 @@ class SourceMap:
         """Return where the node's configuration and each pod are defined, by name."""
         return {pod or "node": self.locate_pod(pod) for pod in dict.fromkeys([None, *pods])}
 
-    def _locate_field(self, stated: StatedResources, finding: Finding) -> Location | None:
+    def _locate_field(self, stated: ResourcesBlock, finding: Finding) -> Location | None:
         """Find the field of a finding in the file that its custom resource was rendered from."""
         origin = self._resolve(stated)
         if not (stated.origin and stated.owner) or not self._may_read(origin, stated.source):
@@ -203,7 +203,7 @@ class SourceMap:
                 "with kustomize, set buildMetadata: [originAnnotations]"
             )
 
-    def _resolve(self, workload: Workload | StatedResources) -> str:
+    def _resolve(self, workload: Workload | ResourcesBlock) -> str:
         """Return the path of the file that a workload was rendered from.
 
         In output that memqos did not render, the origin is relative to `root`. If that file does

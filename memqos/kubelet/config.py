@@ -158,7 +158,7 @@ class ConfigSource(SourceFacts):
     existing_fields: frozenset[str] = frozenset()
 
     @property
-    def is_piece(self) -> bool:
+    def is_overlay(self) -> bool:
         """Whether the input is meant to be merged with others, as flags and patches are."""
         return self.is_partial and not self.is_pool
 

@@ -137,7 +137,8 @@ class NextStart:
     """How the files of a running kubelet compare with its process.
 
     Attributes:
-        is_whole: Whether they show the whole command. Otherwise, the running flags are checked.
+        has_full_command: Whether they show the whole command. Otherwise, the running flags are
+            checked.
         may_need_reload: Whether that command differs, so that systemd may not have loaded it.
         edits: The flags that are known to differ.
         missing_file: A required environment file that does not exist, or an empty string.
@@ -145,7 +146,7 @@ class NextStart:
         rejected_file: A file with a second ``ExecStart``, or an empty string.
     """
 
-    is_whole: bool = False
+    has_full_command: bool = False
     may_need_reload: bool = False
     edits: tuple[EditedFlag, ...] = ()
     missing_file: str = ""
@@ -153,9 +154,11 @@ class NextStart:
     rejected_file: str = ""
 
     @property
-    def is_doubtful(self) -> bool:
+    def is_uncertain(self) -> bool:
         """Whether the next start has a visible change that is not checked."""
-        return bool(self.rejected_file if self.is_whole else self.edits or self.missing_file)
+        return bool(
+            self.rejected_file if self.has_full_command else self.edits or self.missing_file
+        )
 
 
 def encode_faults(main: Iterable[DecodeFault], drop_ins: Iterable[DecodeFault]) -> bytes:

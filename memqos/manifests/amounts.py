@@ -61,7 +61,7 @@ _Locator = Callable[[str], Optional[int]]
 
 
 @frozen
-class Amount:
+class RawQuantity:
     """A quantity as it is written, which may be invalid.
 
     Attributes:
@@ -76,7 +76,7 @@ class Amount:
 
 
 @frozen(kw_only=True, eq=False)
-class StatedResources:
+class ResourcesBlock:
     """A mapping with ``requests`` or ``limits`` that states an amount of memory.
 
     Attributes:
@@ -95,7 +95,7 @@ class StatedResources:
 
     source: str
     field: str
-    amounts: Mapping[tuple[str, str], Amount]
+    amounts: Mapping[tuple[str, str], RawQuantity]
     misspelled: Mapping[str, int | None]
     error: InputError | None = None
     implied_keys: int = 0
@@ -119,7 +119,7 @@ class StatedResources:
 
 def find_resources(
     data: Any, locate: _Locator, source: str, *, string_nesting: int = _MAX_STRING_NESTING
-) -> Iterator[StatedResources]:
+) -> Iterator[ResourcesBlock]:
     """Yield each mapping that states a memory request or limit, except in schemas.
 
     Args:
@@ -133,7 +133,7 @@ def find_resources(
         if _patched_keys(value):
             yield from _in_patch(value, f"{path}.value", locate, source)
         elif isinstance(value, dict):
-            yield StatedResources(
+            yield ResourcesBlock(
                 source=source,
                 field=_field(path),
                 amounts=dict(_amounts(value, path, locate, anchors)),
@@ -213,7 +213,7 @@ def _patched_keys(operation: object) -> list[str]:
 
 def _in_patch(
     operation: object, path: str, locate: _Locator, source: str
-) -> Iterator[StatedResources]:
+) -> Iterator[ResourcesBlock]:
     """Yield what an operation of a JSON patch states. `path` is that of its ``value``."""
     keys = _patched_keys(operation)
     body: Any = fields.lookup(operation, "value")
@@ -224,7 +224,7 @@ def _in_patch(
         return locate(path + inner_path.removeprefix(".".join([path, *keys])))
 
     if _states_memory(body):
-        yield StatedResources(
+        yield ResourcesBlock(
             source=source,
             field=_field(path),
             amounts=dict(_amounts(body, path, locate_in_value, {})),
@@ -265,7 +265,7 @@ def _is_schema(value: Mapping[str, object]) -> bool:
 
 def _in_string(
     text: str, path: str, locate: _Locator, source: str, string_nesting: int
-) -> Iterator[StatedResources]:
+) -> Iterator[ResourcesBlock]:
     def locate_inside(inner: _Locator, inner_path: str) -> int | None:
         return locate(f"{path}[{inner(inner_path) or 1}]")
 
@@ -276,7 +276,7 @@ def _in_string(
         if _is_yaml_with_amounts(text, path) and not _is_template(content, error):
             last_line = text.rstrip().count("\n") + 1
             line = locate(f"{path}[{min(error.line or 1, last_line)}]")
-            yield StatedResources(
+            yield ResourcesBlock(
                 source=source,
                 field=_field(path),
                 amounts={},
@@ -317,12 +317,15 @@ def _is_yaml_with_amounts(text: str, path: str) -> bool:
 
 def _amounts(
     body: Mapping[str, object], path: str, locate: _Locator, anchors: dict[int, str]
-) -> Iterator[tuple[tuple[str, str], Amount]]:
+) -> Iterator[tuple[tuple[str, str], RawQuantity]]:
     """Yield the CPU and memory amounts. `anchors` has the first path of each side, by id()."""
     for side, name in product(SIDES, ("memory", "cpu")):
         if text := _amount_text(fields.lookup(body, side, name)):
             anchor = anchors.setdefault(id(body[side]), f"{path}.{side}")
-            yield (side, name), Amount(text, locate(f"{path}.{side}.{name}"), f"{anchor}.{name}")
+            yield (
+                (side, name),
+                RawQuantity(text, locate(f"{path}.{side}.{name}"), f"{anchor}.{name}"),
+            )
 
 
 def _misspelled(

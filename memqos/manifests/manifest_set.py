@@ -12,7 +12,7 @@ from memqos.errors import FileKind, UnexpectedManifestsError
 from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.admission import LimitRangeItem, default_requests
-from memqos.manifests.amounts import StatedResources
+from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.chart import Template
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod, Resources
@@ -52,7 +52,7 @@ class ManifestSet:
     nodes: tuple[NodeFacts, ...]
     limit_ranges: Mapping[str, Mapping[str, Mapping[str, tuple[LimitRangeItem, ...]]]]
     overheads: Mapping[str, Mapping[str, Resources]]
-    amounts: tuple[StatedResources, ...]
+    amounts: tuple[ResourcesBlock, ...]
     pod_objects: Mapping[str, Sequence[Mapping[str, object]]]
     has_objects: bool
     repeated_in: Mapping[tuple[str, ...], AbstractSet[str]]

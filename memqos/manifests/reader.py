@@ -22,7 +22,7 @@ from memqos.manifests.amounts import (
     HUGE_LIMIT_BYTES,
     MEMORY_KEY,
     RUNTIME_MINIMUM_BYTES,
-    StatedResources,
+    ResourcesBlock,
     find_resources,
     resembles_resources,
 )
@@ -234,7 +234,7 @@ class _Collector:
     nodes: list[NodeFacts] = Factory(list)
     limit_ranges: dict[str, dict[str, dict[str, tuple[LimitRangeItem, ...]]]] = Factory(dict)
     overheads: dict[str, dict[str, Resources]] = Factory(dict)
-    amounts: list[StatedResources] = Factory(list)
+    amounts: list[ResourcesBlock] = Factory(list)
     pod_objects: dict[str, list[Mapping[str, object]]] = Factory(dict)
     node_addresses: set[str] = Factory(set)
     has_objects: bool = False
@@ -374,7 +374,7 @@ class _Collector:
 
     def _find_amounts(
         self, item: APIObject, source: str, document: Document
-    ) -> tuple[StatedResources, ...]:
+    ) -> tuple[ResourcesBlock, ...]:
         if self.source_files and item.kind in ("ConfigMap", "Secret"):
             return ()  # It repeats the files that it was generated from.
         body = {**item.body, "status": None}  # The status repeats the spec.
@@ -383,7 +383,7 @@ class _Collector:
         )
 
     def _add_amounts(
-        self, stated: Iterable[StatedResources], item: APIObject, document: Document
+        self, stated: Iterable[ResourcesBlock], item: APIObject, document: Document
     ) -> None:
         self.amounts += (
             evolve(

@@ -11,7 +11,7 @@ from attrs import Factory, evolve, field, frozen
 from memqos.errors import InputError, UnrenderedError
 from memqos.formats import fields
 from memqos.formats.documents import Document
-from memqos.manifests.amounts import StatedResources
+from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.kinds import GROUPS_WITH_TEMPLATES, is_supported
 from memqos.manifests.names import is_object_name
 from memqos.manifests.objects import APIObject
@@ -63,7 +63,7 @@ class Workload:
     other_errors: tuple[InputError, ...] = ()
     unknown_fields: tuple[InputError, ...] = ()
     container_names: Mapping[str, str] = Factory(dict)
-    amounts: tuple[StatedResources, ...] = field(default=(), eq=False)
+    amounts: tuple[ResourcesBlock, ...] = field(default=(), eq=False)
 
     @property
     def is_stored(self) -> bool:

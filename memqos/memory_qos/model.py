@@ -8,7 +8,7 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from memqos.findings import Report, Severity
-from memqos.manifests.amounts import StatedResources
+from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig
@@ -340,7 +340,7 @@ class Plan:
     guaranteed_bytes: int
     burstable_bytes: int
     pods: tuple[Pod, ...] = field(default=(), repr=False)
-    amounts: tuple[StatedResources, ...] = field(default=(), repr=False)
+    amounts: tuple[ResourcesBlock, ...] = field(default=(), repr=False)
     report: Report = field(factory=Report)
     changes: tuple[PlanChange, ...] | None = None
     behavior: BehaviorChange | None = None

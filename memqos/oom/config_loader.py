@@ -112,7 +112,7 @@ def _blank_malformed_documents(source: bytes) -> tuple[bytes, dict[int, str]]:
     """Replace malformed documents with empty lines, and return their text by first line."""
     parts = []
     skipped = {}
-    doubtful = []
+    uncertain = []
     line = 1
     for part in _DOCUMENT_START.split(source):
         text, newlines = part.decode("utf-8", "replace").replace("\r", ""), part.count(b"\n")
@@ -122,12 +122,12 @@ def _blank_malformed_documents(source: bytes) -> tuple[bytes, dict[int, str]]:
             skipped[line] = text
             parts.append(b"\n" * newlines)
         elif _TEMPLATE_SYNTAX.search(text):
-            doubtful.append(line)
+            uncertain.append(line)
         else:
             parts.append(part)  # Parsing it again reports the error at its line in the file.
         line += newlines
-    if doubtful:
-        lines = ", ".join(map(str, doubtful))
+    if uncertain:
+        lines = ", ".join(map(str, uncertain))
         raise InputError(
             f"a template that could be an {KIND} starts at line {lines}; render it first, or "
             f"{_FORMAT_HINT}"

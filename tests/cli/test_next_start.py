@@ -179,7 +179,7 @@ def test_failure_names_only_the_edited_flag(tmp_path: Path, make: Layout) -> Non
 @pytest.mark.parametrize(
     "command", ["validate-checkpoint", "rebaseline-checkpoint", "doctor", "reserve-memory"]
 )
-def test_fix_first_doubts_that_a_flag_was_deleted(tmp_path: Path, command: str) -> None:
+def test_fix_first_questions_that_a_flag_was_deleted(tmp_path: Path, command: str) -> None:
     root = write_node(tmp_path, nodes.kubeadm_deb, nodes.DELETED)
 
     screen = " ".join(memqos(command, "--root", root).out.split())
@@ -310,7 +310,7 @@ def test_rke2_before_1_32_passes_the_file_on(tmp_path: Path, edit: Edit, codes: 
     assert verdict(write_node(tmp_path, make, edit._replace(installed="1.31"))) == ("OK", codes)
 
 
-def test_fix_doubts_that_an_overriding_flag_was_deleted(tmp_path: Path) -> None:
+def test_fix_questions_that_an_overriding_flag_was_deleted(tmp_path: Path) -> None:
     edit = nodes.RAISED._replace(running=[*nodes.RAISED.flags, nodes.SYSTEM])
     root = write_node(tmp_path / "node", nodes.kubeadm_deb, edit)
 

@@ -1,4 +1,4 @@
-"""plan-cgroups and validate-checkpoint give the same verdict on node pools and their pieces."""
+"""plan-cgroups and validate-checkpoint give the same verdict on node pools and their overlays."""
 
 import json
 from collections.abc import Callable
@@ -67,7 +67,7 @@ POOLS: dict[str, Callable[[Settings], object]] = {
     "openshift": lambda s: {"kind": "KubeletConfig", "spec": {"kubeletConfig": s}},
     "talos": lambda s: {"version": "v1alpha1", **talos(s)},
 }
-PIECES: dict[str, Callable[[Settings], object]] = {
+OVERLAYS: dict[str, Callable[[Settings], object]] = {
     "flags": lambda s: " ".join(f"--{argument}" for argument in arguments(s)),
     "10-drop-in.conf": lambda s: {"kind": "KubeletConfiguration", **s},
     "k3s-drop-in": lambda s: {"kubelet-arg+": arguments(s)},
@@ -79,7 +79,7 @@ PIECES: dict[str, Callable[[Settings], object]] = {
     "init": lambda s: {"kind": "InitConfiguration", **registration(s)},
     "join": lambda s: {"kind": "JoinConfiguration", **registration(s)},
 }
-FORMATS = POOLS | PIECES
+FORMATS = POOLS | OVERLAYS
 #: The pools whose tool reserves memory and CPU by itself.
 ADDING = ("nodeconfig", "eksctl", "karpenter-class", "karpenter-pool", "openshift")
 
@@ -123,8 +123,8 @@ def test_pool_with_another_total_fails_with_the_total(name: str, settings: Setti
 
 
 @pytest.mark.parametrize("settings", [{}, reserved("3Gi")], ids=["missing", "wrong"])
-@pytest.mark.parametrize("name", PIECES)
-def test_piece_with_another_total_is_unknown(name: str, settings: Settings) -> None:
+@pytest.mark.parametrize("name", OVERLAYS)
+def test_overlay_with_another_total_is_unknown(name: str, settings: Settings) -> None:
     assert codes(write(name, STATIC | settings)) == [UNKNOWN, UNKNOWN]
 
 
@@ -147,14 +147,14 @@ def test_pool_that_names_a_missing_file_is_unknown_until_it_is_passed(amount: st
 
 @pytest.mark.parametrize("name", ["flags", "10-drop-in.conf", "init"])
 @pytest.mark.parametrize("main", ["config.yaml", "kubelet.conf"])
-def test_piece_fails_together_with_the_main_file(name: str, main: str) -> None:
+def test_overlay_fails_together_with_the_main_file(name: str, main: str) -> None:
     Path(main).write_text("kind: KubeletConfiguration\n")
 
     assert codes(main, write(name, STATIC)) == [FAIL, FAIL]
 
 
 @pytest.mark.parametrize("name", ["talos-patch", "10-drop-in.conf"])
-def test_piece_with_an_invalid_setting_fails_whatever_its_total(name: str) -> None:
+def test_overlay_with_an_invalid_setting_fails_whatever_its_total(name: str) -> None:
     assert codes(write(name, STATIC | {"memoryThrottlingFactor": 90})) == [FAIL, FAIL]
 
 

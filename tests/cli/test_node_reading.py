@@ -288,7 +288,7 @@ def test_refusal_on_a_node_of_unknown_version_must_hold_for_every_version(
     assert memqos(command, "--root", root, "-o", "json").json["status"] == status
 
 
-def test_metrics_have_no_verdict_while_the_version_is_in_doubt(tmp_path: Path) -> None:
+def test_metrics_have_no_verdict_while_the_version_is_uncertain(tmp_path: Path) -> None:
     root = make_node(tmp_path, {CONFIG: FILE})
     (root / VERSION).unlink()
     configure(root, OLD_GATE)
@@ -309,7 +309,7 @@ def test_reservation_names_the_version_that_it_assumes(tmp_path: Path) -> None:
     assert "kubelet-version" in [note["needs"] for note in notes]
 
 
-def test_drift_is_found_although_the_version_is_in_doubt(tmp_path: Path) -> None:
+def test_drift_is_found_although_the_version_is_uncertain(tmp_path: Path) -> None:
     root = shutil.copytree(EXAMPLES / "worker-1/rebooted", tmp_path / "node")
     (root / VERSION).unlink()
     configure(root, OLD_GATE)

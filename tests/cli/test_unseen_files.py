@@ -118,7 +118,7 @@ def test_unset_cure_has_the_verdict_of_its_source(name: str, source: str, tmp_pa
         ("flags", {**SOFT, "evictionSoftGracePeriod": {"nodefs.available": "1m"}}),
     ],
 )
-def test_piece_fails_if_no_file_can_cure_it(source: str, fields: Fields, tmp_path: Path) -> None:
+def test_overlay_fails_if_no_file_can_cure_it(source: str, fields: Fields, tmp_path: Path) -> None:
     assert codes(write(tmp_path / source, fields)) == {FAIL}
 
 
@@ -143,11 +143,11 @@ def test_drop_in_that_depends_on_a_gate(
 
 
 def test_with_fields_updates_which_fields_are_stated() -> None:
-    piece = parse_kubelet("--cgroups-per-qos=false")
-    stated = piece.with_fields({"enforceNodeAllocatable": ["pods"]})
+    overlay = parse_kubelet("--cgroups-per-qos=false")
+    stated = overlay.with_fields({"enforceNodeAllocatable": ["pods"]})
     reset = stated.with_fields({"enforceNodeAllocatable": None})
 
-    statuses = [validate_config(config, 37).status() for config in (piece, stated, reset)]
+    statuses = [validate_config(config, 37).status() for config in (overlay, stated, reset)]
     assert statuses == ["UNKNOWN", "FAIL", "UNKNOWN"]
 
 

@@ -1,4 +1,4 @@
-"""Tests for integer parsing and pluralization."""
+"""Tests for integer parsing."""
 
 import pytest
 

@@ -202,14 +202,14 @@ def command(
     if plot is not None:
         output = output.after_saving(lambda: _save_plot(plan, plot))
     if output.format == "github":
-        output = evolve(output, notice=change_notice(plan, scan.ledger.shortfall))
+        output = evolve(output, notice=change_notice(plan, scan.record.shortfall))
     note_plan_state(plan, output)
     finish(
         plan,
         output,
         lambda: plan_screen(
             plan,
-            scan.ledger,
+            scan.record,
             output,
             has_config=inputs.kubelet.config is not None,
             has_baseline=bool(baseline),

@@ -312,7 +312,8 @@ def _add_next_start(host: Host, snapshot: Snapshot) -> None:
     with suppress(MemqosError):  # `_add_kubelet` reports it.
         if start := read_next_start(host):
             record = {
-                **pick(start, "is_whole may_need_reload"),
+                "isWhole": start.has_full_command,
+                "mayNeedReload": start.may_need_reload,
                 "edits": [
                     pick(_on_node(host, edit), "flag values file line is_deleted")
                     for edit in start.edits

@@ -17,7 +17,7 @@ from memqos.adapters.repository.helm import CHART_FILE, CHART_PARTS, Chart
 from memqos.adapters.repository.kustomize import Kustomization, KustomizationLoader
 from memqos.manifests.file_roles import is_below
 from memqos.manifests.kustomization import KUSTOMIZATIONS, is_component, is_flux_object
-from memqos.manifests.ledger import Failure, Fate, Ledger
+from memqos.manifests.scan_record import Failure, ScanRecord, SkipReason
 
 
 #: Directories with these names, and hidden ones, are read only if they are named as a path.
@@ -58,8 +58,8 @@ class Inventory:
     _names: dict[str, str] = Factory(dict)  # the name that a file is reported under, by real path
     _outside_tests: set[str] = Factory(set)  # real paths; see `is_for_unit_tests`
 
-    def search(self, top: str, ledger: Ledger) -> Iterator[Kustomization]:
-        """Add the content of a directory, and record in `ledger` what is skipped or unreadable.
+    def search(self, top: str, record: ScanRecord) -> Iterator[Kustomization]:
+        """Add the content of a directory, and note in `record` what is skipped or unreadable.
 
         Yields:
             Each kustomization or component, as it is found.
@@ -73,7 +73,7 @@ class Inventory:
             try:
                 entries = {entry.name: entry for entry in os.scandir(directory)}
             except OSError as error:
-                ledger.failures.append(Failure(host_io_error(directory, error)))
+                record.failures.append(Failure(host_io_error(directory, error)))
                 continue
             markers = {
                 name
@@ -81,7 +81,7 @@ class Inventory:
                 if name in entries and not os.path.isdir(entries[name])
             }
             if CHART_FILE in markers:
-                self._add_chart(directory, root, ledger)
+                self._add_chart(directory, root, record)
             if markers.intersection(KUSTOMIZATIONS) and not in_chart:
                 yield from self._add_kustomization(loader.load(directory))
             subdirectories: list[tuple[str, bool, bool]] = []
@@ -93,21 +93,21 @@ class Inventory:
                 if name == ".git":
                     continue
                 if self._is_excluded(path):
-                    ledger.record(path, Fate.EXCLUDED)
+                    record.skip(path, SkipReason.EXCLUDED)
                     self._excluded.add(os.path.abspath(path))
                 elif is_directory and (name.startswith(".") or name in SKIPPED_DIRECTORIES):
-                    charts = self._listed_charts(path, root, ledger)
+                    charts = self._listed_charts(path, root, record)
                     subdirectories += ((chart, is_part, False) for chart in charts)
                 elif is_directory:
                     subdirectories.append((path, is_part, is_test))
                 elif entry.is_symlink() and os.path.isdir(path):
-                    ledger.record(path, Fate.DIRECTORY_LINK)
+                    record.skip(path, SkipReason.DIRECTORY_LINK)
                 elif name.endswith(EXTENSIONS) or (is_part and name in KUSTOMIZATIONS):
                     (self.chart_parts if is_part else self.files)[path] = root
                     if not is_test:
                         self._outside_tests.add(os.path.realpath(path))
                 elif name not in KUSTOMIZATIONS and not is_part:
-                    ledger.omissions.files.append(path)
+                    record.omissions.files.append(path)
             pending += reversed(subdirectories)
 
     def name_of(self, file: str) -> str:
@@ -130,7 +130,7 @@ class Inventory:
         charts = (*self.charts, *self.subcharts)
         return {os.path.abspath(os.path.join(chart.directory, "templates")) for chart in charts}
 
-    def _listed_charts(self, directory: str, root: str, ledger: Ledger) -> Iterator[str]:
+    def _listed_charts(self, directory: str, root: str, record: ScanRecord) -> Iterator[str]:
         """Yield the outermost listed charts in a directory that is otherwise skipped."""
         real = os.path.realpath(directory)
         charts = {
@@ -139,7 +139,7 @@ class Inventory:
             if is_inside(chart, real) and is_inside(chart, root)
         }
         if Path(directory) not in charts:
-            ledger.record(directory, Fate.HIDDEN)
+            record.skip(directory, SkipReason.HIDDEN)
         for chart in sorted(charts):
             route = (
                 str(path) for path in (chart, *chart.parents) if path.is_relative_to(directory)
@@ -147,13 +147,13 @@ class Inventory:
             if charts.isdisjoint(chart.parents) and not any(map(self._is_excluded, route)):
                 yield str(chart)
 
-    def _add_chart(self, directory: str, root: str, ledger: Ledger) -> None:
+    def _add_chart(self, directory: str, root: str, record: ScanRecord) -> None:
         chart = Chart(directory, root)
         if self._is_excluded(chart.file):
             self._excluded.add(os.path.abspath(directory))
             return
         if chart.is_library():
-            ledger.record(directory, Fate.LIBRARY_CHART)
+            record.skip(directory, SkipReason.LIBRARY_CHART)
             return
         real = os.path.realpath(directory)
         listed = [

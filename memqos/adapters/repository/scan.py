@@ -43,20 +43,20 @@ from memqos.manifests.file_roles import (
 from memqos.manifests.kustomization import (
     is_leftover_patch,
 )
-from memqos.manifests.ledger import (
-    Failure,
-    Fate,
-    Ledger,
-    Omissions,
-    Target,
-    file_failure,
-    output_failure,
-    scan_report,
-)
 from memqos.manifests.manifest_set import ManifestSet, with_unique_paths
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
 from memqos.manifests.rendering import (
     target_kind,
+)
+from memqos.manifests.scan_record import (
+    Failure,
+    Omissions,
+    RenderTarget,
+    ScanRecord,
+    SkipReason,
+    file_failure,
+    output_failure,
+    scan_report,
 )
 from memqos.wording import join_words
 
@@ -82,7 +82,7 @@ class Scan:
         targets: The manifests of each target, by name. The name of the plain manifests is empty.
         patches: The patches of each rendered target.
         documents: The content of each input of a target that may state memory, by file.
-        ledger: What became of everything else.
+        record: What became of everything else.
     """
 
     options: ReadOptions
@@ -93,7 +93,7 @@ class Scan:
     targets: dict[str, ManifestSet] = Factory(dict)
     patches: dict[str, tuple[Patch, ...]] = Factory(dict)
     documents: dict[str, list[Document]] = Factory(dict)
-    ledger: Ledger = Factory(Ledger)
+    record: ScanRecord = Factory(ScanRecord)
     _paths: Sequence[str] = ()  # as the user named them
     _inputs: dict[str, str] = Factory(dict)  # the `Inventory.files` with `FileRole.INPUT`
     _rendered_files: set[str] = Factory(set)  # what the rendered objects came from
@@ -121,7 +121,7 @@ class Scan:
         def on_error(entry: Entry, error: InputError) -> None:
             if entry.role is Role.OBJECTS:  # The user named the file.
                 raise error from None
-            self.ledger.failures.append(file_failure(entry.source, error))
+            self.record.failures.append(file_failure(entry.source, error))
 
         self._paths = names
         entries = track(self._plain_entries(names, allow_empty=allow_empty))
@@ -130,7 +130,7 @@ class Scan:
         self._count_as_used(file for chart in self.inventory.charts for file in chart.values)
         self._count_as_used(self.settings_files)
         self.targets[""] = evolve(
-            plain, omitted=self.ledger.omissions.report(verbose=self.verbose)
+            plain, omitted=self.record.omissions.report(verbose=self.verbose)
         )
 
     def render(self) -> Generator[None, None, None]:
@@ -172,18 +172,18 @@ class Scan:
     @property
     def report(self) -> Report:
         """What was not rendered, what could not be checked, and what was skipped."""
-        return scan_report(self.ledger, verbose=self.verbose, quotes_tools=self.quotes_tools)
+        return scan_report(self.record, verbose=self.verbose, quotes_tools=self.quotes_tools)
 
     def _count_as_used(self, files: Iterable[str]) -> None:
         """Do not report the documents of these files as skipped."""
         used = {os.path.realpath(file) for file in set(files) if "\0" not in file}
-        skipped = self.ledger.omissions.documents
+        skipped = self.record.omissions.documents
         skipped[:] = [file for file in skipped if os.path.realpath(file) not in used]
 
     def _plain_entries(self, names: Iterable[str], *, allow_empty: bool) -> Iterator[Entry]:
         for name in names:
             if name != "-" and os.path.isdir(name):
-                for item in self.inventory.search(name, self.ledger):
+                for item in self.inventory.search(name, self.record):
                     if item.document:  # for its inline patches and Helm values
                         yield Entry(item.document, item.file, Role.AMOUNTS)
             elif self.inventory.name_of(name) == name:
@@ -191,10 +191,10 @@ class Scan:
         used = set().union(*(item.paths for item in self.inventory.kustomizations.values()))
         for component in self.inventory.components:
             if os.path.realpath(component.directory) in used:
-                self.ledger.record(component.directory, Fate.INCLUDED)
+                self.record.skip(component.directory, SkipReason.INCLUDED)
             else:  # Kustomize can build it by itself.
-                self.ledger.record(component.directory, Fate.UNPLANNED)
-                self.ledger.record(component.directory, Fate.UNUSED_COMPONENT)
+                self.record.skip(component.directory, SkipReason.UNPLANNED)
+                self.record.skip(component.directory, SkipReason.UNUSED_COMPONENT)
         found = [*self.inventory.files, *self.inventory.chart_parts]
         for file in sorted(found, key=os.path.islink):
             self.inventory.name_of(file)  # A file's own name comes before those of links to it.
@@ -202,7 +202,7 @@ class Scan:
             try:
                 yield from self._file_entries(file, root)
             except MemqosError as error:
-                self.ledger.failures.append(file_failure(file, error))
+                self.record.failures.append(file_failure(file, error))
 
     def _file_entries(self, file: str, root: str) -> Iterator[Entry]:
         claimed = self.inventory.claimed
@@ -227,10 +227,10 @@ class Scan:
         if self.inventory.name_of(file) != file:
             yield from _policy_entries(file)
             return
-        for entry in found_entries(file, self.ledger.omissions, Role.DESIRED_STATE, self.options):
+        for entry in found_entries(file, self.record.omissions, Role.DESIRED_STATE, self.options):
             is_object = entry.role is Role.DESIRED_STATE
             if is_object and role is FileRole.UNLISTED and is_leftover_patch(entry.document.data):
-                self.ledger.record(file, Fate.UNUSED_PATCH)
+                self.record.skip(file, SkipReason.UNUSED_PATCH)
                 yield entry._replace(role=Role.AMOUNTS)
             elif is_object or not self.inventory.is_for_unit_tests(file):  # Tests make up sizes.
                 yield entry
@@ -270,20 +270,20 @@ class Scan:
     def _record_leftovers(self, accounted: Container[str]) -> None:
         """Record the files with pods, requests or limits that are in the output of no target."""
         found = self.inventory
-        unparsed = {file: found.files[file] for file in self.ledger.omissions.unparsed}
+        unparsed = {file: found.files[file] for file in self.record.omissions.unparsed}
         templates = found.template_directories
         for file, root in {**unparsed, **self._inputs, **found.chart_parts}.items():
             if os.path.realpath(file) in accounted:
                 continue
             documents = self.documents.get(file) or _read_documents(file, root)
             if may_define_pods(file, documents, in_chart=file in found.chart_parts):
-                self.ledger.record(file, Fate.UNPLANNED)
+                self.record.skip(file, SkipReason.UNPLANNED)
             elif not (self.documents.get(file) or file in self._unrendered_files):
                 is_template = is_below(os.path.abspath(file), templates)
-                fate = Fate.DISABLED_TEMPLATE if is_template else Fate.UNPARSED
+                reason = SkipReason.DISABLED_TEMPLATE if is_template else SkipReason.UNPARSED
                 with suppress(MemqosError):  # The target that needs the file reports this.
                     if has_unparsed_amounts(require_inside(file, root)):
-                        self.ledger.record(file, fate)
+                        self.record.skip(file, reason)
 
     def _render_targets(self) -> Iterator[None]:
         from concurrent.futures import ThreadPoolExecutor, wait  # noqa: PLC0415 - slow to import
@@ -304,11 +304,11 @@ class Scan:
                         target, Kustomization
                     ):
                         for base in pending.keys() & target.paths:
-                            self.ledger.record(pending.pop(base).directory, Fate.INCLUDED)
+                            self.record.skip(pending.pop(base).directory, SkipReason.INCLUDED)
                     yield
                 rendered = [chart for chart in subcharts if chart.file in self._rendered_files]
                 for chart in rendered:
-                    self.ledger.record(chart.directory, Fate.INCLUDED)
+                    self.record.skip(chart.directory, SkipReason.INCLUDED)
                 subcharts = [chart for chart in subcharts if chart not in rendered]
                 charts = _take_outermost(subcharts)
         finally:
@@ -323,10 +323,12 @@ class Scan:
             source_files |= {file for file in self.inventory.chart_parts if file.startswith(top)}
         name = target.name
         # A chart and a kustomization can share a directory. A file must not pass for a target.
-        if name in self.ledger.targets or os.path.isfile(name):
+        if name in self.record.targets or os.path.isfile(name):
             name = target.file
-        record = Target(name, target.file, isinstance(target, Chart), self._is_requested(target))
-        self.ledger.targets[name] = record
+        render_target = RenderTarget(
+            name, target.file, isinstance(target, Chart), self._is_requested(target)
+        )
+        self.record.targets[name] = render_target
         sources = set()
 
         def entries() -> Iterator[Entry]:
@@ -335,7 +337,7 @@ class Scan:
                 yield Entry(document, name, Role.DESIRED_STATE)
 
         def on_error(entry: Entry, error: InputError) -> None:
-            self._fail(target, output_failure(record, entry.document, error))
+            self._fail(target, output_failure(render_target, entry.document, error))
 
         try:
             rendered = read_manifests(
@@ -345,7 +347,7 @@ class Scan:
                 on_error=on_error,
             )
         except MemqosError as error:
-            self._fail(target, Failure(error, record))
+            self._fail(target, Failure(error, render_target))
             self._unrendered_files |= source_files
             return False
         self._rendered_files |= sources
@@ -371,9 +373,9 @@ class Scan:
 
     def _fail(self, target: _Renderable, failure: Failure) -> None:
         """Record a failure. A warning that the target did not render must not hide broken YAML."""
-        if failure.warning and failure.target in self.ledger.targets.values():
+        if failure.warning and failure.target in self.record.targets.values():
             failure = failure._replace(error=self._syntax_error(target) or failure.error)
-        self.ledger.failures.append(failure)
+        self.record.failures.append(failure)
 
     def _is_requested(self, target: _Renderable) -> bool:
         """Return whether the user named the directory of a target, or listed it as a chart."""

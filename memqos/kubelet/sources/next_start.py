@@ -95,7 +95,7 @@ def compare(installation: Installation) -> NextStart:
     """Compare the files of an installation with its process."""
     running, flags = installation.running, installation.command.flags
     start = NextStart(
-        is_whole=_is_whole(installation),
+        has_full_command=_has_full_command(installation),
         missing_file=installation.missing_file,
         rejected_file=_rejected_file(installation),
     )
@@ -107,13 +107,15 @@ def compare(installation: Installation) -> NextStart:
         if old != new:
             return NextStart()  # The unit is left over from another installation.
     # The checkpoint is read from the directory of the process.
-    is_whole = start.is_whole and _is_same("root-dir", running, flags)
-    edits = tuple(_find_edits(installation, running, is_whole=is_whole))
+    has_full_command = start.has_full_command and _is_same("root-dir", running, flags)
+    edits = tuple(_find_edits(installation, running, has_full_command=has_full_command))
     if installation.launcher != "kubelet":  # A distribution adds flags and paths of its own.
         literal = literal.intersection(flags).difference(PATH_FLAGS)
     differs = any(running.get(name) != flags.get(name) for name in literal)
-    may_need_reload = is_whole and (differs or bool(edits))
-    return evolve(start, is_whole=is_whole, may_need_reload=may_need_reload, edits=edits)
+    may_need_reload = has_full_command and (differs or bool(edits))
+    return evolve(
+        start, has_full_command=has_full_command, may_need_reload=may_need_reload, edits=edits
+    )
 
 
 def _rejected_file(installation: Installation) -> str:
@@ -122,7 +124,7 @@ def _rejected_file(installation: Installation) -> str:
     return files[-1] if files and unit and unit.repeats_command else ""
 
 
-def _is_whole(installation: Installation) -> bool:
+def _has_full_command(installation: Installation) -> bool:
     launcher, program, running, command, unit, sees_files, _ = installation
     if unit is None or not sees_files or not _can_expand(unit):
         return False
@@ -153,7 +155,7 @@ def _is_literal(name: str, command: CommandLine) -> bool:
 
 
 def _find_edits(
-    installation: Installation, running: Flags, *, is_whole: bool
+    installation: Installation, running: Flags, *, has_full_command: bool
 ) -> Iterator[EditedFlag]:
     """Unless the command is whole, something else may add flags, or repeat them."""
     command, launcher = installation.command, installation.launcher
@@ -166,10 +168,10 @@ def _find_edits(
             continue
         if launcher == "rke2" and "config-dir" in running and name in ("config", "config-dir"):
             continue  # Since 1.32, RKE2 copies these files, and passes its own directory.
-        if name in REMOVED_FLAGS and not (is_whole and (new or launcher == "kubelet")):
+        if name in REMOVED_FLAGS and not (has_full_command and (new or launcher == "kubelet")):
             continue  # The flag can belong to a wrapper or to the distribution.
         added = [item for item in _items(name, new) if item not in _items(name, old)]
-        if added or is_whole:
+        if added or has_full_command:
             values = tuple(new) if _are_valid(name, new) else None
             place = locate_flag(name, added[-1] if added else "", command.texts)
             yield EditedFlag(name, values, *place, is_deleted=len(new) < len(old))

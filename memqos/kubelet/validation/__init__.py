@@ -89,7 +89,7 @@ def assume_version(config: KubeletConfig) -> int:
     """Return the minor version whose rules apply to a configuration if the real one is unknown.
 
     This is the default version, unless a newer supported one rejects fewer settings. The result
-    of a check is then never OK; see `doubtful_refusal`.
+    of a check is then never OK; see `uncertain_refusal`.
     """
     return min(
         range(DEFAULT_KUBELET, NEWEST_KUBELET + 1),

@@ -119,7 +119,7 @@ def _fraction_error(reserved_memory: Sequence[MemoryReservation]) -> str | None:
     return None
 
 
-def static_policy_doubt(
+def static_policy_uncertainty(
     config: KubeletConfig, capacity_bytes: int | None, hugepages: Collection[str] | None = None
 ) -> MissingInputError | None:
     """Return why the input does not show whether the Static policy accepts ``reservedMemory``.
@@ -137,7 +137,7 @@ def static_policy_doubt(
             MissingInput.COMPLETE_KUBELET_CONFIG,
             f"reservedMemory cannot be checked without {' and '.join(files)}",
         )
-    if not config.source.is_piece:
+    if not config.source.is_overlay:
         return None
     if capacity_bytes is None and config.has_relative_threshold:
         problem = "the total of its reservedMemory depends on the node's memory"
@@ -163,8 +163,8 @@ def memory_manager_errors(
 ) -> Iterator[Finding]:
     """Validate the Memory Manager settings that do not depend on the node's NUMA topology.
 
-    The ``reservedMemory`` totals are not checked if there is a `static_policy_doubt`. They are
-    also not checked if the hard eviction threshold is a percentage and the node's capacity is
+    The ``reservedMemory`` totals are not checked if there is a `static_policy_uncertainty`. They
+    are also not checked if the hard eviction threshold is a percentage and the node's capacity is
     unknown.
 
     Args:
@@ -181,7 +181,7 @@ def memory_manager_errors(
             side_effects=(_INVALIDATES_CHECKPOINT,),
         )
     is_relative = config.has_relative_threshold
-    if policy != "Static" or static_policy_doubt(config, capacity_bytes, hugepages):
+    if policy != "Static" or static_policy_uncertainty(config, capacity_bytes, hugepages):
         return
     capacity = capacity_bytes or 0
     reservation = allocatable_reservation(config, capacity, hugepages)

@@ -47,9 +47,9 @@ def without_checked(start: NextStart, fields: Mapping[str, Any]) -> NextStart:
 
 def report_next_start(start: NextStart, checks: Report) -> Report:
     """Say what stands between the result of the startup `checks` and the next start."""
-    if start.is_whole and start.rejected_file:
+    if start.has_full_command and start.rejected_file:
         return Report(findings=[evolve(_SECOND_COMMAND, location=Location(start.rejected_file))])
-    if start.is_whole:
+    if start.has_full_command:
         is_advised = any("daemon-reload" in item.advice.explanation for item in checks.findings)
         return Report(notes=[Note(_RELOAD)] if start.may_need_reload and not is_advised else [])
     findings = list(map(_edit_warning, start.edits))
@@ -128,4 +128,4 @@ def question_deletion(advice: Advice, config: KubeletConfig | None) -> Advice:
 
 def _checked_edits(config: KubeletConfig | None) -> tuple[EditedFlag, ...]:
     start = config.source.next_start if config else None
-    return start.edits if start and start.is_whole else ()
+    return start.edits if start and start.has_full_command else ()

@@ -110,7 +110,7 @@ def decide(
     options are left out. `validate_config` reports that value as unchecked.
     """
     source, needs = config.source, MissingInput.COMPLETE_KUBELET_CONFIG
-    errors, skipped, doubts = [], [], []
+    errors, skipped, uncertainties = [], [], []
     unknown_settings = tuple(new_values(config, minor_version))
     for error in rejections:
         if (error.setting or "").startswith(unknown_settings):
@@ -119,25 +119,25 @@ def decide(
         cures = list(filter(source.is_unset, unless))
         if any(_is_expected_elsewhere(cure, source) for cure in cures):
             skipped.append(SkippedCheck(error.code, needs))
-        elif cures and (source.is_piece or source.missing_files):
+        elif cures and (source.is_overlay or source.missing_files):
             condition = f"unless another file sets {' or '.join(cures)}"
             problem = error.message.removesuffix(".")
-            doubts.append(Note(f"kubelet will not start {condition}. {problem}", needs))
+            uncertainties.append(Note(f"kubelet will not start {condition}. {problem}", needs))
         elif cures and source.is_pool:
             errors.append(evolve(error, message=f"{error.message} {sentence(POOL_ASSUMPTION)}"))
         else:
             errors.append(error)
-    return Report(findings=errors, skipped=skipped, unchecked=doubts)
+    return Report(findings=errors, skipped=skipped, unchecked=uncertainties)
 
 
 def _is_expected_elsewhere(path: str, source: ConfigSource) -> bool:
     if path.partition(".")[0] in source.added_reservations:
         return True
-    is_incomplete = source.is_piece or bool(source.missing_files) or source.may_hide_reserved_cpu
+    is_incomplete = source.is_overlay or bool(source.missing_files) or source.may_hide_reserved_cpu
     return path in RESERVED_CPU and is_incomplete
 
 
-def doubtful_refusal(
+def uncertain_refusal(
     failures: Iterable[Finding], other_version: int, other_failures: Iterable[Finding] = ()
 ) -> Note:
     """Describe errors of the default version that the minor version `other_version` lacks.

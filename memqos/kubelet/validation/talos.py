@@ -51,25 +51,25 @@ class _NewField(NamedTuple):
 
 
 def talos_errors(config: KubeletConfig, minor_version: int) -> Report:
-    """Return an error for each refused field, or a doubt if that depends on the Talos release."""
+    """Return an error for each refused field, or a note if that depends on the Talos release."""
     source = config.source
     settings = source.talos_settings or {}
     protected = [name for name in PROTECTED_FIELDS if settings.get(name, DELETE) != DELETE]
     errors = [_protected_error(protected)] if protected else []
-    doubts = []
+    uncertainties = []
     for field in _fields_beyond_release(config):
         if field.first_minor <= max(minor_version, source.minor_version or 0):
             continue  # See `talos_warnings`.
         if source.talos_version or field.first_minor > NEWEST_KUBELET:
             errors.append(_unknown_error(field))
         else:
-            doubts.append(
+            uncertainties.append(
                 Note(
                     f"{_condition(field)}. Remove the field, or pass a machine configuration "
                     "whose installer image names the Talos release"
                 )
             )
-    return Report(findings=errors, unchecked=doubts)
+    return Report(findings=errors, unchecked=uncertainties)
 
 
 def talos_warnings(config: KubeletConfig, minor_version: int | None) -> Iterator[Finding]:

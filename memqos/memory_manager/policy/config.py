@@ -15,7 +15,7 @@ from memqos.kubelet.config import KubeletConfig, MemoryReservation, unknown_rese
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.reservations import allocatable_reservation
 from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
-from memqos.kubelet.validation.memory_manager import static_policy_doubt, static_policy_error
+from memqos.kubelet.validation.memory_manager import static_policy_error, static_policy_uncertainty
 from memqos.kubelet.validation.node import capacity_errors
 from memqos.kubelet.validation.policy_options import (
     DRIFT_TOLERANCE,
@@ -127,7 +127,7 @@ def settings_from_config(
         validation = validate_config(config, minor_version, kep_6232=kep_6232)
         report += validation
         errors = validation.findings
-        if not errors and reservation_doubt(config, machine, machine_known=machine_known):
+        if not errors and reservation_uncertainty(config, machine, machine_known=machine_known):
             # These stop kubelet whatever the total of reservedMemory is.
             errors = cpu_and_topology_errors(config, minor_version).findings
         if errors:
@@ -151,12 +151,12 @@ def settings_from_config(
     )
 
 
-def reservation_doubt(
+def reservation_uncertainty(
     config: KubeletConfig, machine: Machine, *, machine_known: bool
 ) -> MissingInputError | None:
-    """Return the `static_policy_doubt` on a machine, which may be a placeholder."""
+    """Return the `static_policy_uncertainty` on a machine, which may be a placeholder."""
     capacity_bytes = machine.capacity_bytes if machine_known else None
-    return static_policy_doubt(config, capacity_bytes, machine.hugepages_bytes)
+    return static_policy_uncertainty(config, capacity_bytes, machine.hugepages_bytes)
 
 
 def placeholder_machine(config: KubeletConfig | None, numa_nodes: Iterable[int] = ()) -> Machine:

@@ -26,7 +26,7 @@ from memqos.memory_manager.policy.config import (
     POD_LEVEL_GATE,
     ToleranceSource,
     excess_reservation,
-    reservation_doubt,
+    reservation_uncertainty,
 )
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference
@@ -328,14 +328,14 @@ def _own_fields(result: ValidationResult, remedy: Remedy) -> dict[str, object]:
 def _remaining_remedies(inputs: ValidationInput) -> list[Remedy]:
     """Return a remedy for each failed check, without regard to the other checks."""
     decision = evaluate(inputs)
-    is_doubtful = (  # Another file may make up the total.
+    is_uncertain = (  # Another file may make up the total.
         decision.reason in WRONG_TOTAL
         and inputs.config is not None
-        and reservation_doubt(
+        and reservation_uncertainty(
             inputs.config, inputs.machine, machine_known=inputs.coverage.machine_known
         )
     )
-    remedies = [] if is_doubtful else [_choose_remedy(inputs, decision)]
+    remedies = [] if is_uncertain else [_choose_remedy(inputs, decision)]
     remedies += (_resolve_failure(inputs, failure) for failure in decision.other_failures)
     return [remedy for remedy in remedies if remedy.action is not Action.NONE]
 

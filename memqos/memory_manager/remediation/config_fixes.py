@@ -28,7 +28,7 @@ from memqos.memory_manager.policy.config import (
     excess_reservation,
     node_reservation,
     recorded_reservations,
-    reservation_doubt,
+    reservation_uncertainty,
     settings_from_config,
 )
 from memqos.memory_manager.policy.machine import Machine, SystemReserved
@@ -68,7 +68,7 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
             corrections.update(edited_fields(error.advice))
         fixed = fixed.with_fields(corrections)
     rejection = inputs.resolved.settings.config_rejection
-    if rejection and reservation_doubt(
+    if rejection and reservation_uncertainty(
         fixed, inputs.machine, machine_known=inputs.coverage.machine_known
     ):
         # A reservedMemory for the amounts in this input could replace a correct one.

@@ -27,7 +27,7 @@ from memqos.kubelet.validation import manager_errors, misspellings, validate_con
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.choices import new_values, require_known_policy
 from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
-from memqos.kubelet.validation.rejections import decide, doubtful_refusal, state_caution
+from memqos.kubelet.validation.rejections import decide, state_caution, uncertain_refusal
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.policy.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.policy.config import placeholder_machine, recorded_reservations
@@ -42,7 +42,7 @@ from memqos.memory_manager.remediation.reserved_memory import (
     reserve_memory,
 )
 from memqos.memory_manager.remediation.steps import default_access, plan_steps
-from memqos.memory_manager.startup.prediction import startup_doubt
+from memqos.memory_manager.startup.prediction import startup_uncertainty
 from memqos.memory_manager.startup.validate import (
     ValidationInput,
     evaluate,
@@ -162,7 +162,7 @@ def plan_reservation(
     proposed = config.with_fields(changed_fields(config, reservations or {}))
     if error := unknown_total(proposed):
         raise error
-    doubts = _version_doubts(inputs, proposed)
+    uncertainties = _version_uncertainties(inputs, proposed)
     has_sizes = inputs.coverage.machine_known or bool(inputs.resolved.stored_state)
     if not has_sizes:
         inputs = _without_sizes(inputs, reservations or {}, numa_nodes, has_pod=bool(requests))
@@ -177,7 +177,7 @@ def plan_reservation(
             recorded=recorded_reservations(inputs.resolved.loaded),
             image_bytes=image_headroom(inputs.kernel_image),
             numa_nodes=numa_nodes,
-            minor_version=NEWEST_KUBELET if doubts else inputs.minor_version,
+            minor_version=NEWEST_KUBELET if uncertainties else inputs.minor_version,
         )
     if not has_sizes:
         nodes = (evolve(node, memory_bytes=None, pods_bytes=None) for node in reservation.nodes)
@@ -198,7 +198,7 @@ def plan_reservation(
                 *default_access(inputs).talos.flag_warnings(),
             ),
             skipped=reservation.skipped,
-            unchecked=(*doubts, *(admission.unchecked if admission else ())),
+            unchecked=(*uncertainties, *(admission.unchecked if admission else ())),
             notes=(*_notes(inputs, reservation, rollout), *(admission.notes if admission else ())),
         )
         + _remaining_errors(inputs, reservation),
@@ -208,14 +208,14 @@ def plan_reservation(
     )
 
 
-def _version_doubts(inputs: ValidationInput, config: KubeletConfig) -> tuple[Note, ...]:
+def _version_uncertainties(inputs: ValidationInput, config: KubeletConfig) -> tuple[Note, ...]:
     """Return a note if the assumed version rejects reservations that the newest one accepts."""
     # A node's own files can show that it runs the newest version.
     assumed = inputs.minor_version if inputs.coverage.is_node else DEFAULT_KUBELET
     errors = list(reservation_errors(config, assumed)) if inputs.version_assumed else []
     if not errors or any(reservation_errors(config, NEWEST_KUBELET)):
         return ()
-    return (doubtful_refusal(errors, NEWEST_KUBELET),)
+    return (uncertain_refusal(errors, NEWEST_KUBELET),)
 
 
 def _without_sizes(
@@ -281,9 +281,11 @@ def _notes(
     if warning := kubelet_warning(inputs.minor_version):
         yield Note(warning)
     yield from unverified_gates(inputs.resolved.config, inputs.minor_version)
-    if (doubt := startup_doubt(inputs)) and not _version_doubts(inputs, reservation.config):
-        message = f"{doubt.message}. This result is for kubelet 1.{inputs.minor_version}"
-        yield evolve(doubt, message=message)
+    if (uncertainty := startup_uncertainty(inputs)) and not _version_uncertainties(
+        inputs, reservation.config
+    ):
+        message = f"{uncertainty.message}. This result is for kubelet 1.{inputs.minor_version}"
+        yield evolve(uncertainty, message=message)
     if not reservation.fields:
         result = evaluate(inputs)
         if result.reason is Reason.POLICY_MISMATCH:

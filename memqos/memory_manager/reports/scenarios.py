@@ -14,7 +14,7 @@ from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.startup.prediction import (
     UnknownVerdictError,
     predict_startup,
-    startup_doubt,
+    startup_uncertainty,
 )
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 
@@ -87,9 +87,9 @@ def _scenario(inputs: ValidationInput) -> Scenario:
             evaluate(inputs), error.reason
         )  # the drift is known even without a verdict
     start = inputs.config.source.next_start if inputs.config else None
-    if result.starts and start and start.is_doubtful:
+    if result.starts and start and start.is_uncertain:
         return Scenario(result, UnknownReason.EDITED_FLAGS)
-    doubt = startup_doubt(inputs) or next(iter(result.unchecked), None)
-    if not result.starts or doubt is None:
+    uncertainty = startup_uncertainty(inputs) or next(iter(result.unchecked), None)
+    if not result.starts or uncertainty is None:
         return Scenario(result)
-    return Scenario(result, _REASONS.get(doubt.needs, UnknownReason.CONFIG))
+    return Scenario(result, _REASONS.get(uncertainty.needs, UnknownReason.CONFIG))

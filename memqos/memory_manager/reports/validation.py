@@ -53,7 +53,7 @@ from memqos.memory_manager.startup.prediction import (
     depends_on_machine,
     hidden_excess,
     predict_startup,
-    startup_doubt,
+    startup_uncertainty,
 )
 from memqos.memory_manager.startup.validate import (
     RESERVATION_FITS,
@@ -497,8 +497,8 @@ def _next_start(inputs: ValidationInput, checks: Report, node: NodeContext) -> R
 
 
 def _unchecked(inputs: ValidationInput) -> Iterator[Note]:
-    if doubt := startup_doubt(inputs):
-        yield doubt
+    if uncertainty := startup_uncertainty(inputs):
+        yield uncertainty
     if inputs.coverage.is_node and inputs.config is None and not inputs.coverage.config_gap:
         yield Note(
             "the node's kubelet configuration was not found, so a changed policy or reservation "

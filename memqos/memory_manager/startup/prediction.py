@@ -15,9 +15,9 @@ from memqos.kubelet.config import KubeletConfig, require_settings, unknown_reser
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation.choices import require_known_policy
 from memqos.kubelet.validation.decoding import decode_errors
-from memqos.kubelet.validation.rejections import doubtful_refusal
+from memqos.kubelet.validation.rejections import uncertain_refusal
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
-from memqos.memory_manager.policy.config import ToleranceSource, reservation_doubt
+from memqos.memory_manager.policy.config import ToleranceSource, reservation_uncertainty
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
 from memqos.memory_manager.reasons import ConfigRejection, Reason, UnknownReason
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate, with_coverage
@@ -86,7 +86,7 @@ def require_verdict(inputs: ValidationInput) -> None:
 def choose_version(inputs: ValidationInput) -> ValidationInput:
     """For a node of unknown version, assume the supported version that objects the least.
 
-    A refusal that remains is one that every version makes. See `startup_doubt` for the others.
+    A refusal that remains is one that every version makes. `startup_uncertainty` has the others.
     """
     if not (inputs.coverage.is_node and inputs.version_assumed) or evaluate(inputs).starts:
         return inputs
@@ -106,20 +106,20 @@ def _objections(inputs: ValidationInput) -> tuple[bool, bool, bool, int]:
     )
 
 
-def startup_doubt(inputs: ValidationInput) -> Note | None:
+def startup_uncertainty(inputs: ValidationInput) -> Note | None:
     """Say why kubelet may exit even if all checks pass, such as what `choose_version` ignored."""
     if inputs.coverage.config_gap:
         return inputs.coverage.config_gap
-    if doubt := upgrade_doubt(inputs):
-        return doubt
+    if uncertainty := upgrade_uncertainty(inputs):
+        return uncertainty
     if not inputs.version_assumed or inputs.minor_version == DEFAULT_KUBELET:
         return None
     refusal = evaluate(with_coverage(inputs, assumed_version=DEFAULT_KUBELET))
     failures = (*refusal.memory_failures, *refusal.other_failures)
-    return doubtful_refusal(failures, inputs.minor_version, evaluate(inputs).memory_failures)
+    return uncertain_refusal(failures, inputs.minor_version, evaluate(inputs).memory_failures)
 
 
-def upgrade_doubt(inputs: ValidationInput) -> Note | None:
+def upgrade_uncertainty(inputs: ValidationInput) -> Note | None:
     """Return the `unchecked_upgrade` from the node's version to the one that is being checked.
 
     A configuration without a node or a checkpoint counts as an upgrade, because nothing shows that
@@ -129,8 +129,8 @@ def upgrade_doubt(inputs: ValidationInput) -> Note | None:
     current = inputs.coverage.installed_version or stated
     if current is None and not inputs.coverage.is_node and inputs.checkpoint is None:
         current = DEFAULT_KUBELET
-    doubts = unchecked_upgrade(inputs.resolved.config, current, inputs.minor_version)
-    return next(iter(doubts), None)
+    uncertainties = unchecked_upgrade(inputs.resolved.config, current, inputs.minor_version)
+    return next(iter(uncertainties), None)
 
 
 def depends_on_version(inputs: ValidationInput, result: ValidationResult) -> bool:
@@ -139,7 +139,7 @@ def depends_on_version(inputs: ValidationInput, result: ValidationResult) -> boo
     A refusal is also compared with the versions before the supported ones, which still had the
     feature gates that were since removed.
     """
-    # `startup_doubt` covers a node that passes, and a simulation of KEP-6232 is not a release.
+    # `startup_uncertainty` covers a node that passes, and a simulation of KEP-6232 is no release.
     if (inputs.coverage.is_node and result.starts) or result.assumption:
         return False
     versions = OTHER_KUBELETS if result.starts else (*OTHER_KUBELETS, *OLDER_KUBELETS)
@@ -171,8 +171,8 @@ def _require_complete_config(inputs: ValidationInput) -> None:
         return
     require_settings(config, inputs.minor_version)
     require_known_policy(config, inputs.minor_version)
-    if doubt := _reservation_doubt(inputs, config):
-        raise doubt
+    if uncertainty := _reservation_uncertainty(inputs, config):
+        raise uncertainty
     source = config.source
     if "memoryManagerPolicy" in source.stated or not (source.is_partial or source.is_pool):
         return
@@ -181,7 +181,9 @@ def _require_complete_config(inputs: ValidationInput) -> None:
     loaded = inputs.resolved.loaded
     # A whole pool has the policy None, but an existing node may have been given another file.
     is_open = (
-        source.is_piece or source.missing_files or (source.is_partial and inputs.coverage.is_node)
+        source.is_overlay
+        or source.missing_files
+        or (source.is_partial and inputs.coverage.is_node)
     )
     if loaded is None and is_open and not _objects_under_any_policy(inputs):
         raise MissingInputError(needs, f"{prefix}, and there is no checkpoint")
@@ -190,15 +192,17 @@ def _require_complete_config(inputs: ValidationInput) -> None:
 
 
 def _objects_under_any_policy(inputs: ValidationInput) -> bool:
-    """Return whether a check that does not need the policy fails, or has a doubt of its own."""
+    """Return whether a check that does not need the policy fails, or is itself uncertain."""
     result = evaluate(inputs)
     return bool(
         inputs.resolved.settings.config_rejection or result.other_failures or result.unchecked
     )
 
 
-def _reservation_doubt(inputs: ValidationInput, config: KubeletConfig) -> MissingInputError | None:
-    """Return the `reservation_doubt`, unless kubelet fails before it compares the totals."""
+def _reservation_uncertainty(
+    inputs: ValidationInput, config: KubeletConfig
+) -> MissingInputError | None:
+    """Return the `reservation_uncertainty`, unless kubelet fails before it compares the totals."""
     settings = inputs.resolved.settings
     reserved = settings.system_reserved
     if settings.config_rejection or (
@@ -207,7 +211,9 @@ def _reservation_doubt(inputs: ValidationInput, config: KubeletConfig) -> Missin
         and not unknown_reservations(config)
     ):
         return None
-    return reservation_doubt(config, inputs.machine, machine_known=inputs.coverage.machine_known)
+    return reservation_uncertainty(
+        config, inputs.machine, machine_known=inputs.coverage.machine_known
+    )
 
 
 def fails_on_any_machine(checkpoint: bytes | None, config: KubeletConfig | None) -> bool:

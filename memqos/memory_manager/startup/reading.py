@@ -37,7 +37,7 @@ class NodeReading:
         backups: The contents of earlier checkpoints, oldest first.
         checkpoint_notes: Problems with the checkpoint's file.
         machine_notes: Problems with the NUMA topology.
-        image_note: Why the size of the kernel image is unknown or doubtful.
+        image_note: Why the size of the kernel image is unknown or uncertain.
     """
 
     inputs: ValidationInput

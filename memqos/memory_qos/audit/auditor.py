@@ -74,8 +74,8 @@ from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_
 from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import (
-    doubt_refusal,
     skipped_for_allocatable,
+    soften_uncertain_refusal,
     validate_and_calculate,
 )
 from memqos.memory_qos.plan.resize_checks import resize_findings
@@ -553,7 +553,7 @@ def _audit(
     has_pods = survey.listed is not None
     report = _report(
         survey,
-        doubt_refusal(plan, is_running=True),
+        soften_uncertain_refusal(plan, is_running=True),
         findings=explain_shortage([*findings, *resources.findings], memory, audited, names),
         skipped=[
             *_skipped_checks(audited, has_config=survey.has_config, has_pods=has_pods),

@@ -15,7 +15,7 @@ from memqos.core.calculator import request_protection
 from memqos.errors import QuantityError
 from memqos.findings import Finding, Location, Rule, Severity, expand_findings
 from memqos.formats.api_fields import FieldValidation
-from memqos.manifests.amounts import SIDES, StatedResources, intended_side
+from memqos.manifests.amounts import SIDES, ResourcesBlock, intended_side
 from memqos.manifests.chart import Template, is_named_after
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.pod import to_bytes
@@ -57,7 +57,7 @@ _LOWER_REQUEST_RULES = (
 
 
 class _Problem(NamedTuple):
-    stated: StatedResources
+    stated: ResourcesBlock
     finding: Finding
 
     @property
@@ -92,7 +92,7 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
     amounts = _label_owners([item for target in targets for item in target.amounts])
     ignores_fields = any(target.validate is FieldValidation.IGNORE for target in targets)
 
-    def problems(items: Iterable[StatedResources]) -> Iterator[_Problem]:
+    def problems(items: Iterable[ResourcesBlock]) -> Iterator[_Problem]:
         for item in items:
             findings = _check(item, plan)
             if not ignores_fields:
@@ -146,7 +146,7 @@ class _Merger:
                 self._stated[id(problem.finding)] = problem.finding
 
     def add(
-        self, problem: _Problem, target: ManifestSet, values: Sequence[StatedResources]
+        self, problem: _Problem, target: ManifestSet, values: Sequence[ResourcesBlock]
     ) -> None:
         """Add a problem of a workload or a rendered object in `target`, which has `values`."""
         rendered = problem.stated
@@ -174,7 +174,7 @@ class _Merger:
             self._move(index, problem.finding)
 
     def trace_request(
-        self, rendered: StatedResources, values: Sequence[StatedResources], template: Template
+        self, rendered: ResourcesBlock, values: Sequence[ResourcesBlock], template: Template
     ) -> None:
         """Point the findings that ask to lower a container's request at the chart's values."""
         key = _REQUEST if _REQUEST in rendered.amounts else _LIMIT  # The limit is the default.
@@ -207,7 +207,7 @@ class _Merger:
         places = filter(None, (item.finding.location for item in sources))
         self._possible_lines[index].update(f"{item.file}:{item.line}" for item in places)
 
-    def _claim(self, source: _Problem, rendered: StatedResources) -> Finding:
+    def _claim(self, source: _Problem, rendered: ResourcesBlock) -> Finding:
         """Return the finding of a source, with a separate cause for each workload that uses it."""
         # The overlays of one definition are one workload, whatever they name it.
         definition = source.stated if _name_match(source.stated, rendered) else rendered
@@ -250,7 +250,7 @@ def _chart_source(
 
 
 def _overrides(
-    problem: _Problem, values: Sequence[StatedResources], template: Template
+    problem: _Problem, values: Sequence[ResourcesBlock], template: Template
 ) -> list[_Problem]:
     """Return the values that can be one side of a conflict between a request and its limit.
 
@@ -292,7 +292,7 @@ def _own_sources(problem: _Problem, candidates: Sequence[_Problem]) -> Sequence[
     return [item for item in named if item.stated.source == rendered.origin]
 
 
-def _name_match(source: StatedResources, rendered: StatedResources) -> int:
+def _name_match(source: ResourcesBlock, rendered: ResourcesBlock) -> int:
     """Return the length of the name of a source's object if the rendered name has it, or 0."""
     own, other = rendered.owner, source.owner
     # Kustomize can add a prefix or suffix. prod-webhook contains web too, so length counts.
@@ -301,11 +301,11 @@ def _name_match(source: StatedResources, rendered: StatedResources) -> int:
     return 0
 
 
-def _likeliest(rendered: StatedResources, sources: Sequence[_Problem]) -> _Problem | None:
+def _likeliest(rendered: ResourcesBlock, sources: Sequence[_Problem]) -> _Problem | None:
     """Return the source that is most like a rendered mapping, or None if there is a tie."""
     name = rendered.owner.name if rendered.owner else ""
 
-    def likeness(source: StatedResources) -> tuple[object, ...]:
+    def likeness(source: ResourcesBlock) -> tuple[object, ...]:
         return (
             _name_match(source, rendered),
             source.source == rendered.origin,
@@ -320,11 +320,11 @@ def _likeliest(rendered: StatedResources, sources: Sequence[_Problem]) -> _Probl
     return sources[scores.index(best)] if scores.count(best) == 1 else None
 
 
-def _texts(stated: StatedResources) -> dict[tuple[str, str], str]:
+def _texts(stated: ResourcesBlock) -> dict[tuple[str, str], str]:
     return {key: amount.text for key, amount in stated.amounts.items()}
 
 
-def _label_owners(amounts: Sequence[StatedResources]) -> tuple[StatedResources, ...]:
+def _label_owners(amounts: Sequence[ResourcesBlock]) -> tuple[ResourcesBlock, ...]:
     """Add the file or target to the name of an object that is rendered or defined repeatedly."""
     definitions = {(item.subject, item.source) for item in amounts if not item.is_rendered}
     counts = Counter(subject for subject, _ in definitions)
@@ -336,7 +336,7 @@ def _label_owners(amounts: Sequence[StatedResources]) -> tuple[StatedResources, 
     )
 
 
-def _check(stated: StatedResources, plan: Plan) -> list[Finding]:
+def _check(stated: ResourcesBlock, plan: Plan) -> list[Finding]:
     if stated.error:
         message = (
             "memqos did not check the requests and limits in this string, because it cannot "
@@ -406,7 +406,7 @@ def _sets_min(plan: Plan) -> bool:
 
 
 def _below_page(
-    stated: StatedResources, key: tuple[str, str], nanos: Mapping[tuple[str, str], int]
+    stated: ResourcesBlock, key: tuple[str, str], nanos: Mapping[tuple[str, str], int]
 ) -> Finding:
     size = min(intended_bytes(nanos[key]), intended_bytes(nanos.get(_LIMIT) or nanos[key]))
     edit = Edit(stated.subject, {_field(stated, *key): str(bytes_quantity(size))})
@@ -414,7 +414,7 @@ def _below_page(
     return _about_amount(stated, key, rule, message, advice=fix(USE_MEBIBYTES, Step(edit=edit)))
 
 
-def _check_spelling(stated: StatedResources) -> Iterator[Finding]:
+def _check_spelling(stated: ResourcesBlock) -> Iterator[Finding]:
     for key, line in stated.misspelled.items():
         message = f"The field {key} is unknown. Did you mean {intended_side(key)}?"
         finding = _finding(stated, _field(stated, key), line, UNKNOWN_RESOURCES_FIELD, message)
@@ -423,7 +423,7 @@ def _check_spelling(stated: StatedResources) -> Iterator[Finding]:
 
 
 def _about_amount(
-    stated: StatedResources, key: tuple[str, str], rule: Rule, message: str, **attributes: Any
+    stated: ResourcesBlock, key: tuple[str, str], rule: Rule, message: str, **attributes: Any
 ) -> Finding:
     amount = stated.amounts[key]
     finding = _finding(stated, _field(stated, *key), amount.line, rule, message, **attributes)
@@ -434,7 +434,7 @@ def _about_amount(
 
 
 def _finding(
-    stated: StatedResources,
+    stated: ResourcesBlock,
     field: str,
     line: int | None,
     rule: Rule,
@@ -459,5 +459,5 @@ def _finding(
     return evolve(finding, advice=evolve(finding.advice, annotation=annotation))
 
 
-def _field(stated: StatedResources, *keys: str) -> str:
+def _field(stated: ResourcesBlock, *keys: str) -> str:
     return ".".join([stated.field, *keys[stated.implied_keys :]]).removeprefix(".")

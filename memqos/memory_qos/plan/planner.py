@@ -20,8 +20,8 @@ from memqos.findings import Finding, Note, Report, Severity
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation import assume_version, misspellings, validate_config
-from memqos.kubelet.validation.memory_manager import static_policy_doubt
-from memqos.kubelet.validation.rejections import doubtful_refusal
+from memqos.kubelet.validation.memory_manager import static_policy_uncertainty
+from memqos.kubelet.validation.rejections import uncertain_refusal
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import accepting_annotation
@@ -157,8 +157,8 @@ def _resolve_settings(kubelet: KubeletConfig, minor_version: int | None) -> Memo
     newer = resolve_config(kubelet, minor_version=None, assumed_version=assume_version(kubelet))
     if newer.minor_version == settings.minor_version:
         return settings
-    doubt = doubtful_refusal(settings.errors, newer.minor_version, newer.errors)
-    return evolve(newer, validation=newer.validation + Report(unchecked=[doubt]))
+    uncertainty = uncertain_refusal(settings.errors, newer.minor_version, newer.errors)
+    return evolve(newer, validation=newer.validation + Report(unchecked=[uncertainty]))
 
 
 def _version_note(node: NodeFacts) -> Note:
@@ -182,7 +182,7 @@ def _checked_plan(
     findings = (*node_findings(plan, pods, colocated=colocated), *_check_pods(plan, pods))
     skipped = _skipped_checks(plan, pods, colocated=colocated)
     hugepages = dict(node.hugepages_by_size or ()) or None
-    error = static_policy_doubt(config.kubelet, node.capacity_bytes, hugepages)
+    error = static_policy_uncertainty(config.kubelet, node.capacity_bytes, hugepages)
     unchecked = [Note.from_error(error)] if error else []
     report = Report(findings=findings, skipped=skipped, unchecked=unchecked)
     return evolve(plan, report=plan.report + report)
@@ -262,7 +262,7 @@ def validate_and_calculate(
     return evolve(plan_files(config, node, pods, driver), report=startup)
 
 
-def doubt_refusal(plan: Plan, *, is_running: bool = False) -> Plan:
+def soften_uncertain_refusal(plan: Plan, *, is_running: bool = False) -> Plan:
     """Make the startup errors of a node UNKNOWN if they hold only for its assumed version."""
     if plan.kubelet_starts or not plan.config.version_assumed:
         return plan
@@ -275,8 +275,8 @@ def doubt_refusal(plan: Plan, *, is_running: bool = False) -> Plan:
         plan.report.select(lambda finding: not finding.prevents_startup),
         skipped=[SkippedCheck("cgroup-values", MissingInput.KUBELET_VERSION)],
     )
-    doubt = doubtful_refusal(refusals, other.config.minor_version)
-    return evolve(plan, report=report + Report(unchecked=[doubt]))
+    uncertainty = uncertain_refusal(refusals, other.config.minor_version)
+    return evolve(plan, report=report + Report(unchecked=[uncertainty]))
 
 
 def tolerate_misspellings(plan: Plan) -> Plan:

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
 
 from memqos._util import parse_int
-from memqos.manifests.amounts import SIDES, StatedResources
+from memqos.manifests.amounts import SIDES, ResourcesBlock
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.pod import object_path
 from memqos.memory_qos.model import (
@@ -145,6 +145,6 @@ def count_unplanned_amounts(plan: Plan, targets: Collection[ManifestSet]) -> int
     return plan.mapping_count - len(planned)
 
 
-def _memory(stated: StatedResources) -> frozenset[tuple[str, str]]:
+def _memory(stated: ResourcesBlock) -> frozenset[tuple[str, str]]:
     amounts = ((side, stated.amounts.get((side, "memory"))) for side in SIDES)
     return frozenset((side, amount.text) for side, amount in amounts if amount)

@@ -27,8 +27,8 @@ from memqos.memory_qos.plan.planner import (
     DEFAULT_CONFIG,
     DEFAULTS_ASSUMED,
     compare_plans,
-    doubt_refusal,
     draft_plan,
+    soften_uncertain_refusal,
     tolerate_misspellings,
 )
 from memqos.memory_qos.plan.summary import count_unplanned_amounts, summarize_change
@@ -75,7 +75,7 @@ def plan_targets(
         change: A change to preview; see `compare_plans`.
         what_if: Settings that override the configuration, or the proposed one of `change`.
         usage: What the running containers use; see `preview_usage`. It shows that the node
-            exists, so `doubt_refusal` and `tolerate_misspellings` apply.
+            exists, so `soften_uncertain_refusal` and `tolerate_misspellings` apply.
         driver: See `plan_cgroups`.
         colocated: Whether all pods of one target run on this node.
         allow_empty: Whether to accept that no target defines a pod.
@@ -176,7 +176,7 @@ def _nothing_previewed(report: Report, blocks: int) -> Report:
 
 def _for_existing_node(plan: Plan, change: ProposedChange | None) -> Plan:
     """Allow for a node's version and configuration being facts instead of the user's choice."""
-    plan = doubt_refusal(plan)
+    plan = soften_uncertain_refusal(plan)
     return plan if change and change.config else tolerate_misspellings(plan)
 
 

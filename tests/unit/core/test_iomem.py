@@ -80,7 +80,7 @@ def test_automatic_tolerance_covers_the_image_and_the_margin_inclusively(sign: i
         ("00000000-40000000 : Kernel code", "ok", False, False, "plausible"),
     ],
 )
-def test_image_says_why_its_size_is_unknown_or_doubtful(
+def test_image_says_why_its_size_is_unknown_or_uncertain(
     text: str, status: str, is_incomplete: bool, is_inconclusive: bool, warning: str | None
 ) -> None:
     image = parse_iomem(text)

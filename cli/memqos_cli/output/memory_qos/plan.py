@@ -13,9 +13,9 @@ from attrs import evolve
 from memqos._util import parse_int
 from memqos.advice import MissingInput
 from memqos.findings import Finding, Note, Severity, Status
-from memqos.manifests.ledger import Ledger
 from memqos.manifests.pod import workloads_by_pod
 from memqos.manifests.rendering import Cause, target_kind
+from memqos.manifests.scan_record import ScanRecord
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, Plan, PlanChange, PlannedCgroup
 from memqos.memory_qos.plan.planner import (
     DEFAULTS_ASSUMED,
@@ -85,7 +85,7 @@ def plan_hints(plan: Plan) -> dict[MissingInput, str]:
 
 
 def plan_screen(
-    plan: Plan, ledger: Ledger, output: Output, *, has_config: bool, has_baseline: bool
+    plan: Plan, scan_record: ScanRecord, output: Output, *, has_config: bool, has_baseline: bool
 ) -> Screen | str:
     """Format the plan for a scan's manifests as ``text``, ``wide``, ``tree`` or ``table``."""
     screen = _values_screen(plan, output, has_config=has_config)
@@ -94,11 +94,11 @@ def plan_screen(
     screen = evolve(screen, has_baseline=has_baseline)
     if plan.what_if:
         screen = _what_if_screen(screen, plan, has_config=has_config)
-    if shortfall := ledger.shortfall:
+    if shortfall := scan_record.shortfall:
         screen = _with_shortfall(screen, plan, output, shortfall)
     screen = _cluster_screen(screen, plan)
     if plan.report.status(output.fail_on) is Status.UNKNOWN:
-        screen = evolve(screen, headline=_unknown_headline(plan, ledger), subject="")
+        screen = evolve(screen, headline=_unknown_headline(plan, scan_record), subject="")
         unchecked = plan.report.unchecked
         settings = (MissingInput.COMPLETE_KUBELET_CONFIG, MissingInput.RESERVATIONS)
         if unchecked and all(item.needs in settings for item in unchecked):
@@ -135,9 +135,9 @@ def _cluster_screen(screen: Screen, plan: Plan) -> Screen:
     return evolve(screen, caveat=f"{caveat} {screen.caveat}".strip())
 
 
-def _unknown_headline(plan: Plan, ledger: Ledger) -> str:
+def _unknown_headline(plan: Plan, scan_record: ScanRecord) -> str:
     needs = {item.needs for item in plan.report.unchecked}
-    if not ledger.is_conclusive:
+    if not scan_record.is_conclusive:
         return "memqos could not read or render all of the manifests."
     if needs & {MissingInput.MANIFESTS_WITH_PODS, MissingInput.NODE_NAME}:
         return "memqos found no pods to check."

@@ -423,7 +423,7 @@ def _add_node_state(
     """
     config = validation.config
     has_pods = config is None or may_run_guaranteed_pods(host, config.cgroup_root)
-    # Reading the version can run kubelet's program, and only `upgrade_doubt` needs it.
+    # Reading the version can run kubelet's program, and only `upgrade_uncertainty` needs it.
     installed = read_kubelet_version(host) if validation.minor_version > NEWEST_KUBELET else None
     return evolve(
         with_coverage(

@@ -275,7 +275,7 @@ def _replace_file(host: Host, given: ConfigFragment, find: SourceFinder) -> Conf
     if given.shows_defaults:  # configz already includes them, as kubelet runs with them
         with suppress(MemqosError):
             if start := read_next_start(host):
-                return evolve(given, next_start=evolve(start, is_whole=False))
+                return evolve(given, next_start=evolve(start, has_full_command=False))
         return given
     # A platform generates the flags and drop-ins from its node pool configuration, so those on
     # the node come from the configuration that this one replaces.

@@ -157,9 +157,11 @@ def next_sources(host: Host) -> _Sources | None:
     if process is None or installation is None or start is None:
         sources = _process_sources(host, flags) if flags else _stopped_sources(host)
         return sources and sources.with_command(next_start=start)
-    if installation.launcher == "k3s" or (installation.launcher == "rke2" and start.is_whole):
+    if installation.launcher == "k3s" or (
+        installation.launcher == "rke2" and start.has_full_command
+    ):
         sources = _next_rancher_sources(host, process, flags, installation, start)
-    elif start.is_whole:
+    elif start.has_full_command:
         words = list(filter(None, process.argv[1:]))
         line = installation.command._replace(running=flags, running_words=words)
         sources = _command_sources(host, line)
@@ -374,7 +376,7 @@ def _next_rancher_sources(
     launcher, unit = installation.launcher, installation.unit
     file = rancher_config(launcher, [unit])
     service = unit_name(process.cgroup) or launcher
-    if flags and not start.is_whole:
+    if flags and not start.has_full_command:
         given, name = flags["kubelet-arg"], launcher
     elif unit:
         given, name = unit_arguments(unit), display_unit(host, service)

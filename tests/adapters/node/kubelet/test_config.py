@@ -258,7 +258,7 @@ def test_discovery_merges_rke2_file_drop_ins_and_arguments(fs: FakeFilesystem) -
     assert config.memory_manager_policy == "Static"
     assert dict(config.kube_reserved) == {"memory": "2Gi"}
     assert dict(config.system_reserved) == {"memory": "3Gi"}
-    assert not config.source.is_piece
+    assert not config.source.is_overlay
 
 
 def test_discovery_reads_k3s_drop_ins_without_a_config_file(fs: FakeFilesystem) -> None:

@@ -268,7 +268,7 @@ def test_root_dir_must_exist_only_on_a_node_or_for_a_rebaseline(tmp_path: Path) 
     assert memqos("rebaseline-checkpoint", "--kubelet-config", flags).code == 3
 
 
-def test_check_that_a_piece_cannot_settle_asks_for_the_complete_configuration(
+def test_check_that_an_overlay_cannot_settle_asks_for_the_complete_configuration(
     tmp_path: Path,
 ) -> None:
     root = copy_node("cpu-state", tmp_path)

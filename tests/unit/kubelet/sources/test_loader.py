@@ -216,11 +216,11 @@ def test_unrelated_objects_are_ignored() -> None:
 
 
 @pytest.mark.parametrize("flags", ["$KUBELET_ARGS", "--node-ip=${IP}"])
-def test_unread_environment_file_is_named_and_leaves_a_piece(flags: str) -> None:
+def test_unread_environment_file_is_named_and_leaves_an_overlay(flags: str) -> None:
     unit = f"[Service]\nEnvironmentFile=/etc/k.env\nExecStart=/usr/bin/kubelet {flags}\n"
     config = parse_fragment(unit.encode(), "f").parse("f")
     assert "/etc/k.env" in " ".join(config.notes)
-    assert (config.source.is_piece, config.source.missing_files) == (True, ("/etc/k.env",))
+    assert (config.source.is_overlay, config.source.missing_files) == (True, ("/etc/k.env",))
 
 
 def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
@@ -320,13 +320,13 @@ def test_process_list_needs_exactly_one_kubelet() -> None:
         parse_fragment(f"{kubelet}\n{kubelet}\n".encode(), "f")
 
 
-def test_only_bare_flags_are_a_piece() -> None:
+def test_only_bare_flags_are_an_overlay() -> None:
     flags = parse_fragment(b"--kube-reserved=memory=1Gi", "f")
-    assert flags.parse("f").source.is_piece
+    assert flags.parse("f").source.is_overlay
     command = parse_fragment(b"/usr/bin/kubelet --kube-reserved=memory=1Gi", "f")
-    assert not command.parse("f").source.is_piece
+    assert not command.parse("f").source.is_overlay
     complete = parse_fragment(json.dumps({"kubeletconfig": {"maxPods": 5}}).encode(), "f")
-    assert not apply_overlay(complete, flags).parse("f").source.is_piece
+    assert not apply_overlay(complete, flags).parse("f").source.is_overlay
 
 
 def test_k3s_plus_key_appends_to_kubelet_arg() -> None:

@@ -8,8 +8,8 @@ from memqos.kubelet.distribution_table import TALOS
 from memqos.kubelet.validation.memory_manager import (
     memory_manager_errors,
     reserved_memory_errors,
-    static_policy_doubt,
     static_policy_error,
+    static_policy_uncertainty,
 )
 from tests.support.plans import STATIC
 from tests.support.rejections import config_of, corrections, reserved_memory
@@ -72,19 +72,21 @@ def test_fraction_of_a_byte_is_rejected_even_without_a_decimal_point() -> None:
 
 
 @pytest.mark.parametrize(
-    ("settings", "capacity_bytes", "is_doubtful"),
+    ("settings", "capacity_bytes", "is_uncertain"),
     [
         (threshold("25%") | reserved_memory("256Mi"), GIB, False),
         (threshold("25%") | reserved_memory("256Mi"), None, True),
         (threshold("0%"), None, True),  # The totals are equal, but kubelet rejects 0.
     ],
 )
-def test_partial_configuration_is_in_doubt_unless_its_totals_match(
-    settings: Any, capacity_bytes: int | None, is_doubtful: bool
+def test_partial_configuration_is_uncertain_unless_its_totals_match(
+    settings: Any, capacity_bytes: int | None, is_uncertain: bool
 ) -> None:
-    doubt = static_policy_doubt(config_of(STATIC | settings, is_partial=True), capacity_bytes)
+    uncertainty = static_policy_uncertainty(
+        config_of(STATIC | settings, is_partial=True), capacity_bytes
+    )
 
-    assert (doubt is not None) is is_doubtful
+    assert (uncertainty is not None) is is_uncertain
 
 
 @pytest.mark.parametrize(("source", "kept"), [({}, "1Gi"), ({"distribution": TALOS}, "2Gi")])

@@ -13,7 +13,7 @@ from memqos.memory_manager.policy.config import (
     ToleranceSource,
     placeholder_machine,
     recorded_machine,
-    reservation_doubt,
+    reservation_uncertainty,
     resolve_tolerance,
     settings_from_config,
 )
@@ -101,13 +101,13 @@ def test_malformed_reservation_keeps_its_finding() -> None:
     assert [error.setting for error in rejection.findings] == ["kubeReserved"]
 
 
-def test_percentage_in_a_partial_configuration_is_in_doubt_without_the_machine() -> None:
+def test_percentage_in_a_partial_configuration_is_uncertain_without_the_machine() -> None:
     config = kubelet_config(
         STATIC | {"evictionHard": {"memory.available": "25%"}}, is_partial=True
     )
 
-    assert reservation_doubt(config, MACHINE, machine_known=True) is None
-    assert reservation_doubt(config, MACHINE, machine_known=False) is not None
+    assert reservation_uncertainty(config, MACHINE, machine_known=True) is None
+    assert reservation_uncertainty(config, MACHINE, machine_known=False) is not None
 
 
 def test_placeholder_has_every_named_numa_node_and_room_for_any_reservation() -> None:

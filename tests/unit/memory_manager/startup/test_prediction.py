@@ -19,7 +19,7 @@ from memqos.memory_manager.startup.prediction import (
     predict_startup,
     require_matching_machine,
     require_verdict,
-    startup_doubt,
+    startup_uncertainty,
 )
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate, with_coverage
 from tests.support.static_node import (
@@ -111,13 +111,13 @@ def test_partial_configuration_fails_only_if_no_other_file_can_correct_it(
     assert outcome(static_node(config=config, checkpoint=None)) == expected
 
 
-def test_omitted_policy_does_not_hide_the_doubt_about_another_setting() -> None:
+def test_omitted_policy_does_not_hide_the_uncertainty_about_another_setting() -> None:
     fields = {"cpuManagerPolicyOptions": {"full-pcpus-only": "true"}}
     inputs = static_node(config=kubelet_config(fields, is_partial=True), checkpoint=None)
 
-    (doubt,) = predict_startup(inputs).unchecked
+    (uncertainty,) = predict_startup(inputs).unchecked
 
-    assert doubt.needs is MissingInput.COMPLETE_KUBELET_CONFIG
+    assert uncertainty.needs is MissingInput.COMPLETE_KUBELET_CONFIG
 
 
 def test_reservation_that_a_tool_adds_is_needed_even_with_an_unknown_numa_node() -> None:
@@ -127,8 +127,8 @@ def test_reservation_that_a_tool_adds_is_needed_even_with_an_unknown_numa_node()
     assert outcome(static_node(config=config)) == "needs reservations"
 
 
-def test_checkpoint_without_a_configuration_is_not_in_doubt() -> None:
-    assert startup_doubt(static_node(config=None)) is None
+def test_checkpoint_without_a_configuration_is_not_uncertain() -> None:
+    assert startup_uncertainty(static_node(config=None)) is None
 
 
 def test_undecodable_configuration_fails_although_its_settings_are_unknown() -> None:
@@ -206,18 +206,18 @@ def test_node_of_unknown_version_gets_the_one_that_objects_the_least(
         (35, {"config_gap": Note("unreadable", MissingInput.DROP_INS)}, MissingInput.DROP_INS),
     ],
 )
-def test_start_is_in_doubt_after_a_chosen_version_or_an_unread_file(
+def test_start_is_uncertain_after_a_chosen_version_or_an_unread_file(
     version: int | None, coverage: dict[str, Any], needs: MissingInput | None
 ) -> None:
     inputs = static_node(REMOVED_GATE, checkpoint=STATIC_STATE, kubelet_version=version)
 
-    doubt = startup_doubt(with_coverage(inputs, **coverage))
+    uncertainty = startup_uncertainty(with_coverage(inputs, **coverage))
 
-    assert (doubt.needs if doubt else None) is needs
+    assert (uncertainty.needs if uncertainty else None) is needs
 
 
 @pytest.mark.parametrize(
-    ("stated", "coverage", "state", "is_doubted"),
+    ("stated", "coverage", "state", "is_uncertain"),
     [
         pytest.param(None, {}, None, True, id="configuration-alone"),
         pytest.param(None, {}, NONE_STATE, False, id="checkpoint"),
@@ -226,13 +226,13 @@ def test_start_is_in_doubt_after_a_chosen_version_or_an_unread_file(
         pytest.param(99, {"installed_version": 37}, None, True, id="older-version-installed"),
     ],
 )
-def test_feature_gate_is_in_doubt_only_for_an_upgrade_to_an_unknown_release(
-    stated: int | None, coverage: dict[str, Any], state: bytes | None, *, is_doubted: bool
+def test_feature_gate_is_uncertain_only_for_an_upgrade_to_an_unknown_release(
+    stated: int | None, coverage: dict[str, Any], state: bytes | None, *, is_uncertain: bool
 ) -> None:
     config = kubelet_config({"featureGates": {"MemoryQoS": True}}, minor_version=stated)
     inputs = static_node(config=config, checkpoint=state, kubelet_version=99)
 
-    assert (startup_doubt(with_coverage(inputs, **coverage)) is not None) is is_doubted
+    assert (startup_uncertainty(with_coverage(inputs, **coverage)) is not None) is is_uncertain
 
 
 @pytest.mark.parametrize(

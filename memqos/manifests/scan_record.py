@@ -24,7 +24,7 @@ from memqos.manifests.rendering import (
 from memqos.wording import counted, format_names, join_words
 
 
-class Fate(Enum):
+class SkipReason(Enum):
     """Why a file or directory was not planned by itself, although nothing failed."""
 
     EXCLUDED = auto()
@@ -41,27 +41,28 @@ class Fate(Enum):
 
 # What was skipped on purpose, as an adjective and a noun. Brief output counts these by the noun.
 _SKIPPED = {
-    Fate.EXCLUDED: ("excluded", "path"),
-    Fate.HIDDEN: ("hidden, vendor or test data", "folder"),
-    Fate.DIRECTORY_LINK: ("directory", "link"),
-    Fate.LIBRARY_CHART: ("library", "chart"),
-    Fate.UNUSED_COMPONENT: ("unused", "component"),
-    Fate.UNUSED_PATCH: ("unused patch", "document"),
+    SkipReason.EXCLUDED: ("excluded", "path"),
+    SkipReason.HIDDEN: ("hidden, vendor or test data", "folder"),
+    SkipReason.DIRECTORY_LINK: ("directory", "link"),
+    SkipReason.LIBRARY_CHART: ("library", "chart"),
+    SkipReason.UNUSED_COMPONENT: ("unused", "component"),
+    SkipReason.UNUSED_PATCH: ("unused patch", "document"),
 }
 # What can hide a workload or a wrong quantity. Even quiet output names these.
 _ESSENTIAL = {
-    Fate.INCLUDED: "these bases, components or subcharts were rendered only as part of their "
-    "parents",
-    Fate.UNPLANNED: "these Helm or Kustomize inputs were not planned by themselves",
-    Fate.UNPARSED: "these files cannot be parsed, so their requests and limits were not checked",
-    Fate.DISABLED_TEMPLATE: "these Helm templates are probably disabled by the chart's values, so "
-    "their requests and limits were not checked",
+    SkipReason.INCLUDED: "these bases, components or subcharts were rendered only as part of "
+    "their parents",
+    SkipReason.UNPLANNED: "these Helm or Kustomize inputs were not planned by themselves",
+    SkipReason.UNPARSED: "these files cannot be parsed, so their requests and limits were not "
+    "checked",
+    SkipReason.DISABLED_TEMPLATE: "these Helm templates are probably disabled by the chart's "
+    "values, so their requests and limits were not checked",
 }
 # A terminal truncates long messages, so a complete list is split into several notes.
 _NAMES_PER_NOTE = 5
 
 
-class Target(NamedTuple):
+class RenderTarget(NamedTuple):
     """A chart, kustomization or template that has to be rendered before it can be planned.
 
     Attributes:
@@ -81,7 +82,7 @@ class Failure(NamedTuple):
     """An error, and the target that was not rendered because of it, if any."""
 
     error: MemqosError
-    target: Target | None = None
+    target: RenderTarget | None = None
 
     @property
     def warning(self) -> Finding | None:
@@ -139,24 +140,24 @@ class Omissions:
 
 
 @define
-class Ledger:
+class ScanRecord:
     """What became of the files of a repository, in the order of the scan.
 
     Attributes:
-        fates: The paths that were not planned by themselves. A path can have several fates.
+        skipped: The paths that were not planned by themselves. A path can have several reasons.
         targets: The charts and kustomizations that memqos tried to render, by name.
         failures: What could not be read or rendered.
         omissions: The files and documents that are not manifests.
     """
 
-    fates: dict[Fate, list[str]] = Factory(dict)
-    targets: dict[str, Target] = Factory(dict)
+    skipped: dict[SkipReason, list[str]] = Factory(dict)
+    targets: dict[str, RenderTarget] = Factory(dict)
     failures: list[Failure] = Factory(list)
     omissions: Omissions = Factory(Omissions)
 
-    def record(self, path: str, fate: Fate) -> None:
-        """Add a path to `fates`."""
-        self.fates.setdefault(fate, []).append(path)
+    def skip(self, path: str, reason: SkipReason) -> None:
+        """Add a path to `skipped`."""
+        self.skipped.setdefault(reason, []).append(path)
 
     @property
     def is_conclusive(self) -> bool:
@@ -183,7 +184,7 @@ def file_failure(file: str, error: MemqosError) -> Failure:
     return Failure(error)
 
 
-def output_failure(target: Target, document: Document, error: InputError) -> Failure:
+def output_failure(target: RenderTarget, document: Document, error: InputError) -> Failure:
     """Interpret an error in one document of the output of Helm or Kustomize."""
     source = document.template or target.name
     message = f"{source}, rendered for {target.name}: {error.path or '$'}: {error.message}"
@@ -196,10 +197,10 @@ def output_failure(target: Target, document: Document, error: InputError) -> Fai
 
 
 def _template_failure(file: str, message: str) -> Failure:
-    return Failure(RenderError(message, Cause.TEMPLATE), Target(file, file))
+    return Failure(RenderError(message, Cause.TEMPLATE), RenderTarget(file, file))
 
 
-def scan_report(ledger: Ledger, *, verbose: bool, quotes_tools: bool) -> Report:
+def scan_report(record: ScanRecord, *, verbose: bool, quotes_tools: bool) -> Report:
     """Report what was not rendered, what could not be checked, and what was skipped.
 
     With `verbose`, the notes name all files that were not checked, instead of the first few.
@@ -207,16 +208,16 @@ def scan_report(ledger: Ledger, *, verbose: bool, quotes_tools: bool) -> Report:
     """
     warnings: dict[str, Finding] = {}
     unchecked = []
-    for failure in ledger.failures:
+    for failure in record.failures:
         if warning := failure.warning:
             # A template is reported with its first error, and any other target with its last.
-            if warning.subject in ledger.targets or warning.subject not in warnings:
+            if warning.subject in record.targets or warning.subject not in warnings:
                 warnings[warning.subject] = warning
         else:
             unchecked.append(_unchecked_note(failure, quotes_tools=quotes_tools))
     return Report(
         findings=(warnings[name] for name in sorted(warnings)),
-        notes=_notes(ledger, verbose=verbose),
+        notes=_notes(record, verbose=verbose),
         unchecked=unchecked,
     )
 
@@ -229,16 +230,18 @@ def _unchecked_note(failure: Failure, *, quotes_tools: bool) -> Note:
     return Note(redact_urls(message))
 
 
-def _notes(ledger: Ledger, *, verbose: bool) -> Iterator[Note]:
-    for fate, paths in ledger.fates.items():
-        if fate in _SKIPPED:
-            adjective, noun = _SKIPPED[fate]
+def _notes(record: ScanRecord, *, verbose: bool) -> Iterator[Note]:
+    for reason, paths in record.skipped.items():
+        if reason in _SKIPPED:
+            adjective, noun = _SKIPPED[reason]
             count = counted(len(paths), f"{adjective} {noun}")
             yield Note(f"skipped {count}: {format_names(paths)}", skipped=(len(paths), noun))
-    for fate, label in _ESSENTIAL.items():
-        for note in _list_paths(label, None, set(ledger.fates.get(fate, ())), complete=verbose):
+    for reason, label in _ESSENTIAL.items():
+        for note in _list_paths(
+            label, None, set(record.skipped.get(reason, ())), complete=verbose
+        ):
             yield evolve(note, is_essential=True)
-    if shortfall := ledger.shortfall:
+    if shortfall := record.shortfall:
         yield shortfall
 
 
