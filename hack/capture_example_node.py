@@ -11,7 +11,7 @@ from pathlib import Path
 
 import yaml
 
-from memqos.adapters.node.kubelet.version import VERSION_RECORD
+from memqos.adapters.node.records import VERSION_RECORD
 from tests.support.guest import Guest, prepare_guest
 from tests.support.tools import conda_program
 

@@ -177,7 +177,7 @@ def _read_kill_records(host: Host, file: str | None, *, has_pods: bool) -> KillR
     """Read the node's kernel log, or `file` instead, and what identifies the pods in it."""
     log, source = None, file or host.display(KMSG)
     skipped, unchecked = [], []
-    if file is None and host.root != "/" and not has_kernel_log(host):
+    if file is None and not host.is_local and not has_kernel_log(host):
         skipped.append(NO_KERNEL_LOG)
     else:
         try:
@@ -192,7 +192,7 @@ def _read_kill_records(host: Host, file: str | None, *, has_pods: bool) -> KillR
         log_names=read_log_names(host),
         has_pod_logs=_can_list_pod_logs(host),
         distribution=read_distribution(host),
-        is_live=file is None or host.root == "/",
+        is_live=file is None or host.is_local,
     )
 
 

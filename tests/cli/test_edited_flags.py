@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from memqos.adapters.node.kubelet.sources import NEXT_START_RECORD
+from memqos.adapters.node.records import NEXT_START_RECORD
 from tests.support.cases import CASES
 from tests.support.kubelet_files import MAIN
 from tests.support.kubelet_flags import COMMAND, ENVIRONMENT, UNIT, node_with_flags

@@ -8,7 +8,7 @@ import pytest
 
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.adapters.node.kubelet.sources import NEXT_START_RECORD
+from memqos.adapters.node.records import NEXT_START_RECORD
 from memqos.advice import Command, Step, fix
 from memqos.kubelet.validation.next_start import question_deletion
 from tests.support import installations as nodes

@@ -5,9 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.node.kubelet.sources import OVERRIDES_RECORD
-from memqos.adapters.node.kubelet.version import VERSION_RECORD
 from memqos.adapters.node.memory import CHECKPOINT
+from memqos.adapters.node.records import OVERRIDES_RECORD, VERSION_RECORD
 from tests.support.examples import EXAMPLES
 from tests.support.kubelet_files import HEADER, MAIN, repaired_checkpoint
 from tests.support.kubelet_flags import (

@@ -9,7 +9,7 @@ import yaml
 
 from memqos import plan_cgroups
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.adapters.node.kubelet.sources import FAULTS_RECORD
+from memqos.adapters.node.records import FAULTS_RECORD
 from memqos.errors import InputError
 from memqos.formats import goyaml
 from memqos.kubelet.config import require_settings

@@ -50,7 +50,7 @@ def command(snapshot: str | None, host: Host, iomem: str | None, output: Output)
     require_one_stdin(iomem)
     source: Host | KernelImage = host
     if snapshot is not None:
-        if host.root != "/":
+        if not host.is_local:
             raise click.UsageError("--root and SNAPSHOT cannot be used together")
         with explaining_argument():
             source = open_image_source(snapshot)

@@ -196,7 +196,7 @@ root_option: Callable[[Any], Any] = option_group(
 def _open_snapshot(snapshot: str | None, host: Host) -> Host:
     if snapshot is None:
         return host
-    if host.root != "/":
+    if not host.is_local:
         raise click.UsageError("--root and SNAPSHOT cannot be used together")
     host = open_host(snapshot)
     with explaining_argument():

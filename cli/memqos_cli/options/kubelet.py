@@ -67,7 +67,7 @@ def open_source(source: str | None, host: Host) -> tuple[Host, str | None]:
         return host, None
     if source == "-" or is_checkpoint_file(source):
         return host, source
-    if host.root != "/":
+    if not host.is_local:
         raise click.UsageError("--root and SNAPSHOT cannot be used together")
     return open_host(source), None
 
@@ -190,7 +190,7 @@ class CheckpointOptions:
 
     def open_snapshot(self) -> CheckpointOptions:
         """Return the options with CHECKPOINT in place of --root, if it is a snapshot."""
-        if self.checkpoint and _is_snapshot(self.checkpoint) and self.host.root == "/":
+        if self.checkpoint and _is_snapshot(self.checkpoint) and self.host.is_local:
             return evolve(self, checkpoint=None, host=open_host(self.checkpoint))
         return self
 

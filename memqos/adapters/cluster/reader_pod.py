@@ -15,7 +15,7 @@ from typing import Any, Final
 from attrs import frozen
 
 from memqos.adapters.cluster.kubectl import Kubectl, last_line
-from memqos.adapters.node.kubelet.node_name import NODE_NAME_RECORD
+from memqos.adapters.node.records import NODE_NAME_RECORD
 from memqos.errors import HostIOError
 
 

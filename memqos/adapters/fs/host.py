@@ -28,6 +28,11 @@ class Host:
     def __init__(self, root: str | os.PathLike[str] = "/") -> None:
         self.root = os.fspath(root)
 
+    @property
+    def is_local(self) -> bool:
+        """Whether the root is this machine's own, and not a mounted host or a snapshot."""
+        return self.root == "/"
+
     def display(self, path: str) -> str:
         """Return the path to show in messages, including the root."""
         return os.path.join(self.root, path)
@@ -88,7 +93,7 @@ class Host:
 
     def is_snapshot(self) -> bool:
         """Return whether the root is an archive, or a directory with the records of a snapshot."""
-        return self.is_archive or (self.root != "/" and self.exists("memqos"))
+        return self.is_archive or (not self.is_local and self.exists("memqos"))
 
     def is_link(self, path: str) -> bool:
         """Return whether the last component of a path is a symbolic link."""
@@ -120,7 +125,7 @@ class Host:
         """
         if "\0" in self.display(path):  # a path read from a snapshot can contain one
             raise HostIOError(self.display(path), "the path contains a NUL byte")
-        if self.root == "/":
+        if self.is_local:
             return self.display(path)
         # The ancestors resolved so far, each with a trailing slash.
         resolved = [os.path.join(self.root, "")]

@@ -112,7 +112,7 @@ def read_audit_input(
         notes=notes,
         reread=read_tree,
         page_size_assumed=tree.page_size is None and node.page_size is None,
-        is_copy=not has_node or host.root != "/",
+        is_copy=not has_node or not host.is_local,
         place_fixes=place,
     )
     if gap:

@@ -7,11 +7,9 @@ import re
 import time
 
 from memqos.adapters.fs.host import Host
+from memqos.adapters.node.records import CAPTURE_TIME_RECORD
 from memqos.cgroup.paths import MOUNT
 
-
-#: The file in which a snapshot records its time, in seconds since the epoch.
-CAPTURE_TIME = "memqos/captured-at"
 
 _SECONDS = re.compile(r"[0-9]{1,10}(?:\.[0-9]{1,9})?(?!\S)")
 _BOOT_TIME = re.compile(r"^btime ([0-9]{1,10})$", re.MULTILINE)
@@ -25,7 +23,7 @@ def read_capture_time(host: Host, cgroup_root: str | None = None) -> float | Non
     """
     if cgroup_root is not None:
         return time.time() if os.path.ismount(cgroup_root) else None
-    if recorded := _SECONDS.match(host.find_text(CAPTURE_TIME)):
+    if recorded := _SECONDS.match(host.find_text(CAPTURE_TIME_RECORD)):
         return float(recorded[0])
     if not host.is_archive and os.path.ismount(host.resolve(MOUNT.lstrip("/"))):
         return time.time()
@@ -42,7 +40,7 @@ def read_uptime(host: Host) -> float | None:
 
 
 def encode_capture_time(host: Host) -> bytes:
-    """Return the content of a new snapshot's `CAPTURE_TIME` file.
+    """Return the content of a new snapshot's `CAPTURE_TIME_RECORD` file.
 
     The file records when the cgroup counters were read; see `read_capture_time`. If that time is
     unknown, the result depends on `host`. For a directory, the current time is used. For an

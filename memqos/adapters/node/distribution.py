@@ -6,6 +6,7 @@ import re
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import read_kernel
+from memqos.adapters.node.records import DISTRIBUTION_RECORD
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distribution_table import (
     DISTRIBUTIONS,
@@ -18,15 +19,9 @@ from memqos.kubelet.distribution_table import (
 from memqos.versions import TalosVersion, match_talos_version
 
 
-#: The file in which a snapshot records the `Distribution.key` of a recognized node.
-DISTRIBUTION_RECORD = "memqos/distribution"
-#: The file in which a snapshot of k3s or RKE2 records where the node sets ``kubelet-arg``.
-FLAGS_SOURCE_RECORD = "memqos/kubelet-arg-source"
-
-
 def read_distribution(host: Host, config: KubeletConfig | None = None) -> Distribution:
     """Return the distribution that `config` shows, or else that of the node."""
-    recorded = "" if host.root == "/" else host.find_text(DISTRIBUTION_RECORD).strip()
+    recorded = "" if host.is_local else host.find_text(DISTRIBUTION_RECORD).strip()
     on_node = DISTRIBUTIONS.get(recorded) or recognize(
         kernel=read_kernel(host) or "",
         os_release=host.find_text("etc/os-release"),

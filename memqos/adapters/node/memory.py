@@ -11,6 +11,7 @@ from memqos._util import parse_int
 from memqos.adapters.fs.files import read_file, read_input
 from memqos.adapters.fs.host import Host, explain_placeholder
 from memqos.adapters.fs.roots import ARCHIVES, MAX_STREAM_BYTES, open_host, open_piped
+from memqos.adapters.node.records import NOT_COLLECTED_RECORD
 from memqos.advice import MissingFileError, MissingInput
 from memqos.core import KernelImage, parse_iomem
 from memqos.core.iomem import strip_line_prefixes
@@ -29,7 +30,6 @@ CHECKPOINT = "var/lib/kubelet/memory_manager_state"
 _OTHER_ROOT_DIRS = ("var/lib/k0s/kubelet", "var/snap/microk8s/common/var/lib/kubelet")
 KUBELET_CONFIG = "var/lib/kubelet/config.yaml"
 IOMEM = "proc/iomem"
-_NOT_COLLECTED = "memqos/not-collected"
 _NODES = "sys/devices/system/node"
 _IOMEM_RANGE = rb"[0-9a-fA-F]-[0-9a-fA-F]{1,16} : "
 _NODE = re.compile(r"node(0|[1-9][0-9]{0,8})")
@@ -43,7 +43,7 @@ _GONE = (errno.ENOENT, errno.ENODEV, errno.ENOTDIR)
 
 def is_live_node(host: Host, root_dir: str) -> bool:
     """Return whether `root_dir` is kubelet's own directory, and not a copy of some files."""
-    return host.root == "/" or host.exists(f"{root_dir}/pods".lstrip("/"))
+    return host.is_local or host.exists(f"{root_dir}/pods".lstrip("/"))
 
 
 def locate_checkpoint(root_dir: str) -> str:
@@ -80,7 +80,7 @@ def read_checkpoint(
             return host.read(location, limit=limit)
         return read_file(path, limit=limit)
     except HostIOError as error:
-        if path is None and error.errno == errno.EISDIR and host.exists(_NOT_COLLECTED):
+        if path is None and error.errno == errno.EISDIR and host.exists(NOT_COLLECTED_RECORD):
             message = (
                 "the file was not collected; run collect.sh as root, and pass it kubelet's "
                 "--root-dir"
@@ -115,7 +115,7 @@ def _suggest_location(host: Host) -> str:
         for inner in host.list(""):
             if host.exists(f"{inner}/{directory}"):
                 return f"the node's files are below {inner}/; pass that directory"
-    if host.root == "/":
+    if host.is_local:
         return "check that kubelet has run on this node"
     return "check that kubelet has run on the node; use 'memqos snapshot' to copy the node's files"
 
@@ -220,7 +220,7 @@ def _read_node(host: Host, node_id: int, path: str, warnings: list[str]) -> NUMA
         if not host.exists(path):
             warnings.append(f"NUMA node {node_id} disappeared while it was being read")
             return None
-        if host.root != "/":  # kubelet may well read the original
+        if not host.is_local:  # kubelet may well read the original
             raise
         warnings.append(f"{error}; kubelet counts NUMA node {node_id} as 0 bytes")
         meminfo = "MemTotal: 0 kB"

@@ -27,34 +27,20 @@ from memqos.adapters.fs.archive import ArchiveLimits, TooLargeError
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, host_io_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import compression_of
-from memqos.adapters.node.capture_time import CAPTURE_TIME, encode_capture_time, read_uptime
+from memqos.adapters.node.capture_time import encode_capture_time, read_uptime
 from memqos.adapters.node.cgroup.mount import (
     CGROUP_MARKERS,
     CGROUP_MOUNT,
-    HIERARCHY_RECORD,
     MOUNT_TABLES,
     read_cgroup_version,
     read_mount,
 )
 from memqos.adapters.node.cgroup.tree import LOG_DIRECTORIES, TREE_FILES, read_mglru, read_tree
 from memqos.adapters.node.cpus import ONLINE_CPUS, read_cpu_checkpoint
-from memqos.adapters.node.distribution import (
-    DISTRIBUTION_RECORD,
-    FLAGS_SOURCE_RECORD,
-    read_distribution,
-)
-from memqos.adapters.node.kubelet.flags import (
-    ROOT_DIR_RECORD,
-    find_root_dir,
-    read_recorded_root_dir,
-)
-from memqos.adapters.node.kubelet.node_name import NODE_NAME_RECORD, read_node_name
+from memqos.adapters.node.distribution import read_distribution
+from memqos.adapters.node.kubelet.flags import find_root_dir, read_recorded_root_dir
+from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.node.kubelet.sources import (
-    FAULTS_RECORD,
-    NEXT_START_RECORD,
-    NO_CONFIG_DIR_RECORD,
-    OVERRIDES_RECORD,
-    RUNNING_PREFIX,
     SourceFinder,
     find_node_config,
     find_overrides,
@@ -63,14 +49,8 @@ from memqos.adapters.node.kubelet.sources import (
     read_next_start,
     running_sources,
 )
-from memqos.adapters.node.kubelet.state import (
-    AGE_RECORD,
-    REBASELINED,
-    RUNNING_RECORD,
-    is_rebaselined,
-    read_kubelet_state,
-)
-from memqos.adapters.node.kubelet.version import VERSION_RECORD, read_kubelet_version
+from memqos.adapters.node.kubelet.state import REBASELINED, is_rebaselined, read_kubelet_state
+from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
@@ -83,6 +63,22 @@ from memqos.adapters.node.memory import (
     read_machine,
 )
 from memqos.adapters.node.page_size import SMAPS, read_page_size
+from memqos.adapters.node.records import (
+    AGE_RECORD,
+    CAPTURE_TIME_RECORD,
+    DISTRIBUTION_RECORD,
+    FAULTS_RECORD,
+    FLAGS_SOURCE_RECORD,
+    HIERARCHY_RECORD,
+    NEXT_START_RECORD,
+    NO_CONFIG_DIR_RECORD,
+    NODE_NAME_RECORD,
+    OVERRIDES_RECORD,
+    ROOT_DIR_RECORD,
+    RUNNING_PREFIX,
+    RUNNING_RECORD,
+    VERSION_RECORD,
+)
 from memqos.adapters.node.swap import SWAPS
 from memqos.core import parse_iomem
 from memqos.errors import HostIOError, InputError, MemqosError
@@ -366,7 +362,7 @@ def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
         snapshot.missing.append(f"{location}: no cgroup2 mount or saved cgroup tree found")
     if version == 2:
         if capture_time := encode_capture_time(host):
-            snapshot.files[CAPTURE_TIME] = capture_time
+            snapshot.files[CAPTURE_TIME_RECORD] = capture_time
         try:
             _add_tree(host, snapshot)
         except HostIOError as error:

@@ -247,46 +247,36 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
     Raises:
         TalosPatchError: See `merge_talos_patch`.
     """
-    distribution = first_recognized(base.distribution, overlay.distribution)
     locations = {name: at for name, at in base.flag_locations.items() if name not in overlay.flags}
-    locations |= overlay.flag_locations
-    if overlay.fields is None or base.fields is None:  # flags win in either order
-        return evolve(
-            (base if overlay.fields is None else overlay),
-            flags={**base.flags, **overlay.flags},
-            flag_locations=locations,
-            defaults={**base.defaults, **overlay.defaults},
-            added_reservations=(*base.added_reservations, *overlay.added_reservations),
-            unread=(*base.unread, *overlay.unread),
-            faults=(*base.faults, *overlay.faults),
-            notes=(*base.notes, *overlay.notes),
-            referenced_files=(*base.referenced_files, *overlay.referenced_files),
-            root_dir=overlay.root_dir or base.root_dir,
-            minor_version=overlay.minor_version or base.minor_version,
-            distribution=distribution,
-            is_pool=base.is_pool or overlay.is_pool,
-            has_workload_memory=base.has_workload_memory or overlay.has_workload_memory,
-        )
-    fields = base.fields if base.is_merged else _serialized(base.fields)
-    faults = [fault for fault in base.faults if not fault.is_replaced_by(overlay.fields)]
     merged = evolve(
-        base,
-        fields=merge_patch(fields, overlay.fields),
-        faults=(*faults, *overlay.faults),
+        overlay if base.fields is None and overlay.fields is not None else base,
         flags={**base.flags, **overlay.flags},
-        flag_locations=locations,
+        flag_locations={**locations, **overlay.flag_locations},
         added_reservations=(*base.added_reservations, *overlay.added_reservations),
         unread=(*base.unread, *overlay.unread),
         notes=(*base.notes, *overlay.notes),
         referenced_files=(*base.referenced_files, *overlay.referenced_files),
         root_dir=overlay.root_dir or base.root_dir,
         minor_version=overlay.minor_version or base.minor_version,
-        locate=None,
-        distribution=distribution,
-        is_merged=True,
-        is_partial=base.is_partial and overlay.is_partial,
+        distribution=first_recognized(base.distribution, overlay.distribution),
         is_pool=base.is_pool or overlay.is_pool,
         has_workload_memory=base.has_workload_memory or overlay.has_workload_memory,
+    )
+    if overlay.fields is None or base.fields is None:  # flags win in either order
+        return evolve(
+            merged,
+            defaults={**base.defaults, **overlay.defaults},
+            faults=(*base.faults, *overlay.faults),
+        )
+    fields = base.fields if base.is_merged else _serialized(base.fields)
+    faults = [fault for fault in base.faults if not fault.is_replaced_by(overlay.fields)]
+    merged = evolve(
+        merged,
+        fields=merge_patch(fields, overlay.fields),
+        faults=(*faults, *overlay.faults),
+        locate=None,
+        is_merged=True,
+        is_partial=base.is_partial and overlay.is_partial,
         talos_sections=base.talos_sections | overlay.talos_sections,
         shows_defaults=base.shows_defaults or overlay.shows_defaults,
     )

@@ -6,14 +6,13 @@ import os
 from typing import NamedTuple
 
 from memqos.adapters.fs.host import Host
+from memqos.adapters.node.records import HIERARCHY_RECORD
 from memqos.errors import HostIOError
 
 
 CGROUP_MOUNT = "sys/fs/cgroup"
 #: Files that identify a cgroup tree and its version.
 CGROUP_MARKERS = ("cgroup.controllers", "memory/cgroup.procs", "unified/cgroup.controllers")
-#: The file in which a snapshot without cgroups records the cgroup version.
-HIERARCHY_RECORD = "memqos/hierarchy-version"
 #: PID 1 has the host's mount table. Our own is the fallback.
 MOUNT_TABLES = ("proc/1/mounts", "proc/mounts")
 #: The QoS cgroups below kubepods, for each cgroup driver.

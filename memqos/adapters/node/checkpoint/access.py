@@ -44,7 +44,7 @@ def read_node_access(host: Host, configured_dir: str | None = None) -> NodeAcces
         name=read_node_name(host),
         checkpoint=f"/{location}",
         unit=find_unit(host),
-        is_local=host.root == "/",
+        is_local=host.is_local,
     )
 
 

@@ -95,7 +95,7 @@ def find_origin(
     is_log: bool = False,
 ) -> Origin:
     """Decide whether `host` is the node that the named files, if any, belong to."""
-    is_local = host.root == "/"
+    is_local = host.is_local
     is_live = _is_live(host, checkpoint, root_dir)
     is_remote = is_local and (is_log or machine_info is not None)
     has_kubelet = checkpoint is not None or host.exists(root_dir.lstrip("/"))
@@ -311,7 +311,7 @@ def _read_node(
     if config and (start := config.source.next_start):
         passed = {**kubelet.flags, "featureGates": options.feature_gates}
         config = with_source(config, next_start=without_checked(start, passed))
-    is_unrelated = host.root == "/" and origin.is_copy and fails_on_any_machine(content, config)
+    is_unrelated = host.is_local and origin.is_copy and fails_on_any_machine(content, config)
     machine, warnings = _find_machine(
         host, options.machine_info, config, has_kubelet=origin.has_kubelet and not is_unrelated
     )
@@ -331,7 +331,7 @@ def _read_node(
     return NodeReading(
         inputs=validation,
         name=options.checkpoint,
-        is_other_root=host.root != "/",
+        is_other_root=not host.is_local,
         is_collected=read_recorded_root_dir(host) is not None,
         uses_local_machine=not is_unrelated and _uses_local_machine(host, options),
         has_run_kubelet=origin.is_live or host.exists(os.path.dirname(CHECKPOINT)),
@@ -370,7 +370,9 @@ def _may_be_node(host: Host, root_dir: str) -> bool:
     """Return False for a machine without a trace of kubelet, such as a laptop or a CI runner."""
     directories = (root_dir.lstrip("/"), DEFAULT_ROOT_DIR.lstrip("/"))
     return (
-        host.root != "/" or any(map(host.exists, directories)) or bool(find_kubelet(host).verified)
+        not host.is_local
+        or any(map(host.exists, directories))
+        or bool(find_kubelet(host).verified)
     )
 
 
@@ -390,7 +392,7 @@ def _find_machine(
     """
     if config is None or machine_info is not None:
         return _read_machine(host, machine_info)
-    if host.root == "/" and not has_kubelet:  # the NUMA nodes of a CI runner are irrelevant
+    if host.is_local and not has_kubelet:  # the NUMA nodes of a CI runner are irrelevant
         return None, ()
     try:
         return read_machine(host)
@@ -478,7 +480,7 @@ def _check_checkpoint(
 
 def _uses_local_machine(host: Host, options: ReadOptions) -> bool:
     """Return whether this machine is read for a checkpoint outside kubelet's default directory."""
-    if options.checkpoint is None or options.machine_info is not None or host.root != "/":
+    if options.checkpoint is None or options.machine_info is not None or not host.is_local:
         return False
     directory = os.path.dirname(os.path.abspath(options.checkpoint))
     return options.checkpoint == "-" or directory != DEFAULT_ROOT_DIR

@@ -51,7 +51,7 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         return access
     is_hidden = inputs.image is not None and inputs.image.status == "hidden"
     needs_root = is_hidden or not os.access(os.path.dirname(path) or ".", os.W_OK)
-    is_local = inputs.host.root == "/" and not inputs.is_copy
+    is_local = inputs.host.is_local and not inputs.is_copy
     return evolve(
         access,
         checkpoint=path if is_local else inputs.node_checkpoint,

@@ -8,7 +8,6 @@ from functools import cached_property
 from attrs import evolve, frozen
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.distribution import FLAGS_SOURCE_RECORD
 from memqos.adapters.node.kubelet.config import (
     find_edit_target,
     locate_setting,
@@ -16,6 +15,7 @@ from memqos.adapters.node.kubelet.config import (
 )
 from memqos.adapters.node.kubelet.sources import find_node_config, running_sources
 from memqos.adapters.node.memory import KUBELET_CONFIG
+from memqos.adapters.node.records import FLAGS_SOURCE_RECORD
 from memqos.advice import Advice, Step
 from memqos.errors import MemqosError
 from memqos.findings import Finding, Location, Report
@@ -89,7 +89,7 @@ class ConfigFiles:
     def _describe(self, target: str, file: str | None) -> str:
         """Name the node's own file as well, because kubelet does not read a copy."""
         root = self.host.display("")
-        if root != "/" and file and file.startswith(root):
+        if not self.host.is_local and file and file.startswith(root):
             target += f" (on the node, /{file.removeprefix(root)})"
         return introduce_edit(target, file=file)
 

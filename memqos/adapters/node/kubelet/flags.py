@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.kubelet.processes import find_kubelet
+from memqos.adapters.node.records import ROOT_DIR_RECORD
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.formats.documents import Document, parse_documents
@@ -36,9 +37,6 @@ from memqos.kubelet.sources.systemd import (
 )
 from memqos.kubelet.sources.unread import NamedSetting, settings_in_data, settings_in_text
 
-
-#: Snapshots store checkpoints in the default directory, and the node's ``--root-dir`` here.
-ROOT_DIR_RECORD = "memqos/kubelet-root-dir"
 
 #: In order of increasing precedence, as in systemd.unit(5).
 UNIT_DIRECTORIES = (
@@ -418,7 +416,7 @@ def find_root_dir(host: Host, configured: str | None = None) -> str:
 
 def read_recorded_root_dir(host: Host) -> str | None:
     """Return the ``--root-dir`` of the node that a snapshot came from, if it was recorded."""
-    if host.root == "/":
+    if host.is_local:
         return None
     directory = host.find_text(ROOT_DIR_RECORD).removesuffix("\n")
     return directory if directory.startswith("/") else None

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.flags import read_process, read_unit_flags
+from memqos.adapters.node.records import NODE_NAME_RECORD
 from memqos.errors import MemqosError
 from memqos.kubelet.sources.flags import node_name
 
 
-#: The file in which a snapshot records the name.
-NODE_NAME_RECORD = "memqos/node-name"
-
-
 def read_node_name(host: Host) -> str | None:
     """Read the Node's name from a snapshot or from kubelet's flags; None if it is uncertain."""
-    if host.root != "/" and (recorded := host.find_text(NODE_NAME_RECORD).strip()):
+    if not host.is_local and (recorded := host.find_text(NODE_NAME_RECORD).strip()):
         return recorded
     try:
         flags = read_process(host)[1] or read_unit_flags(host, "kubelet")
@@ -29,7 +26,7 @@ def _read_hostname(host: Host) -> str:
     Return an empty string if the hostname that this process sees might not be the node's, as in a
     container.
     """
-    if host.root != "/" or not host.exists("run/systemd/system"):
+    if not host.is_local or not host.exists("run/systemd/system"):
         return ""
     # After "chroot /host", the files are the node's, but the kernel reports the pod's hostname.
     hostname = host.find_text("proc/sys/kernel/hostname").strip()

@@ -37,6 +37,13 @@ from memqos.adapters.node.kubelet.flags import (
     read_unit_settings,
     unit_arguments,
 )
+from memqos.adapters.node.records import (
+    FAULTS_RECORD,
+    NEXT_START_RECORD,
+    NO_CONFIG_DIR_RECORD,
+    OVERRIDES_RECORD,
+    RUNNING_PREFIX,
+)
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Location
 from memqos.formats.documents import parse_documents
@@ -89,16 +96,6 @@ KUBELET_CONFIGS = (
 _RANCHER_DROP_INS = "var/lib/rancher/{}/" + RANCHER_DIRECTORY
 #: At each start, k3s and RKE2 copy the paths in these flags to their drop-in directory.
 _RANCHER_COPIES = {"config": "10-cli-config.conf", "config-dir": "20-cli-config-dir"}
-#: The file in which a snapshot records the `Overrides` that its configuration includes.
-OVERRIDES_RECORD = "memqos/kubelet-overrides.json"
-#: The file in which a snapshot records why kubelet cannot decode its files, if it cannot.
-FAULTS_RECORD = "memqos/kubelet-faults.json"
-#: The file in which a snapshot records the `NextStart` of a running kubelet.
-NEXT_START_RECORD = "memqos/kubelet-edited-flags.json"
-#: A snapshot has this empty file if the node itself lacks ``--config-dir``, not only a copy of it.
-NO_CONFIG_DIR_RECORD = "memqos/kubelet-config-dir-missing"
-#: Where a snapshot repeats its configuration and records for the running flags, if they differ.
-RUNNING_PREFIX = "memqos/running/"
 
 
 class _Sources(NamedTuple):
@@ -147,7 +144,7 @@ SourceFinder = Callable[[Host], Optional[_Sources]]
 
 def next_sources(host: Host) -> _Sources | None:
     """Find the sources of kubelet's next start. The errors are those of `find_node_config`."""
-    if host.root != "/" and host.exists(OVERRIDES_RECORD):
+    if not host.is_local and host.exists(OVERRIDES_RECORD):
         saved = _snapshot_sources(host)
         # A snapshot of 0.7.0 has the running flags, and a record only if they were edited.
         default = None if saved.overrides.command.running_gates is None else NextStart()
@@ -179,7 +176,7 @@ def next_sources(host: Host) -> _Sources | None:
 
 def running_sources(host: Host) -> _Sources | None:
     """Like `next_sources`, but with the flags of the running kubelet, if it shows them."""
-    if host.root != "/" and host.exists(RUNNING_PREFIX + OVERRIDES_RECORD):
+    if not host.is_local and host.exists(RUNNING_PREFIX + OVERRIDES_RECORD):
         return _snapshot_sources(host, RUNNING_PREFIX)
     _, flags = read_process(host)
     return _process_sources(host, flags) if flags else next_sources(host)
@@ -187,7 +184,7 @@ def running_sources(host: Host) -> _Sources | None:
 
 def read_next_start(host: Host) -> NextStart | None:
     """Compare a running kubelet with its files. Return None if there is nothing to compare."""
-    if host.root == "/" or not host.exists(NEXT_START_RECORD):
+    if host.is_local or not host.exists(NEXT_START_RECORD):
         return _compare_process(host, *read_process(host))[1]
     source = host.display(NEXT_START_RECORD)
     documents = parse_documents(host.read(NEXT_START_RECORD), source)
@@ -470,7 +467,7 @@ def _missing_directory(host: Host, directory: str) -> str | None:
 
 def may_hide_config_dir(host: Host) -> bool:
     """Return whether the node can have a ``--config-dir`` that is not below the root."""
-    return host.root != "/" and not host.exists(NO_CONFIG_DIR_RECORD)
+    return not host.is_local and not host.exists(NO_CONFIG_DIR_RECORD)
 
 
 def _k0s_arguments(host: Host) -> ConfigFragment:

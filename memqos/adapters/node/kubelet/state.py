@@ -18,15 +18,12 @@ from memqos.adapters.node.kubelet.flags import (
     read_unit_programs,
 )
 from memqos.adapters.node.kubelet.processes import find_kubelet
+from memqos.adapters.node.records import AGE_RECORD, RUNNING_RECORD
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.process import Process, start_time
 from memqos.kubelet.sources.systemd import pre_start_commands
 
 
-#: The file in which a snapshot records the answer, as ``true`` or ``false``.
-RUNNING_RECORD = "memqos/kubelet-running"
-#: The file in which a snapshot records the age of kubelet's process, in whole seconds.
-AGE_RECORD = "memqos/kubelet-age"
 #: Marks a snapshot of a node that updates the checkpoint's sizes before each start of kubelet.
 REBASELINED = "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
 _UNIT = "memqos-rebaseline.service"
@@ -47,7 +44,7 @@ class KubeletState(NamedTuple):
 
 def read_kubelet_state(host: Host) -> KubeletState:
     """Read the state at one moment, because a kubelet in a crash loop is soon gone again."""
-    if host.root != "/" and (recorded := host.find_text(RUNNING_RECORD).strip()):
+    if not host.is_local and (recorded := host.find_text(RUNNING_RECORD).strip()):
         age = host.find_text(AGE_RECORD).strip()
         return KubeletState(
             {"true": True, "false": False}.get(recorded),
@@ -110,7 +107,7 @@ def _unit_lacks_program(host: Host) -> bool:
 def _is_missing(host: Host, program: str) -> bool:
     """Return whether a unit's program is known not to exist. Copies of a node omit programs."""
     path = program.lstrip("-@:+!")
-    if host.root != "/" or not re.fullmatch(r"/[\w./-]+", path):
+    if not host.is_local or not re.fullmatch(r"/[\w./-]+", path):
         return False
     try:
         os.stat(path)
@@ -131,7 +128,7 @@ def _starts_unit(host: Host, entry: str) -> bool:
     unit = _find_unit_file(host, _UNIT)
     if not host.is_link(dependency):
         # A snapshot has no unit files. It records an enabled unit with the empty REBASELINED file.
-        return host.root != "/" and unit is None and _is_masked(host, dependency)
+        return not host.is_local and unit is None and _is_masked(host, dependency)
     return unit is not None and not _is_masked(host, unit) and not _is_masked(host, dependency)
 
 

@@ -8,11 +8,9 @@ import re
 from memqos._util import parse_int
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.flags import RANCHER_UNITS, read_unit_programs
+from memqos.adapters.node.records import VERSION_RECORD
 from memqos.errors import MemqosError
 
-
-#: The file in which a snapshot records the version.
-VERSION_RECORD = "memqos/kubelet-release"
 
 _PROGRAMS = (
     "/usr/bin/kubelet",
@@ -32,7 +30,7 @@ def read_kubelet_version(host: Host) -> tuple[int, str] | None:
     Programs under a root other than ``/``, and those that a user other than root can change, are
     untrusted, and are never executed.
     """
-    if host.root != "/":
+    if not host.is_local:
         minor_version = _parse(host.find_text(VERSION_RECORD))
         return None if minor_version is None else (minor_version, "from the snapshot")
     for program in dict.fromkeys((*_unit_programs(host), *filter(_is_trusted, _PROGRAMS))):

@@ -9,11 +9,8 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet import version as kubelet_version
-from memqos.adapters.node.kubelet.version import (
-    VERSION_RECORD,
-    query_version,
-    read_kubelet_version,
-)
+from memqos.adapters.node.kubelet.version import query_version, read_kubelet_version
+from memqos.adapters.node.records import VERSION_RECORD
 from memqos.adapters.node.snapshot import take_snapshot
 
 
