@@ -26,7 +26,9 @@ class Host:
     is_rounded = False
 
     def __init__(self, root: str | os.PathLike[str] = "/") -> None:
-        self.root = os.fspath(root)
+        path = os.fspath(root)
+        is_top = path.startswith("/") and set(path.split("/")) <= {"", ".", ".."}
+        self.root = "/" if is_top else path
 
     @property
     def is_local(self) -> bool:

@@ -126,3 +126,13 @@ def test_read_text_replaces_invalid_utf8(root: Path) -> None:
     (root / "etc/file").write_bytes(b"a\xffb")
 
     assert Host(str(root)).read_text("etc/file") == "a\ufffdb"
+
+
+@pytest.mark.parametrize("root", ["/", "//", "/.", "/./", "/.."])
+def test_each_spelling_of_the_root_directory_is_this_machine(root: str) -> None:
+    assert (Host(root).is_local, Host(root).display("proc")) == (True, "/proc")
+
+
+@pytest.mark.parametrize("root", ["", ".", "./", "/host", "/..."])
+def test_other_root_is_kept_as_written(root: str) -> None:
+    assert (Host(root).is_local, Host(root).root) == (False, root)
