@@ -193,12 +193,16 @@ class Step:
         command: The command to run, if any.
         edit: The fields to change, if any.
         always: Whether to run the command even if an earlier one failed.
+        caution: The harm that `description` warns of, for output that leaves the step out.
+        on_talos: The step to take instead on Talos, which has no shell and no systemd.
     """
 
     description: str = ""
     command: Command | None = None
     edit: Edit | None = None
     always: bool = False
+    caution: str = field(default="", kw_only=True, eq=False, repr=False)
+    on_talos: Step | None = field(default=None, kw_only=True, eq=False, repr=False)
 
     def to_dict(self) -> dict[str, Any]:
         """Convert the step to JSON."""

@@ -61,7 +61,9 @@ def configure(explanation: str, /, *side_effects: str, **fields: object) -> Advi
 
 def enable_cgroup_v2(node: str | None) -> Advice:
     """Build the fix for a node that uses cgroup v1."""
-    reboot = Step("Reboot with this kernel parameter:", edit=_UNIFIED_HIERARCHY)
+    reboot = Step(
+        "Reboot with this kernel parameter:", edit=_UNIFIED_HIERARCHY, on_talos=_TALOS_CGROUP_V2
+    )
     advice = while_drained("Switch the node to cgroup v2.", node, reboot)
     effect = (
         "Memory QoS will then apply to pods and to the cgroups of enforced reservations "
@@ -75,7 +77,7 @@ def while_drained(explanation: str, node: str | None, *steps: Step) -> Advice:
     """Build a fix that drains the node before `steps`, and uncordons it afterward."""
     options = ("--ignore-daemonsets", "--delete-emptydir-data")
     command = Command(("kubectl", "drain", node_argument(node), *options))
-    drain = Step(f"Drain the node. {EVICTS_PODS}", command)
+    drain = Step(f"Drain the node. {EVICTS_PODS}", command, caution=EVICTS_PODS)
     # No command: a script that chains the commands would uncordon before the manual steps.
     uncordon = Step("Uncordon the node.")
     return fix(explanation, drain, *steps, uncordon)
@@ -106,7 +108,10 @@ def reset_file(cgroup: str, file: str) -> Step:
     unit = _unit_of(cgroup)
     if unit is None:
         path = f"{MOUNT}{cgroup}/{file}"
-        return Step(command=Command(("echo", value), needs_root=True, output_file=path))
+        return Step(
+            command=Command(("echo", value), needs_root=True, output_file=path),
+            on_talos=Step(f"Write {value} to {path}."),
+        )
     setting = f"{_UNIT_PROPERTIES[file]}={'infinity' if value == 'max' else value}"
     argv = ("systemctl", "set-property", "--runtime", unit, setting)
     return Step(command=Command(argv, needs_root=True))
@@ -161,13 +166,8 @@ def talos_advice(advice: Advice) -> Advice:
 
 
 def _talos_step(step: Step) -> Step:
-    if step.edit == _UNIFIED_HIERARCHY:
-        return _TALOS_CGROUP_V2
-    command = step.command
-    if command is None:
-        return step
-    if command.argv[0] == "journalctl":
-        return evolve(step, command=evolve(command, argv=("talosctl", "dmesg")))
-    if command.needs_root and command.output_file:
-        return Step(f"Write {command.argv[-1]} to {command.output_file}.")
-    return Step(f"Run '{command}' in a privileged container.") if command.needs_root else step
+    if step.on_talos:
+        return step.on_talos
+    if step.command and step.command.needs_root:
+        return Step(f"Run '{step.command}' in a privileged container.")
+    return step

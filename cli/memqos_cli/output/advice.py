@@ -25,7 +25,6 @@ from memqos.advice import (
 from memqos.errors import MemqosError
 from memqos.findings import Note
 from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
-from memqos.rules.memory_qos import EVICTS_PODS
 from memqos.rules.skipped import describe_check
 from memqos.wording import clause, counted, join_words
 from memqos_cli.output.terminal import color, escape, fill
@@ -206,11 +205,12 @@ def brief_advice(advice: Advice) -> Advice:
     if not advice.side_effects and all(step.command for step in advice.steps):
         return brief
     if _is_numbered(advice) and sum(step.edit is None for step in advice.steps) > 1:
-        if any("--delete-emptydir-data" in command.argv for command in advice.commands):
-            # Only the hidden step says what the drain destroys.
-            brief = evolve(brief, side_effects=(EVICTS_PODS, *advice.side_effects))
+        cautions = dict.fromkeys(step.caution for step in advice.steps if step.caution)
         return evolve(
-            brief, explanation=f"{advice.explanation} Pass -v to see the steps.", steps=()
+            brief,
+            explanation=f"{advice.explanation} Pass -v to see the steps.",
+            steps=(),
+            side_effects=(*cautions, *advice.side_effects),
         )
     # A manual step with a caution stands in for a command on a node without a shell.
     is_change = advice.edits or advice.commands or advice.side_effects

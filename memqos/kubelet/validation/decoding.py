@@ -13,6 +13,7 @@ from memqos.versions import REMOVED_FLAGS
 
 
 # Observed with runc 1.1.5 and systemd 252.
+RELOAD_SYSTEMD = "Then run 'systemctl daemon-reload'."
 _RELOAD_CAUTION = (
     "With runc 1.1 and the systemd cgroup driver, a reload of systemd will turn off "
     "memory.oom.group in running containers, so an OOM kill will end only one of their processes. "
@@ -74,7 +75,7 @@ def _flag_error(fault: FlagFault) -> Finding:
     problem, correction = _describe(fault)
     effects = []
     if "/systemd/system/" in fault.file:
-        correction += " Then run 'systemctl daemon-reload'."
+        correction += f" {RELOAD_SYSTEMD}"
         effects.append(_RELOAD_CAUTION)
     return Finding(
         rule=FLAG_INVALID,

@@ -13,6 +13,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import EditedFlag, NextStart
 from memqos.kubelet.sources.command_line import READ_FLAGS, flag_setting
 from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS, flag_form, parse_flag
+from memqos.kubelet.validation.decoding import RELOAD_SYSTEMD
 from memqos.rules.memory_manager import FLAG_EDITED
 from memqos.wording import join_words
 
@@ -50,7 +51,7 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
     if start.has_full_command and start.rejected_file:
         return Report(findings=[evolve(_SECOND_COMMAND, location=Location(start.rejected_file))])
     if start.has_full_command:
-        is_advised = any("daemon-reload" in item.advice.explanation for item in checks.findings)
+        is_advised = any(RELOAD_SYSTEMD in item.advice.explanation for item in checks.findings)
         return Report(notes=[Note(_RELOAD)] if start.may_need_reload and not is_advised else [])
     findings = list(map(_edit_warning, start.edits))
     if start.missing_file:

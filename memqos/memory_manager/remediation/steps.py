@@ -19,6 +19,7 @@ from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.talos import Method, TalosNode
 from memqos.memory_manager.startup.validate import ValidationInput, is_draft
 from memqos.quantity import bytes_quantity
+from memqos.rules.memory_qos import EVICTS_PODS
 
 
 _DRAIN_OPTIONS = (
@@ -484,6 +485,7 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
             "Drain the node, and remove any Guaranteed DaemonSet or static pods. The drain will "
             "evict the other pods and delete their emptyDir data.",
             drain,
+            caution=EVICTS_PODS,
         )
     yield from _talos_steps(remedy, node) if node.is_talos else _stopped_steps(remedy, node)
     if remedy.needs_drain:

@@ -349,7 +349,8 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
 def read_kernel_log() -> Advice:
     """Advise finding the cause of an OOM kill."""
     explain = Command(("journalctl", "-k"), pipe_to=("memqos", "explain-oom", "-"))
-    return fix("Find the cause in the kernel log.", Step(command=explain))
+    on_talos = Step(command=Command(("talosctl", "dmesg"), pipe_to=explain.pipe_to))
+    return fix("Find the cause in the kernel log.", Step(command=explain, on_talos=on_talos))
 
 
 def _describe_exhaustion(victim: _Cgroup, exhausted: _Cgroup) -> str:

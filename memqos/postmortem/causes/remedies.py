@@ -61,7 +61,7 @@ def for_node(advice: Advice, event: OOMEvent) -> Advice:
     """Replace the steps that the event's node cannot run."""
 
     def adapt(step: Step) -> Step:
-        step = evolve(step, description=_TALOS_DESCRIPTIONS.get(step, step.description))
+        step = step.on_talos or step
         arguments = _TALOS_COMMANDS.get(step.command.argv[0]) if step.command else None
         if arguments is None:
             return step
@@ -89,7 +89,13 @@ _POD_SOCKETS = Step(
 )
 _MOVE_CHECKPOINT = Step(
     "If the Memory Manager policy is Static, stop kubelet and rename the "
-    "memory_manager_state file in kubelet's root directory."
+    "memory_manager_state file in kubelet's root directory.",
+    # talosctl cannot stop kubelet.
+    on_talos=Step(
+        "If the Memory Manager policy is Static, remove any Guaranteed DaemonSet or static pods. "
+        "Then rename the node's /var/lib/kubelet/memory_manager_state from a privileged pod "
+        "while kubelet still runs."
+    ),
 )
 HUGEPAGES = fix(
     "Shrink the hugepage pool to what the pods request.",
@@ -130,14 +136,10 @@ CONFIRM_WITH_LOG = evolve(
     COLLECT_LOG,
     description="To confirm the cause, pass the node's kernel log to memqos. Print it with "
     "talosctl dmesg on Talos, or with this command on other nodes:",
+    on_talos=evolve(
+        COLLECT_LOG, description="To confirm the cause, pass the node's kernel log to memqos:"
+    ),
 )
-_TALOS_DESCRIPTIONS = {
-    # talosctl cannot stop kubelet.
-    _MOVE_CHECKPOINT: "If the Memory Manager policy is Static, remove any Guaranteed DaemonSet or "
-    "static pods. Then rename the node's /var/lib/kubelet/memory_manager_state from a privileged "
-    "pod while kubelet still runs.",
-    CONFIRM_WITH_LOG: "To confirm the cause, pass the node's kernel log to memqos:",
-}
 
 
 def _setup(incident: Incident) -> KubeletSetup:
