@@ -25,7 +25,8 @@ from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import Coverage, ValidationInput
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.versions import NEWEST_KUBELET
-from tests.conformance.manager_cases import CAPACITY_BYTES, random_settings
+from tests.conformance.manager_cases import CAPACITY_BYTES
+from tests.conformance.settings import random_settings
 from tests.support.plans import REFUSED, SYSTEM
 
 

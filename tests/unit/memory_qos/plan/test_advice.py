@@ -11,7 +11,7 @@ from memqos.advice import AdviceType
 from memqos.memory_qos.advice import reset_file
 from memqos.memory_qos.plan.planner import PLAN_AGAIN, compare_plans
 from memqos_cli.output.advice import command_line
-from tests.conformance.manager_cases import random_settings
+from tests.conformance.settings import random_settings
 from tests.support.plans import (
     CASES,
     CHANGES,
