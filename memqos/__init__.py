@@ -50,7 +50,7 @@ if TYPE_CHECKING:
         parse_iomem,
         select_victim,
     )
-    from memqos.findings import Finding, Location, Note, Report, Status
+    from memqos.findings import Evidence, Finding, Location, Note, Report, Status
     from memqos.formats.client_objects import ClientObject
     from memqos.kubelet.config import KubeletConfig
     from memqos.kubelet.sources.loader import parse_kubelet
@@ -103,6 +103,7 @@ __all__ = [
     "Edit",
     "EffectiveProtection",
     "Eligibility",
+    "Evidence",
     "Finding",
     "Hugepages",
     "ImageStatus",
@@ -173,7 +174,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "Eligibility ImageStatus KernelImage OOMClass OOMPolicy ScoredCandidate Segment "
             "Selection TalosRules TriggerResult compare_drift container_memory evaluate_trigger "
             "parse_iomem select_victim",
-            "findings": "Finding Location Note Report Status",
+            "findings": "Evidence Finding Location Note Report Status",
             "formats.client_objects": "ClientObject",
             "kubelet.config": "KubeletConfig",
             "kubelet.sources.loader": "parse_kubelet",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, TypedDict
 
 from attrs import Factory, evolve, field, frozen
 
@@ -62,6 +62,63 @@ class Location:
     line: int | None = None
 
 
+class Evidence(TypedDict, total=False):
+    """The facts behind a finding's message. A finding has only the keys that apply to it.
+
+    Every key appears in the JSON output, in camelCase.
+    """
+
+    # Any subsystem
+    actual: str  # The value that was read, as text. A cgroup's size is in bytes.
+    count: int  # The number of kills, evictions or rejected pods.
+    diagnosis: str | None  # The cause, in complete sentences.
+    expected: str  # The value that `actual` was compared with.
+    limit_bytes: int | None  # The memory limit that was reached.
+    reason: str  # The code of a failed start, rendering or admission.
+
+    # The Memory Manager
+    action: str  # The kind of fix, such as "rebaseline".
+    rejection: str  # The reason for which kubelet would reject a pod.
+
+    # Plans
+    anon_bytes: int  # A running container's anonymous memory.
+    config: str  # "current" if the finding is about the configuration before a change.
+    container: str  # The container with the largest request.
+    containers: int  # The number of affected containers.
+    field: str  # The path of the field in the manifest.
+    high_bytes: int  # The planned memory.high.
+    targets: list[str]  # The charts, kustomizations and manifests that have the finding.
+
+    # Audits
+    ancestor: str  # The cgroup above this one that limits its protection or its memory.
+    cleared_by: str | None  # The event that clears an old value.
+    file: str  # The cgroup file, such as "memory.min".
+    mem_available_bytes: int  # MemAvailable in /proc/meminfo.
+    paths: list[str]  # The affected cgroups.
+    pods: list[str]  # The stalled pods, or the first pods in kubelet's eviction order.
+    refaulted_bytes: int  # The page cache that was dropped and then read again.
+    signal: str  # The eviction signal, such as "memory.available".
+    thrashing_stall_percent: float  # The share of recent time in which all tasks stalled.
+
+    # CEL expressions
+    column: int  # The 1-based column of the error.
+    excerpt: str  # The quoted input.
+    line: int  # The 1-based line of the error in the expression.
+    undeclared: str  # The unknown name.
+
+    # OOM kills and evictions
+    age_seconds: float | None  # The time since the latest event.
+    bytes: int  # The memory that the cause used.
+    certain: bool  # False if the input only suggests the cause.
+    change: str  # What has happened since the event, such as "limit-raised".
+    earlier_limit_bytes: int  # The limit at an earlier kill of the same workload.
+    node: str  # The name of the node.
+    percent: int | None  # `bytes` as a share of the limit, or of the node's memory.
+    recent_node_shortage: bool  # Whether the whole node recently ran out of memory.
+    time: str | None  # When the container exited.
+    workload: str  # The name of the affected workload.
+
+
 def _usual_severity(finding: Finding) -> Severity:
     return finding.rule.severity
 
@@ -103,9 +160,7 @@ class Finding:
         setting: The configuration field, such as ``memoryThrottlingFactor`` or
             ``featureGates.MemoryQoS``.
         location: The line to edit, if the subject was read from a file.
-        evidence: The facts behind the message, by name. Common names are ``file`` (a cgroup
-            file), ``expected``, ``actual``, ``ancestor`` (the cgroup that limits protection),
-            ``cleared_by`` (the event that clears an old value) and ``excerpt`` (quoted input).
+        evidence: The facts behind the message.
         cause: The origin of the problem, as (cgroup or pod, setting). Findings that have the same
             cause are merged.
         symptoms: The other findings with this cause. They do not count as separate problems.
@@ -125,7 +180,7 @@ class Finding:
     path: str | None = None
     setting: str | None = None
     location: Location | None = None
-    evidence: Mapping[str, Any] = field(factory=dict)
+    evidence: Evidence = field(factory=Evidence)
     cause: tuple[str, str] | None = field(default=None, repr=False)
     symptoms: tuple[Finding, ...] = ()
 

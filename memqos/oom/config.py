@@ -24,7 +24,7 @@ from memqos.core.expression import CompiledExpression, compile_ranking, compile_
 from memqos.core.policy import DEFAULT_RANKING, OOMPolicy, TalosRules
 from memqos.duration import parse_duration
 from memqos.errors import InputError
-from memqos.findings import Finding, Note, Report
+from memqos.findings import Evidence, Finding, Note, Report
 from memqos.formats import fields
 from memqos.oom.config_loader import (
     EXPRESSIONS,
@@ -437,7 +437,7 @@ def _invalid(name: str | None, message: str) -> Finding:
 def _expression_problem(name: str, text: str, error: CompileError, prefix: str = "") -> Finding:
     line, column = error.position(text)
     hint = f" {sentence(error.hint)}" if error.hint else ""
-    evidence = {"line": line, "column": column, "excerpt": error.excerpt(text)}
+    evidence: Evidence = {"line": line, "column": column, "excerpt": error.excerpt(text)}
     if error.undeclared:
         evidence["undeclared"] = error.undeclared
     return Finding(

@@ -15,7 +15,7 @@ def test_every_public_record_is_a_frozen_attrs_class() -> None:
     classes = filter(inspect.isclass, exports().values())
     records = [cls for cls in classes if not issubclass(cls, Enum | Exception)]
     not_frozen = {cls.__name__ for cls in records if cls.__setattr__ is not Advice.__setattr__}
-    assert not_frozen == {"ClientObject", "Host"}  # a protocol and a reader
+    assert not_frozen == {"ClientObject", "Evidence", "Host"}  # a protocol, a dict and a reader
 
 
 def test_repr_of_a_result_has_its_findings_but_not_its_inputs() -> None:

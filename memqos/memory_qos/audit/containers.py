@@ -57,7 +57,8 @@ def _status(findings: Sequence[Finding]) -> ContainerStatus:
 
 def cleared_by(finding: Finding) -> When | None:
     """Return the event that clears a finding's stale value, or None if it has none."""
-    return finding.evidence.get("cleared_by")
+    event = finding.evidence.get("cleared_by")
+    return When(event) if event else None
 
 
 def without_sandboxes(

@@ -9,7 +9,7 @@ from attrs import evolve
 from memqos.advice import Advice, Command, Step, fix, workaround
 from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
-from memqos.findings import Finding, Rule, Severity
+from memqos.findings import Evidence, Finding, Rule, Severity
 from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.advice import INPUT_MAY_BE_WRONG, list_resets, with_reset
 from memqos.memory_qos.audit.event_checks import raise_memory_high
@@ -264,7 +264,7 @@ def _would_stall(cgroup: AuditedCgroup, high: int) -> bool:
 def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNode) -> Finding:
     """Report a value in a file that should have the kernel's default."""
     size = actual if actual == "max" else format_bytes(cgroup.sizes[file])
-    evidence = {"file": file, "expected": KERNEL_DEFAULTS[file], "actual": actual}
+    evidence: Evidence = {"file": file, "expected": KERNEL_DEFAULTS[file], "actual": actual}
     if file == "memory.high" and cgroup.kind in ("container", "pod"):
         rule, severity, effect = (
             rules.STALE_HIGH,
@@ -319,7 +319,7 @@ def check_leftovers(node: AuditedNode) -> Advice:
 
 def reset_advice(stale: Finding, node: AuditedNode) -> Advice:
     """Advise resetting the value of a finding whose rule is in `rules.STALE`."""
-    cgroup, event = node.by_path[stale.path or ""], stale.evidence["cleared_by"]
+    cgroup, event = node.by_path[stale.path or ""], When(stale.evidence["cleared_by"])
     alternative = f"Otherwise, it will be cleared {describe_event(event, node.runtime(cgroup))}."
     if event is When.NEVER:
         alternative = "kubelet will not clear it."

@@ -13,7 +13,7 @@ from attrs import evolve
 from memqos.advice import KUBELET_CONFIGURATION, Edit, Step, fix
 from memqos.core.calculator import request_protection
 from memqos.errors import QuantityError
-from memqos.findings import Finding, Location, Rule, Severity, expand_findings
+from memqos.findings import Evidence, Finding, Location, Rule, Severity, expand_findings
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.amounts import SIDES, ResourcesBlock, intended_side
 from memqos.manifests.chart import Template, is_named_after
@@ -427,7 +427,7 @@ def _about_amount(
 ) -> Finding:
     amount = stated.amounts[key]
     finding = _finding(stated, _field(stated, *key), amount.line, rule, message, **attributes)
-    evidence = {**finding.evidence, "actual": amount.text}
+    evidence: Evidence = {**finding.evidence, "actual": amount.text}
     return evolve(
         finding, evidence=evidence, cause=(stated.subject, f"{amount.anchor}:{amount.line}")
     )

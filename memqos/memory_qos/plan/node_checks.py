@@ -57,7 +57,7 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
         severity=severity,
         message="Throttling at memory.high can hang (livelock) processes on kernel "
         f"{node.kernel}, unless the fix from 5.9 was backported.",
-        evidence={"actual": node.kernel},
+        evidence={"actual": str(node.kernel)},
         advice=advice,
     )
 

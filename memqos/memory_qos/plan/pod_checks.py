@@ -9,7 +9,7 @@ from attrs import evolve
 
 from memqos._util import parse_int
 from memqos.advice import Advice, Command, Edit, Step, fix, no_action
-from memqos.findings import Finding, Rule, Severity
+from memqos.findings import Evidence, Finding, Rule, Severity
 from memqos.kubelet.feature_gates import effective_gates
 from memqos.kubelet.validation.features import POLICY_GATE
 from memqos.manifests.amounts import HUGE_LIMIT_BYTES, RUNTIME_MINIMUM_BYTES
@@ -148,7 +148,7 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
         return
     container, size = _largest_request(plan, pod)
     advice = _lower_to_fit(plan, pod, container, size - (request - schedulable))
-    evidence = {"container": container.name} if container else {}
+    evidence: Evidence = {"container": container.name} if container else {}
     yield Finding(
         rule=rules.REQUEST_ABOVE_ALLOCATABLE,
         cause=(pod.path, "requests.memory"),

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.advice import MissingInput, fix
-from memqos.findings import Finding, Report
+from memqos.findings import Evidence, Finding, Report
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.distribution_table import first_recognized
 from memqos.manifests.manifest_set import ManifestSet
@@ -288,7 +288,7 @@ def _node_findings(
         message = f"{finding.message} This occurs in {where}."
         if others:
             message += f" It also occurs in {counted(len(others), 'other set')} of manifests."
-        evidence = {**finding.evidence, "targets": names}
+        evidence: Evidence = {**finding.evidence, "targets": names}
         yield evolve(finding, message=message, evidence=evidence)
 
 

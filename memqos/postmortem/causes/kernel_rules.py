@@ -13,7 +13,7 @@ from functools import partial
 from attrs import evolve
 
 from memqos.advice import Advice, AdviceType, MissingInput, SkippedCheck
-from memqos.findings import Finding, Rule, Severity
+from memqos.findings import Evidence, Finding, Rule, Severity
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.manifests.pod import Pod, pod_request, to_bytes
 from memqos.postmortem.causes import remedies
@@ -137,7 +137,7 @@ def _by_share(
     suffix = f" ({percent}% of {_describe_total(incident)})" if has_total else ""
     message = f"{holder} used {amount or format_bytes(size_bytes)}{suffix}. {detail}".rstrip()
     finding = diagnosis(rule, message, advice, certain=has_total and share > CERTAIN_SHARE)
-    usage = {"bytes": size_bytes, "percent": percent if has_total else None}
+    usage: Evidence = {"bytes": size_bytes, "percent": percent if has_total else None}
     return evolve(finding, evidence={**finding.evidence, **usage})
 
 

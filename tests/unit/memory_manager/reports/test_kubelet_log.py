@@ -497,4 +497,5 @@ def test_instruction_is_part_of_the_fix_and_not_of_the_cause(line: str, instruct
     (finding,) = report_log(diagnosis, IMAGE, NodeContext()).report.findings
 
     assert instruction in finding.advice.explanation
+    assert finding.evidence["diagnosis"]
     assert instruction not in finding.evidence["diagnosis"]

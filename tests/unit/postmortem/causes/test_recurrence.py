@@ -106,7 +106,9 @@ def test_listed_replicas_that_ran_at_the_same_time_are_separate_problems(
 ) -> None:
     findings = analyze(kills, pods=[replica(A, **state), replica(B)]).report.findings
 
-    assert [item.evidence["limit_bytes"] // MIB for item in findings] == limits_mib
+    assert [item.evidence["limit_bytes"] for item in findings] == [
+        size * MIB for size in limits_mib
+    ]
 
 
 @pytest.mark.parametrize(
