@@ -143,7 +143,7 @@ def link_root_pages(_app: Any, name: str, source: list[str]) -> None:
 
 
 def link_details(_app: Any, name: str, source: list[str]) -> None:
-    """Link each Python name and rule to its section. Sphinx warns about a missing target."""
+    """Link each Python name, rule and command to its details. Sphinx checks the targets."""
     if name == "api":
         # Capture the name, and the module in the next column.
         row = r"\[`(\w+)`\]\(\S+\.py\)(?= \| `([\w.]+)` \|)"
@@ -153,6 +153,10 @@ def link_details(_app: Any, name: str, source: list[str]) -> None:
             for rule in group:
                 link = f"[`{rule.code}`](generated/codes/{group.page}.md#{rule.code})"
                 source[0] = source[0].replace(f"\n| `{rule.code}` |", f"\n| {link} |")
+    elif name == "commands":
+        for command in COMMANDS:
+            link = f"[`{command}`](generated/commands/{command}.md)"
+            source[0] = source[0].replace(f"\n| `{command}` |", f"\n| {link} |")
     else:
         return
     if missed := re.search(r"^\| `.*|.*\.py\).*", source[0], re.MULTILINE):
