@@ -22,7 +22,7 @@ def main() -> None:
     print("| File | Size | CPU time relative to an installed memqos (range) |")
     print("| --- | --- | --- |")
     for path, interpreter in ((ZIPAPP, [sys.executable]), (BINARY, [])):
-        ratios = compare((*interpreter, path, *ARGUMENTS), installed, rounds=15)
+        ratios = compare((*interpreter, path, *ARGUMENTS), installed, rounds=15).ratios
         print(f"| {path.name} | {path.stat().st_size / 1e6:.1f} MB | {format_ratios(ratios)} |")
 
 

@@ -189,18 +189,18 @@ def main() -> None:
     parser.add_argument("command", nargs="?", default="", help="measure only this command")
     parser.add_argument("--rounds", type=int, default=5)
     options = parser.parse_args()
-    print("| Command | Baseline | CPU time ratio (range) |")
-    print("| --- | --- | --- |")
+    print("| Command | CPU seconds | Baseline | CPU time ratio (range) |")
+    print("| --- | --- | --- | --- |")
     for case, baseline in COMPARISONS:
         if options.command not in case.label:
             continue
         with TemporaryDirectory() as case_dir, TemporaryDirectory() as baseline_dir:
-            ratios = compare(
+            seconds, ratios = compare(
                 case.prepare(Path(case_dir), case.size),
                 baseline.prepare(Path(baseline_dir), baseline.size),
                 options.rounds,
             )
-        print(f"| {case} | {baseline} | {format_ratios(ratios)} |", flush=True)
+        print(f"| {case} | {seconds:.2f} | {baseline} | {format_ratios(ratios)} |", flush=True)
     if options.command in "`doctor`":
         with TemporaryDirectory() as directory:
             peak = measure(doctor_with_kills(Path(directory), 110)).peak_mebibytes

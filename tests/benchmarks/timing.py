@@ -38,12 +38,19 @@ def measure(command: Command) -> Usage:
     return Usage(*map(float, output.split()))
 
 
-def compare(command: Command, baseline: Command, rounds: int) -> list[float]:
-    """Run two commands alternately, after a warm-up, and return each round's CPU time ratio."""
-    ratios = [
-        measure(command).cpu_seconds / measure(baseline).cpu_seconds for _ in range(rounds + 1)
+class Comparison(NamedTuple):
+    """The median CPU time of a command, and its ratio to the baseline in each round."""
+
+    cpu_seconds: float
+    ratios: list[float]
+
+
+def compare(command: Command, baseline: Command, rounds: int) -> Comparison:
+    """Run two commands alternately, after a warm-up."""
+    _warm_up, *times = [
+        (measure(command).cpu_seconds, measure(baseline).cpu_seconds) for _ in range(rounds + 1)
     ]
-    return ratios[1:]
+    return Comparison(median(own for own, _ in times), [own / other for own, other in times])
 
 
 def format_ratios(ratios: Sequence[float]) -> str:
