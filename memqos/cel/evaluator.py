@@ -9,6 +9,7 @@ from celpy.celtypes import BoolType, ListType, MapType
 from celpy.evaluation import CELEvalError, Evaluator
 
 from memqos.cel.functions import FUNCTIONS
+from memqos.cel.signatures import MACROS
 from memqos.cel.syntax import Node, unwrap
 
 
@@ -70,6 +71,8 @@ class TalosEvaluator(Evaluator):
         """
         target, name, *_ = tree.children
         try:
+            if f".{name}" not in MACROS:  # celpy builds several generic types for each call.
+                return self.method_eval(*self.visit_children(tree))
             if name not in ("all", "exists", "optMap", "optFlatMap"):
                 return super().member_dot_arg(tree)
             items: Any = self.sub_evaluator(target).evaluate()
