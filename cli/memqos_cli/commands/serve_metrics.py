@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable
 from contextlib import closing
 from functools import partial
@@ -68,5 +69,6 @@ def command(
         with closing(MetricsServer(*listen, cache.render)) as server:
             note(f"serving metrics on {server.endpoint}")
             while True:
+                gc.collect()  # The CLI defers this to start faster, so megabytes would pile up.
                 clock.wait(clock.now_ns() + interval_ns)
                 cache.collect()

@@ -1,5 +1,6 @@
 """Tests for ``memqos serve-metrics``."""
 
+import gc
 import subprocess
 from contextlib import closing
 from http.client import HTTPConnection
@@ -10,6 +11,7 @@ import pytest
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.audit import read_audit_input
 from memqos.adapters.node.kubelet.config import KubeletReader
+from memqos.adapters.process import SignalClock
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos_cli.collectors import MetricsCache, NodeCollectors
@@ -63,6 +65,28 @@ def test_metrics_expire_when_the_next_collection_hangs(age_ns: int, is_served: b
 
     assert ("example 1" in metrics) == is_served
     assert f'memqos_collection_success{{collector="audit"}} {is_served:d}' in metrics
+
+
+@needs_loopback
+def test_garbage_is_freed_after_each_collection(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    uncollected = []
+
+    def create_garbage(_cache: MetricsCache) -> None:
+        cycle: list[object] = []
+        cycle.append(cycle)
+
+    def wait(*_args: object) -> None:
+        uncollected.append(gc.collect())
+        if len(uncollected) == 2:
+            raise InputError("the test is over")
+
+    monkeypatch.setattr(MetricsCache, "collect", create_garbage)
+    monkeypatch.setattr(SignalClock, "wait", wait)
+    memqos("serve-metrics", "--root", make_cgroup_host(tmp_path / "host"), "--listen=:0")
+
+    assert uncollected[1] == 0
 
 
 def test_assumed_kubelet_version_is_published_as_unknown(tmp_path: Path) -> None:
