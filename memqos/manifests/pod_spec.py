@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
-from typing import Any
+from typing import Any, TypeVar, cast
 
 from attrs import evolve
 
@@ -59,6 +59,7 @@ _CONTAINER_FIELDS = (
     ("initContainers", ContainerRole.INIT),
     ("ephemeralContainers", ContainerRole.EPHEMERAL),
 )
+_T = TypeVar("_T")
 
 
 def parse_pod(
@@ -90,14 +91,14 @@ def parse_pod(
     static_uid = _static_uid(annotations)
     owner = owner_of(metadata)
     pod = Pod(
-        kind=kind,
+        kind=shared(kind),
         containers=_parse_containers(spec, f"{path}.spec"),
-        namespace=namespace_of(metadata, path),
+        namespace=shared(namespace_of(metadata, path)),
         name=name_of(metadata, path),
-        owner=owner.name,
-        owner_kind=owner.kind,
-        node=_optional_name(spec.get("nodeName"), f"{path}.spec.nodeName"),
-        node_selector=_node_selector(spec.get("nodeSelector")),
+        owner=shared(owner.name),
+        owner_kind=shared(owner.kind),
+        node=shared(_optional_name(spec.get("nodeName"), f"{path}.spec.nodeName")),
+        node_selector=shared(_node_selector(spec.get("nodeSelector"))),
         uid=static_uid or own_uid,
         mirror_uid=None if static_uid is None else own_uid or "",
         is_from_talos=fields.lookup(annotations, _TALOS_ANNOTATION) is not None,
@@ -141,7 +142,7 @@ def _apply_status(pod: Pod, status: Mapping[str, object], path: str) -> Pod:
         dra=dra.get("", NO_DRA_MEMORY),
         status_qos=QOSClass(str(qos)) if qos in _QOS_CLASSES else None,
         is_at_admission=_is_at_admission(status, path),
-        runtime=_runtime(status, path),
+        runtime=shared(_runtime(status, path)),
         container_ids=tuple(running_ids),
         ended_ids=tuple(ended_ids),
     )
@@ -238,7 +239,7 @@ def _container_ids(
         ):
             if isinstance(container_id, str) and container_id:
                 name = parse_name(entry.get("name"), f"{entry_path}.name")
-                pairs.append((name, container_id.rpartition("/")[2]))
+                pairs.append((shared(name), container_id.rpartition("/")[2]))
     return running, ended
 
 
@@ -344,13 +345,17 @@ def _parse_containers(spec: Mapping[str, object], path: str) -> tuple[Container,
             "the pod spec has no containers; if this is a patch, apply it with kustomize",
             path=path,
         )
-    return _shared(tuple(containers.values()))
+    return shared(tuple(containers.values()))
 
 
-@lru_cache(maxsize=1024)
-def _shared(containers: tuple[Container, ...]) -> tuple[Container, ...]:
+def shared(value: _T) -> _T:
     """Return an earlier, equal value if there is one, so that replicas take less memory."""
-    return containers
+    return cast("_T", _first_seen(value))
+
+
+@lru_cache(maxsize=16384)  # The names of 5,000 nodes must stay while the workloads pass through.
+def _first_seen(value: object) -> object:
+    return value
 
 
 def _parse_container(value: object, role: ContainerRole, path: str) -> Container:

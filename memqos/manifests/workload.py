@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from attrs import Factory, evolve, field, frozen
+from attrs import evolve, field, frozen
 
 from memqos.errors import InputError, UnrenderedError
 from memqos.formats import fields
@@ -17,7 +17,7 @@ from memqos.manifests.names import is_object_name
 from memqos.manifests.objects import APIObject
 from memqos.manifests.owners import controller_of
 from memqos.manifests.pod import Pod
-from memqos.manifests.pod_spec import name_of, namespace_of, parse_pod
+from memqos.manifests.pod_spec import name_of, namespace_of, parse_pod, shared
 
 
 MEMORY_REQUEST = "resources.requests.memory"
@@ -26,6 +26,8 @@ _ORIGIN_ANNOTATION = "config.kubernetes.io/origin"
 _IGNORE_ANNOTATION = "memqos/ignore"
 _MAX_INT32 = 2**31 - 1
 _MAX_REPLICAS = 100_000
+#: All workloads share this to save memory. A MappingProxyType could not be pickled.
+_EMPTY: Mapping[Any, Any] = {}
 
 
 @frozen(kw_only=True)
@@ -57,12 +59,12 @@ class Workload:
     document: int
     line: int
     owner: str | None = None
-    lines: Mapping[tuple[str, str], int] = Factory(dict)
+    lines: Mapping[tuple[str, str], int] = _EMPTY
     origin: str | None = None
     error: InputError | None = None
     other_errors: tuple[InputError, ...] = ()
     unknown_fields: tuple[InputError, ...] = ()
-    container_names: Mapping[str, str] = Factory(dict)
+    container_names: Mapping[str, str] = _EMPTY
     amounts: tuple[ResourcesBlock, ...] = field(default=(), eq=False)
 
     @property
@@ -188,8 +190,8 @@ def _parse_valid(item: APIObject, source: str, document: Document, *, lines: boo
         source=source,
         document=document.number,
         line=line or document.line,
-        owner=controller.name and f"{controller.kind}/{pod.namespace}/{controller.name}",
-        lines=_lines(template.get("spec"), f"{template_path}.spec", document) if lines else {},
+        owner=controller.name and shared(f"{controller.kind}/{pod.namespace}/{controller.name}"),
+        lines=_lines(template.get("spec"), f"{template_path}.spec", document) if lines else _EMPTY,
         origin=origin_of(item, document),
     )
 

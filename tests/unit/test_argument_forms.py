@@ -193,6 +193,25 @@ def test_audit_prefers_a_stated_page_size_to_that_of_the_tree() -> None:
     assert audit_with_large_pages(node=NodeFacts(page_size=16384)).page_size == 16384
 
 
+def test_parsed_replicas_share_equal_values_and_can_be_pickled() -> None:
+    replica = """---
+kind: Pod
+metadata:
+  name: NAME
+  namespace: shop
+  ownerReferences: [{kind: StatefulSet, name: db, controller: true}]
+spec: {nodeName: worker-1, nodeSelector: {pool: large}, containers: [{name: app}]}
+"""
+    pods = parse_manifests(replica.replace("NAME", "db-0") + replica.replace("NAME", "db-1"))
+
+    for copy in (pods, pickle.loads(pickle.dumps(pods))):  # noqa: S301 - our own data
+        first, second = copy.written.definitions.values()
+        for name in ("owner", "lines", "container_names"):
+            assert getattr(first, name) is getattr(second, name)
+        for name in ("kind", "namespace", "owner", "node", "node_selector", "containers"):
+            assert getattr(first.pod, name) is getattr(second.pod, name)
+
+
 def test_parsed_manifests_with_an_unknown_field_can_be_pickled_and_copied() -> None:
     pods = parse_manifests(stateful_set(spec(limts={"memory": "1Gi"})))
     expected = plan_cgroups(CONFIG, pods=pods)
