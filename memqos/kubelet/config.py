@@ -86,8 +86,8 @@ class SourceFacts:
         missing_config_dir: The path in ``--config-dir``, if that directory does not exist.
         added_reservations: The fields among ``systemReserved``, ``kubeReserved`` and
             ``evictionHard`` that come from a provisioning tool, unless stated.
-        has_workload_memory: Whether a WorkloadResourceConfig of Talos sets memory, which makes
-            the memory in ``systemReserved`` unknown.
+        has_kubepods_limit: Whether a WorkloadResourceConfig of Talos limits the memory of pods,
+            which makes the memory in ``systemReserved`` unknown.
         talos_settings: The fields that a Talos machine configuration or patch gives to kubelet.
             None for any other source, including the files that Talos generates.
         talos_version: The release in the installer image of such a source, if it has one.
@@ -110,7 +110,7 @@ class SourceFacts:
     shows_flags: bool = False
     missing_config_dir: str | None = None
     added_reservations: tuple[str, ...] = ()
-    has_workload_memory: bool = False
+    has_kubepods_limit: bool = False
     talos_settings: Mapping[str, Any] | None = None
     talos_version: TalosVersion | None = None
     faults: tuple[DecodeFault, ...] = ()

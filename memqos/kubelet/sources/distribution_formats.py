@@ -39,6 +39,7 @@ from memqos.kubelet.sources.fragment import (
 )
 from memqos.kubelet.sources.talos_patch import DELETE, DIRECTIVE, TalosPatchError, has_directive
 from memqos.kubelet.sources.unread import settings_in_data
+from memqos.quantity import NANO, bytes_quantity, nearest_quantity
 
 
 #: EKS calculates kubeReserved from the instance type, and merges evictionHard with its own.
@@ -492,15 +493,27 @@ def _talos(document: Field, settings: Field, arguments: Field, notes: list[str])
 
 
 def _talos_workload_resources(document: Field) -> ConfigFragment | None:
-    """Mark ``systemReserved`` as unknown, because Talos 1.15 derives it from this document."""
-    if all(document.get(key, "memory").value in (None, {}) for key in ("kubepods", "reserved")):
-        return None
-    return ConfigFragment(
-        added_reservations=("systemReserved",),
-        has_workload_memory=True,
-        is_partial=True,
-        distribution=TALOS,
-    )
+    """Read the document from which Talos 1.15 derives the memory in ``systemReserved``.
+
+    With a limit for kubepods, that depends on the machine's memory, and so is unknown.
+    Source: "Workload Memory Limits" in the documentation of Talos 1.15.
+    """
+    config = ConfigFragment(is_partial=True, distribution=TALOS)
+    if document.get("kubepods", "memory").value not in (None, {}):
+        return evolve(config, added_reservations=("systemReserved",), has_kubepods_limit=True)
+    if document.get(DIRECTIVE).value or has_directive(document.get("reserved").value):
+        raise TalosPatchError(f"uses {DIRECTIVE} in a WorkloadResourceConfig")
+    memory = document.get("reserved", "memory")
+    return None if memory.value is None else evolve(config, talos_reservation=_talos_size(memory))
+
+
+def _talos_size(field: Field) -> str:
+    """Convert a size in Talos' notation, such as ``2GiB`` or ``500 mb``, to a quantity."""
+    text = str(field.value)
+    size = fields.quantity(nearest_quantity(text) or field.value, field.path).nanos // NANO
+    if size <= 0 or "-" in text:
+        raise InputError("expected a positive size, such as 2GiB", path=field.path)
+    return str(bytes_quantity(size))
 
 
 def _talos_resource(document: Field) -> ConfigFragment | None:

@@ -73,6 +73,8 @@ class ConfigFragment(SourceFacts):
         extends_file: Whether these flags go with a configuration file that they do not name.
         has_own_types: Whether a tool converts the values, so that kubelet's types do not apply.
         talos_sections: Which of Talos' two places for kubelet's settings the source has.
+        talos_reservation: ``reserved.memory`` of a WorkloadResourceConfig, as a quantity. It
+            applies unless ``systemReserved`` states its own memory.
     """
 
     fields: Mapping[str, Any] | None = None
@@ -91,6 +93,7 @@ class ConfigFragment(SourceFacts):
     extends_file: bool = False
     has_own_types: bool = False
     talos_sections: frozenset[str] = frozenset()
+    talos_reservation: str | None = None
 
     @property
     def stated_settings(self) -> set[str]:
@@ -134,8 +137,11 @@ class ConfigFragment(SourceFacts):
             del set_fields["systemReserved"]  # Talos' default applies if it is empty after patches
         document = {**self.defaults, **set_fields}
         reserved = document.get("systemReserved")
-        if self.has_workload_memory and isinstance(reserved, dict):
+        if self.has_kubepods_limit and isinstance(reserved, dict):
             document["systemReserved"] = merge_patch(reserved, {"memory": None})
+        elif self.talos_reservation and isinstance(reserved, dict):
+            stated = set_fields.get("systemReserved", {})
+            document["systemReserved"] = {**reserved, "memory": self.talos_reservation, **stated}
         document.update(self.flags)
         if self.is_merged or "evictionHard" in self.flags:
             # kubelet merges the default thresholds before it applies drop-ins and flags.
@@ -209,12 +215,12 @@ class ConfigFragment(SourceFacts):
         """Say where Talos gets the memory in ``systemReserved``."""
         default = lookup(self.defaults, "systemReserved", "memory")
         is_set = lookup(self.fields, "systemReserved") or "systemReserved" in self.flags
-        if self.has_workload_memory:
+        if self.has_kubepods_limit:
             yield (
                 "the WorkloadResourceConfig sets memory, so only the running kubelet knows the "
                 "reservation. Do not add systemReserved.memory, because Talos can then reject it"
             )
-        elif self.is_talos and default and not is_set:
+        elif self.is_talos and default and not is_set and not self.talos_reservation:
             yield f"if systemReserved is not set, memqos assumes the Talos default of {default}"
 
     def _facts(self) -> dict[str, Any]:
@@ -260,7 +266,8 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         minor_version=overlay.minor_version or base.minor_version,
         distribution=first_recognized(base.distribution, overlay.distribution),
         is_pool=base.is_pool or overlay.is_pool,
-        has_workload_memory=base.has_workload_memory or overlay.has_workload_memory,
+        has_kubepods_limit=base.has_kubepods_limit or overlay.has_kubepods_limit,
+        talos_reservation=overlay.talos_reservation or base.talos_reservation,
     )
     if overlay.fields is None or base.fields is None:  # flags win in either order
         return evolve(
@@ -293,14 +300,15 @@ def _as_talos_patch(
     if base.talos_settings is not None:
         settings = merge_talos_patch(base.talos_settings, settings)
     else:
+        names = {*settings, "systemReserved"} if patch.talos_reservation else set(settings)
         for name in _TALOS_GENERATED:
-            if name in settings and fields.get(name):
+            if name in names and fields.get(name):
                 if not patch.is_pool:
                     raise TalosPatchError(f"sets {name} without its machine configuration")
                 del fields[name]  # A complete configuration has the whole value.
     has_machine_type = lookup(patch.defaults, "systemReserved", "memory")
     # Either file can settle systemReserved, with a value or with the type of the machine.
-    is_open = merged.has_workload_memory or (base.added_reservations and patch.added_reservations)
+    is_open = merged.has_kubepods_limit or (base.added_reservations and patch.added_reservations)
     return evolve(
         merged,
         fields=merge_talos_patch(fields, patch.fields or {}),

@@ -298,6 +298,10 @@ def _extract_all(
     config = _select(configs, config_maps) or tool_defaults(objects)
     if config is None and follows_talos:
         config = unrelated_talos_patch(objects)
+    elif config and config.is_talos and config.fields is None:
+        # A WorkloadResourceConfig without a kubelet section is still a patch.
+        patch = unrelated_talos_patch(objects)
+        config = apply_overlay(patch, config) if patch else config
     tag = next(filter(None, (installer_tag(item.value) for item in objects)), "")
     return config and evolve(
         config, minor_version=stated_version(objects), talos_version=match_talos_version(tag)

@@ -447,7 +447,7 @@ def _most_relevant(groups: Sequence[list[PlannedCgroup]], plan: Plan) -> list[li
 
 def _unknown_high_note(plan: Plan, needs: MissingInput) -> str:
     reason = "the node's capacity or a reservation is unknown"
-    if needs is MissingInput.RESERVATIONS and plan.config.kubelet.source.has_workload_memory:
+    if needs is MissingInput.RESERVATIONS and plan.config.kubelet.source.has_kubepods_limit:
         reason = "Talos derives the reservation from the WorkloadResourceConfig"
     return paragraph(
         f"HIGH is not calculated ({UNKNOWN}) for containers without a limit, because {reason}."

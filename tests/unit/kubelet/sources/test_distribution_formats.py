@@ -40,7 +40,11 @@ def test_refusal_has_the_line_of_a_setting_with_underscores() -> None:
     ("sections", "memory"),
     [
         ("kubepods: {memory: {limit: 50%}}", None),
-        ("reserved: {memory: 2GiB}", None),
+        ("kubepods: {memory: {limit: 50%}}\nreserved: {memory: 2GiB}", None),
+        ("reserved: {memory: 2GiB}", "2Gi"),
+        ("reserved: {memory: 1.5 gib}", "1536Mi"),
+        ("reserved: {memory: 512m}", "500000Ki"),
+        ("reserved: {memory: 1073741824}", "1Gi"),
         ("virtualMachines: {memory: {limit: 50%}}", "384Mi"),
     ],
 )
@@ -56,6 +60,57 @@ def test_workload_resources_of_talos_replace_its_default_reservation(
         config = fragment.parse("f")
         assert config.system_reserved.get("memory") == memory
         assert unknown_reservations(config) == (() if memory else ("systemReserved",))
+
+
+WORKER = "version: v1alpha1\nmachine: {type: worker}\n"
+RESOURCES = "---\napiVersion: v1alpha1\nkind: WorkloadResourceConfig\n"
+
+
+def apply_patch(base: str, patch: str) -> KubeletConfig:
+    overlay = parse_fragment(patch.encode(), "patch", follows_talos=True)
+    return apply_overlay(parse_fragment(base.encode(), "f"), overlay).parse("f")
+
+
+@pytest.mark.parametrize(
+    ("patch", "memory"),
+    [
+        ("machine: {kubelet: {extraConfig: {systemReserved: {memory: 1Gi}}}}", "1Gi"),
+        ("machine: {kubelet: {extraConfig: {systemReserved: {cpu: 100m}}}}", "2Gi"),
+        ("machine: {kubelet: {extraArgs: {system-reserved: memory=1Gi}}}", "1Gi"),
+        ("machine: {type: controlplane}", "2Gi"),
+        (RESOURCES + "reserved: {memory: 3GiB}", "3Gi"),
+        (RESOURCES + "kubepods: {memory: {limit: 50%}}", None),
+    ],
+)
+def test_reserved_memory_of_talos_applies_unless_a_patch_overrides_it(
+    patch: str, memory: str | None
+) -> None:
+    config = apply_patch(WORKER + RESOURCES + "reserved: {memory: 2GiB}", patch)
+
+    assert config.system_reserved.get("memory") == memory
+    assert unknown_reservations(config) == (() if memory else ("systemReserved",))
+    assert not any("Talos default" in note for note in config.notes)
+
+
+@pytest.mark.parametrize(
+    ("base", "sections", "problem"),
+    [
+        (WORKER, "reserved: {memory: -1GiB}", "positive size"),
+        (WORKER, "reserved: {memory: 0}", "positive size"),
+        (WORKER, "reserved: {memory: 10%}", "not a quantity"),
+        (WORKER, "reserved: {memory: [1]}", "a quantity"),
+        (WORKER, "reserved: {$patch: delete}", "cannot merge"),
+        (WORKER, "$patch: delete", "cannot merge"),
+        (
+            "kind: KubeletConfiguration\nsystemReserved: {memory: 384Mi}",
+            "reserved: {memory: 2GiB}",
+            "without its machine configuration",
+        ),
+    ],
+)
+def test_unusable_workload_resources_are_refused(base: str, sections: str, problem: str) -> None:
+    with pytest.raises(InputError, match=problem):
+        apply_patch(base, RESOURCES + sections)
 
 
 def test_gardener_shoot_is_unsupported() -> None:

@@ -1,0 +1,4 @@
+apiVersion: v1alpha1
+kind: WorkloadResourceConfig
+reserved:
+  memory: 2GiB
