@@ -239,6 +239,7 @@ class TalosFeature(Enum):
     ZERO_INTERVAL = "sampleInterval can be a bare 0 (go-yaml 4.0.0-rc.4)"
     DEBUG_SHELL = "talosctl debug exists"
     REMOVES_CHECKPOINTS = "a checkpoint that was written with other settings is removed"
+    KILLS_OWN_WORKLOADS = "Talos' own containers and virtual machines are ranked"
 
 
 # The release that introduced each feature, followed by its backports.
@@ -252,6 +253,7 @@ _TALOS_VERSIONS: dict[TalosFeature, tuple[TalosVersion, ...]] = {
     TalosFeature.ZERO_INTERVAL: ((1, 13, 0),),
     TalosFeature.DEBUG_SHELL: ((1, 13, 0),),
     TalosFeature.REMOVES_CHECKPOINTS: ((1, 14, 2),),
+    TalosFeature.KILLS_OWN_WORKLOADS: ((1, 15, 0),),
 }
 
 

@@ -14,6 +14,8 @@ from memqos.qos import QOSClass
 
 #: The standard mount point.
 MOUNT = "/sys/fs/cgroup"
+#: The parents of the containers and virtual machines that Talos runs outside Kubernetes.
+TALOS_WORKLOADS = ("/taloscontainers", "/virtualmachines.partition")
 
 # With a custom cgroupRoot, the systemd driver prefixes a name with those of its parents.
 _KUBEPODS = re.compile(r"kubepods|(?:.+-)?kubepods\.slice")

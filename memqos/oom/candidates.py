@@ -13,7 +13,7 @@ from attrs import asdict, evolve, frozen
 
 from memqos._util import parse_int
 from memqos.arguments import require_type
-from memqos.cgroup.paths import MOUNT
+from memqos.cgroup.paths import MOUNT, TALOS_WORKLOADS, parent_of
 from memqos.cgroup.tree import CgroupTree, TreeFiles
 from memqos.core.victim import Candidate, ScoredCandidate, select_victim
 from memqos.errors import InputError
@@ -30,6 +30,7 @@ from memqos.oom.layout import (
 from memqos.oom.selection import VictimSelection, ranking_report
 from memqos.quantity import MAX_INT64, format_bytes
 from memqos.rules import oom as rules
+from memqos.versions import TalosFeature, parse_talos_version, talos_has
 from memqos.wording import format_names, sentence
 
 
@@ -154,7 +155,7 @@ def _unclassified_memory_warnings(
     sizes = {
         path: _file_size(tree, path, "memory.current") or 0
         for path in tree
-        if "/" not in path and path not in known
+        if "/" not in path and path not in known and f"/{path}" not in TALOS_WORKLOADS
     }
     path = max(sizes, key=lambda name: (sizes[name], name), default="")
     largest_candidate = max((item.candidate.memory_current or 0 for item in scored), default=0)
@@ -167,6 +168,24 @@ def _unclassified_memory_warnings(
         if layout.name == "talos":
             message += "; look for a privileged pod that created it"
         yield Note(message)
+
+
+def _unranked_workloads(tree: TreeFiles, version: str | None) -> Iterator[Note]:
+    """Name the running workloads that Talos might kill, but that memqos does not rank."""
+    if version and not talos_has(parse_talos_version(version), TalosFeature.KILLS_OWN_WORKLOADS):
+        return
+    running = [
+        path
+        for path, files in tree.items()
+        if parent_of(f"/{path}") in TALOS_WORKLOADS
+        and "populated 0" not in files.get("cgroup.events", "")
+        and _file_size(tree, path, "memory.current") != 0
+    ]
+    if running:
+        yield Note(
+            "Talos 1.15 and later can also kill their own containers and virtual machines, but "
+            f"memqos does not rank {format_names(running, 3)}"
+        )
 
 
 def select_victim_in_tree(
@@ -211,7 +230,7 @@ def select_victim_in_tree(
     absent = unknown_uid_warnings(guards, [item.path for item in selection.scored])
     unclassified = _unclassified_memory_warnings(node_layout, tree, selection.scored)
     notes = [*missing_cgroup_warnings(node_layout, tree, keys=()), *unclassified, *absent]
-    unchecked: list[Note] = []
+    unchecked = list(_unranked_workloads(tree, config.talos.version))
     if unknown := _unknown_usage(tree, selection.scored):
         (unchecked if "memory_current" in config.ranking.names else notes).append(unknown)
     findings: list[Finding] = []

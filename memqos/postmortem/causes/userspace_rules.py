@@ -9,6 +9,7 @@ from functools import lru_cache
 from attrs import evolve
 
 from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
+from memqos.cgroup.paths import TALOS_WORKLOADS, is_below
 from memqos.errors import MissingDependencyError
 from memqos.findings import Finding, Location, Report
 from memqos.manifests.pod import ContainerRole, Pod, qos_class
@@ -72,6 +73,10 @@ _DEFAULT_CHOICE = (
     "The default policy spares pods that have a memory limit, however much they use. Among the "
     "others, it kills the largest BestEffort pod before any Burstable pod (since Talos 1.12.9 and "
     "1.13.4)."
+)
+_OWN_WORKLOAD = (
+    "The victim is a container or virtual machine that Talos runs outside Kubernetes. Since 1.15, "
+    "Talos ranks those together with pods."
 )
 _NOT_ELIGIBLE = (
     "Talos' default ranking does not choose {victim}. The node may use a custom ranking, or the "
@@ -248,7 +253,9 @@ def _talos(incident: Incident) -> Report:
             evidence, missing = _choice_by_manifest(incident.manifest), None
         except MissingDependencyError:
             missing = MissingInput.CEL_ENGINE
-    if describe_small_victim(incident):
+    if is_below(event.cgroup or "", TALOS_WORKLOADS):
+        evidence, missing = _OWN_WORKLOAD, None
+    elif describe_small_victim(incident):
         is_best_effort = incident.qos is QOSClass.BEST_EFFORT
         evidence = f"{_DEFAULT_CHOICE} {'This pod is BestEffort.' if is_best_effort else evidence}"
     if field := control_plane_limit(incident.manifest):

@@ -246,3 +246,30 @@ def test_selection_warns_only_about_the_variables_of_the_ranking() -> None:
     selection = select_victim_in_tree(config, TREE)
 
     assert [item.code for item in selection.report.findings] == ["path-has-no-names"]
+
+
+@pytest.mark.parametrize("parent", ["taloscontainers", "virtualmachines.partition"])
+@pytest.mark.parametrize(
+    ("talos", "files", "is_conclusive"),
+    [
+        (None, {"memory.current": "9"}, False),
+        ("1.15.0", {"memory.current": "9"}, False),
+        ("1.15.0", {"cgroup.events": "populated 1"}, False),
+        ("1.15.0", {"memory.current": "9", "cgroup.events": "populated 0"}, True),
+        ("1.15.0", {"memory.current": "0"}, True),
+        ("1.14", {"memory.current": "9"}, True),
+    ],
+)
+def test_victim_is_unknown_if_talos_might_kill_its_own_workload(
+    parent: str, talos: str | None, files: dict[str, str], is_conclusive: bool
+) -> None:
+    tree = {
+        LARGE: {"memory.current": "99"},
+        parent: {"memory.current": "999"},
+        f"{parent}/a": files,
+    }
+
+    report = select_victim_in_tree(parse_oom_config(talos=talos), tree).report
+
+    assert report.is_conclusive == is_conclusive
+    assert not any("never kills" in note.message for note in report.notes)
