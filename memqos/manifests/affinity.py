@@ -13,6 +13,8 @@ from attrs import frozen
 from memqos.formats import fields
 
 
+#: The only key that ``matchFields`` accepts. Every other key is a label.
+NODE_NAME_FIELD = "metadata.name"
 _INTEGER = re.compile(r"[+-]?[0-9]{1,19}")
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
@@ -81,6 +83,17 @@ def _parse_requirement(item: object, path: str) -> NodeRequirement:
         fields.string(body.get("operator"), f"{path}.operator"),
         tuple(value for value in values if isinstance(value, str)),
     )
+
+
+def selects_pool(terms: NodeTerms) -> bool:
+    """Return whether every term requires a label's value, other than an OS or an architecture."""
+    return bool(terms) and all(any(map(_names_pool, term)) for term in terms)
+
+
+def _names_pool(requirement: NodeRequirement) -> bool:
+    key = requirement.key
+    is_pool_label = key != NODE_NAME_FIELD and not key.endswith(("/os", "/arch"))
+    return is_pool_label and requirement.operator == "In" and bool(requirement.values)
 
 
 def can_match(requirements: Collection[NodeRequirement], key: str) -> bool:

@@ -13,7 +13,7 @@ from operator import attrgetter
 from attrs import evolve, fields, frozen
 
 from memqos._util import StrEnum
-from memqos.manifests.affinity import ANY_NODE, NodeTerms
+from memqos.manifests.affinity import ANY_NODE, NODE_NAME_FIELD, NodeRequirement, NodeTerms
 from memqos.manifests.owners import STATIC_POD
 from memqos.qos import QOSClass
 from memqos.quantity import MAX_INT64, NANO
@@ -117,7 +117,8 @@ class Pod:
         owner_kind: The kind of that workload, such as ``Deployment``.
         node: ``spec.nodeName``, None before it is scheduled.
         node_selector: The (label, value) pairs of ``spec.nodeSelector``.
-        node_affinity: The required node affinity. It is read only for DaemonSets.
+        node_affinity: The required node affinity. It is read for DaemonSets and unbound pods.
+        has_scheduling_gates: Whether ``spec.schedulingGates`` keeps it from being scheduled.
         uid: The UID in the pod's cgroup name; None before the pod is created. For a static pod,
             this is kubelet's hash and not the UID of the mirror pod.
         mirror_uid: If `uid` is such a hash, the UID of the mirror pod, which may be empty.
@@ -158,6 +159,7 @@ class Pod:
     node: str | None = None
     node_selector: tuple[tuple[str, str], ...] = ()
     node_affinity: NodeTerms = ANY_NODE
+    has_scheduling_gates: bool = False
     uid: str | None = None
     mirror_uid: str | None = None
     is_from_talos: bool = False
@@ -214,6 +216,15 @@ _IDENTITY = {
 }
 #: Returns a key that is equal for pods that differ only in their names, IDs and nodes.
 without_identity = attrgetter(*(item.name for item in fields(Pod) if item.name not in _IDENTITY))
+
+
+def node_terms(pod: Pod) -> NodeTerms:
+    """Combine a pod's nodeSelector and nodeName with its node affinity."""
+    labels = dict(pod.node_selector)
+    if pod.node:
+        labels[NODE_NAME_FIELD] = pod.node
+    selector = tuple(NodeRequirement(key, "In", (value,)) for key, value in labels.items())
+    return tuple(selector + term for term in pod.node_affinity)
 
 
 def owner_path(pod: Pod) -> str:

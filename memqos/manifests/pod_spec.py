@@ -99,6 +99,7 @@ def parse_pod(
         owner_kind=shared(owner.kind),
         node=shared(_optional_name(spec.get("nodeName"), f"{path}.spec.nodeName")),
         node_selector=shared(_node_selector(spec.get("nodeSelector"))),
+        has_scheduling_gates=bool(spec.get("schedulingGates")),
         uid=static_uid or own_uid,
         mirror_uid=None if static_uid is None else own_uid or "",
         is_from_talos=fields.lookup(annotations, _TALOS_ANNOTATION) is not None,
@@ -119,9 +120,13 @@ def parse_pod(
         has_empty_resources=is_empty and spec.get("resources") is not None,
         has_null_amount=_has_null_amount(spec),
     )
-    if kind == "DaemonSet":
-        affinity = parse_node_affinity(spec.get("affinity"), f"{path}.spec.affinity")
-        pod = evolve(pod, node_affinity=affinity)
+    if "affinity" in spec and (kind == "DaemonSet" or pod.node is None):
+        try:
+            affinity = parse_node_affinity(spec["affinity"], f"{path}.spec.affinity")
+            pod = evolve(pod, node_affinity=shared(affinity))
+        except InputError:
+            if kind == "DaemonSet":  # Only its affinity decides a node's total requests.
+                raise
     return _apply_status(pod, status, f"{path}.status") if status else pod
 
 

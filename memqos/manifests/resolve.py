@@ -134,12 +134,14 @@ def admit_valid(
     return evolve(admitted, report=Report(skipped=admitted.report.skipped, notes=notes))
 
 
-def _why_not_running(pod: Pod, node: str | None) -> str | None:
+def _why_not_running(pod: Pod, node: str | None, *, has_bound_pods: bool) -> str | None:
     if not pod.active:
         return "finished, scaled to zero, or only for Windows"
     if pod.node is not None and node not in (None, pod.node):
         return f"bound to other nodes, not to {node}"
-    if node is not None and pod.is_unscheduled and not pod.is_at_admission:
+    # A queued pod keeps the status that it had at admission, but a webhook passes its pod alone.
+    is_queued = pod.has_scheduling_gates and has_bound_pods
+    if node is not None and pod.is_unscheduled and (is_queued or not pod.is_at_admission):
         return "not scheduled on any node"
     return None
 
@@ -147,12 +149,13 @@ def _why_not_running(pod: Pod, node: str | None) -> str | None:
 def _left_out(definitions: Mapping[str, Workload], node: str | None) -> dict[str, str]:
     """Return the reason for each valid workload that is not planned, by `Pod.path`."""
     replaced_by_pods = set() if node is None else _controllers_of_bound_pods(definitions)
+    has_bound_pods = any(workload.pod.node for workload in definitions.values())
     reasons = {}
     for path, workload in definitions.items():
         if workload.error is not None:
             continue
         controller = _controller(definitions, workload)
-        if reason := _why_not_running(workload.pod, node):
+        if reason := _why_not_running(workload.pod, node, has_bound_pods=has_bound_pods):
             reasons[path] = reason
         elif path in replaced_by_pods:
             reasons[path] = "represented by running pods in the manifests"

@@ -20,7 +20,7 @@ from memqos.manifests.chart import Template, is_named_after
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.pod import to_bytes
 from memqos.manifests.resolve import REQUEST_WITHIN_LIMIT
-from memqos.manifests.workload import accepting_annotation
+from memqos.manifests.workload import Workload, accepting_annotation
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pod_checks import (
     FILE_CACHE_KILL,
@@ -104,9 +104,10 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
     for item in amounts:
         if item.owner is None:
             values[item.source].append(item)
+    planned = {pod.path for pod in plan.pods if pod.has_scheduling_gates}
     for target in targets:
         own_values = [item for file in sorted(target.source_files) for item in values[file]]
-        for workload in target.definitions.values():
+        for workload in _checked_workloads(target, planned):
             for item in workload.amounts:
                 in_pod = evolve(item, owner=workload.pod, origin=workload.origin, is_workload=True)
                 for problem in problems([in_pod]):
@@ -125,6 +126,14 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
             for item in findings
         )
     return evolve(plan, amounts=amounts, report=evolve(plan.report, findings=findings))
+
+
+def _checked_workloads(target: ManifestSet, planned: Collection[str]) -> Iterator[Workload]:
+    """Yield the workloads of a target, except the queued pods that the plan has skipped."""
+    for path, workload in target.definitions.items():
+        is_gated = workload.pod.has_scheduling_gates and workload.pod.is_unscheduled
+        if not is_gated or path in planned:
+            yield workload
 
 
 class _Merger:

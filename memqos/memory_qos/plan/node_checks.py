@@ -23,7 +23,7 @@ from memqos.kubelet.validation.node import (
 from memqos.kubelet.validation.rejections import VALIDATION_STAGES, decide, with_corrections
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod, object_path, pod_request, to_bytes
+from memqos.manifests.pod import Pod, node_terms, object_path, pod_request, to_bytes
 from memqos.memory_qos.advice import configure, enable_cgroup_v2, while_drained
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
@@ -350,21 +350,12 @@ def _requests_on_one_node(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -
     by_selector: Counter[NodeTerms] = Counter()
     for pod, request in zip(pods, requests):
         if pod.kind == "DaemonSet":
-            by_selector[_node_terms(pod)] += request
+            by_selector[node_terms(pod)] += request
         elif pod.node:
             by_node[pod.node] += request
     daemons = max((_daemon_requests(selector, by_selector) for selector in by_selector), default=0)
     bound = max(by_node.values(), default=0)
     return max([daemons + bound, *requests])
-
-
-def _node_terms(pod: Pod) -> NodeTerms:
-    """Combine a pod's nodeSelector and nodeName with its node affinity."""
-    labels = dict(pod.node_selector)
-    if pod.node:
-        labels["metadata.name"] = pod.node
-    selector = tuple(NodeRequirement(key, "In", (value,)) for key, value in labels.items())
-    return tuple(selector + term for term in pod.node_affinity)
 
 
 def _daemon_requests(first: NodeTerms, by_selector: Counter[NodeTerms]) -> int:

@@ -12,12 +12,14 @@ from memqos.advice import Advice, Command, Edit, Step, fix, no_action
 from memqos.findings import Evidence, Finding, Rule, Severity
 from memqos.kubelet.feature_gates import effective_gates
 from memqos.kubelet.validation.features import POLICY_GATE
+from memqos.manifests.affinity import selects_pool
 from memqos.manifests.amounts import HUGE_LIMIT_BYTES, RUNTIME_MINIMUM_BYTES
 from memqos.manifests.pod import (
     Container,
     ContainerRole,
     Pod,
     largest_phase,
+    node_terms,
     pod_request,
     to_bytes,
 )
@@ -160,6 +162,8 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
         evidence=evidence,
         advice=advice,
     )
+    if pod.node is None and selects_pool(node_terms(pod)):  # Its own nodes can be larger.
+        return
     absolute = plan.allocatable.absolute
     if plan.config.protects and plan.node.cgroup_version == 2 and absolute is not None:
         yield Finding(

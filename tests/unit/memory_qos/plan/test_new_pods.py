@@ -94,3 +94,14 @@ def test_audit_leaves_out_an_unbound_pod_at_admission(phase: str, count: int) ->
     pods = pods_to_audit(created(pod(resources("1Gi")), phase=phase))
 
     assert len(pods_of_node(pods, {})) == count
+
+
+def test_gated_pod_is_skipped_only_in_the_pod_list_for_a_named_node() -> None:
+    gated = created(pod(TINY, schedulingGates=[{"name": "quota"}]), conditions=[GATED])
+    manifest = {"kind": "Pod", "metadata": {"name": "web"}, "spec": gated["spec"]}
+    bound = created(pod({}, nodeName="worker-1"), "bound", phase="Running")
+
+    assert plan_cgroups({}, NODE, [gated, bound]).report.status() is Status.OK
+    assert plan_cgroups({}, NODE, [gated]).report.status() is Status.FAIL
+    assert plan_cgroups({}, NODE, [manifest, bound]).report.status() is Status.FAIL
+    assert plan_cgroups({}, None, [gated, bound]).report.status() is Status.FAIL

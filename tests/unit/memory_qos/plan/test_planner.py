@@ -444,6 +444,30 @@ def test_daemonsets_add_up_unless_their_node_affinities_conflict(
     assert ("protection-exceeds-allocatable" in codes) is is_reported
 
 
+@pytest.mark.parametrize(
+    ("placement", "fails"),
+    [
+        ({"nodeSelector": {"pool": "gpu"}}, False),
+        ({"nodeSelector": {"pool": "gpu"}, "affinity": "unreadable"}, False),
+        (affinity("pool In a", "size In b"), False),
+        ({"nodeSelector": {"pool": "gpu"}, "nodeName": "a"}, True),
+        ({"nodeSelector": {"beta.kubernetes.io/arch": "arm64"}}, True),
+        (affinity("pool In a", "kubernetes.io/os In linux"), True),
+        (affinity("pool NotIn a"), True),
+        (affinity("pool Exists"), True),
+        (affinity("metadata.name In a", field="matchFields"), True),
+        ({"affinity": "unreadable"}, True),
+    ],
+)
+def test_oversized_pod_fails_unless_it_selects_its_own_pool(placement: Any, fails: bool) -> None:
+    large = parse_pod("Job", {"name": "large"}, pod(resources("20Gi"), **placement)["spec"])
+
+    plan = draft_plan(parse_kubelet_config(TIERED), NodeFacts(capacity_bytes=16 << 30), [large])
+
+    assert any("request-above-allocatable" in item.codes for item in plan.report.findings)
+    assert bool(plan.report.failures()) is fails
+
+
 def test_largest_node_is_chosen_without_counting_hugepages() -> None:
     nodes = [
         NodeFacts(name="dpdk", capacity_bytes=64 << 30, hugepage_bytes=56 << 30),
