@@ -37,6 +37,7 @@ class Cause(StrEnum):
 
     REMOTE = "remote-base"
     HELM_CHARTS = "helm-charts"
+    OUTSIDE_FILE = "outside-file"
     DEPENDENCY = "missing-dependency"
     HELM = "helm-error"
     KUSTOMIZE = "kustomize-error"
@@ -46,10 +47,16 @@ class Cause(StrEnum):
 _REASONS = {
     Cause.REMOTE: "they need a remote base or file",
     Cause.HELM_CHARTS: "they use helmCharts, which needs a download",
+    Cause.OUTSIDE_FILE: "Kustomize refused a file in another directory",
     Cause.DEPENDENCY: "a chart dependency is missing",
     Cause.HELM: "a required value is missing or Helm reported another error",
     Cause.KUSTOMIZE: "Kustomize reported an error",
     Cause.TEMPLATE: "they contain template syntax or a variable",
+}
+# The options that lift a restriction of Kustomize. memqos suggests them, but never passes them.
+_BUILD_OPTIONS = {
+    Cause.HELM_CHARTS: ("--enable-helm",),
+    Cause.OUTSIDE_FILE: ("--load-restrictor=LoadRestrictionsNone",),
 }
 
 
@@ -76,18 +83,21 @@ class RenderError(InputError):
         self.location: Location | None = None
 
 
-class TemplateSyntaxError(InputError):
-    """Helm cannot parse a template, with any values. Only `tool_message` quotes Helm."""
+class ToolError(InputError):
+    """A tool crashed, or cannot parse a template. Only `tool_message` quotes the tool."""
 
-    def __init__(self, message: str, tool_message: str = "") -> None:
+    def __init__(self, message: str, tool_message: str = "", tool: str = "Helm") -> None:
         super().__init__(message)
         self.tool_message = tool_message
+        self.tool = tool
 
 
 def tool_error(tool: str, reason: str) -> RenderError:
     """Return the error for a target that ``helm``, ``kustomize`` or ``kubectl`` has rejected."""
     if tool == "helm":
         cause = Cause.DEPENDENCY if _MISSING_DEPENDENCY in reason else Cause.HELM
+    elif "is not in or below" in reason:
+        cause = Cause.OUTSIDE_FILE
     else:
         cause = Cause.HELM_CHARTS if "must specify --enable-helm" in reason else Cause.KUSTOMIZE
     return RenderError(f"{tool} failed: {reason}", cause, reason)
@@ -126,13 +136,14 @@ def target_kind(file: str) -> str:
     return "kustomization" if name in KUSTOMIZATIONS else "template"
 
 
-def not_rendered(name: str, file: str, error: RenderError) -> Finding:
+def not_rendered(name: str, file: str, error: RenderError, *, verbose: bool) -> Finding:
     """Return the warning about a target.
 
     Args:
         name: The path that identifies the target.
         file: Its ``Chart.yaml`` or kustomization file, or the template itself.
         error: Why it does not render.
+        verbose: Whether to quote the tool's own message, which can contain secrets.
     """
     return Finding(
         rule=NOT_RENDERED,
@@ -144,26 +155,30 @@ def not_rendered(name: str, file: str, error: RenderError) -> Finding:
         advice=_advice(error, _directory(file)),
         pod=name,
         location=error.location or Location(file),
-        evidence={"reason": error.cause, "diagnosis": sentence(str(error))},
+        evidence={
+            "reason": error.cause,
+            "diagnosis": sentence(_diagnosis(error, verbose=verbose)),
+        },
     )
 
 
-def describe_failure(error: MemqosError, file: str, *, quotes_tools: bool) -> str:
+def describe_failure(error: MemqosError, file: str, *, verbose: bool) -> str:
     """Say why a target was not rendered, for a failure that has no finding with advice.
 
-    The tool's own message can contain secrets, so it is included only with `quotes_tools`.
+    The tool's own message can contain secrets, so it is included only with `verbose`.
     """
-    if isinstance(error, TemplateSyntaxError):
-        if quotes_tools:
-            return f"{error}. Helm reports: {error.tool_message}"
-        return f"{error}. Pass -v to see Helm's error"
+    if isinstance(error, ToolError):
+        if verbose:
+            return f"{error}. {error.tool} reports: {error.tool_message}"
+        return f"{error}. Pass -v to see {error.tool}'s error"
     if not (isinstance(error, RenderError) and error.tool_message):
         return str(error)
+    reason = _diagnosis(error, verbose=verbose)
+    command = _command(error, _directory(file))
+    if error.cause in _BUILD_OPTIONS:
+        return f"{reason}. If you trust the kustomization, run {command} and {PIPE_TO_PLAN}"
     if error.cause is not Cause.DEPENDENCY:
-        if quotes_tools:
-            return str(error)
-        reason = _helm_failure(error) if error.cause is Cause.HELM else _REASONS[Cause.KUSTOMIZE]
-        return f"{reason}. Pass -v to see the error (or run: {_command(error, _directory(file))})"
+        return reason if verbose else f"{reason}. Pass -v to see the error (or run: {command})"
     # Helm's own message suggests a command that fails until the repositories are added.
     names = error.tool_message.rpartition(f"{_MISSING_DEPENDENCY}: ")[2]
     return (
@@ -179,7 +194,7 @@ def _advice(error: RenderError, directory: str) -> Advice:
         return fix(f"To check the pods, render the template, and {PIPE_TO_PLAN}.")
     if cause is Cause.HELM:
         return fix(
-            f"{_helm_failure(error)}. Correct the chart, or list it with its values files under "
+            f"{_diagnosis(error)}. Correct the chart, or list it with its values files under "
             "charts in .memqos.yaml. To see the error, pass -v or run the command below.",
             Step(command=_command(error, directory)),
         )
@@ -188,25 +203,29 @@ def _advice(error: RenderError, directory: str) -> Advice:
             f"{_DOWNLOAD_ALL}. For a single chart that you trust, use Helm as follows.",
             *(Step(command=item) for item in _downloads(error.repositories or {directory: ()})),
         )
-    build = build_command(directory, *(["--enable-helm"] if cause is Cause.HELM_CHARTS else []))
     if cause is Cause.KUSTOMIZE:
         explanation = "Correct the error that -v shows, or add the options that the build needs."
     else:
         explanation = "If you trust the kustomization, render it with the command below."
-    return fix(f"{explanation} Then {PIPE_TO_PLAN}.", Step(command=build))
+    return fix(f"{explanation} Then {PIPE_TO_PLAN}.", Step(command=_command(error, directory)))
 
 
-def _helm_failure(error: RenderError) -> str:
-    if not error.tool_message:
+def _diagnosis(error: RenderError, *, verbose: bool = False) -> str:
+    """Describe an error in memqos' own words, or with `verbose`, in those of the tool."""
+    if verbose or not error.tool_message:
         return str(error)
+    if error.cause is Cause.HELM_CHARTS:
+        return "Kustomize needs a download for helmCharts"
+    if error.cause is not Cause.HELM:
+        return _REASONS[error.cause]
     places = ", called from ".join(f"{item.file}:{item.line}" for item in error.templates)
     return f"Helm failed at {places}" if places else "Helm rejected the chart"
 
 
 def _command(error: RenderError, directory: str) -> Command:
-    """Return the command that reproduces a tool's error."""
+    """Return the command that renders a target, or else reproduces the tool's error."""
     if error.cause is not Cause.HELM:
-        return build_command(directory)
+        return build_command(directory, *_BUILD_OPTIONS.get(error.cause, ()))
     values = (f"--values={file}" for file in error.values)
     return Command(("helm", "template", _argument(directory), *values))
 

@@ -84,14 +84,13 @@ class Failure(NamedTuple):
     error: MemqosError
     target: RenderTarget | None = None
 
-    @property
-    def warning(self) -> Finding | None:
-        """The warning about the target, or None if the failure makes the result UNKNOWN.
+    def warning(self, *, verbose: bool = False) -> Finding | None:
+        """Return the warning about the target, or None if the failure makes the result UNKNOWN.
 
         A correct repository can have targets that do not render, unless the user asks for them.
         """
         if isinstance(self.error, RenderError) and self.target and not self.target.is_requested:
-            return not_rendered(self.target.name, self.target.file, self.error)
+            return not_rendered(self.target.name, self.target.file, self.error, verbose=verbose)
         return None
 
 
@@ -162,7 +161,7 @@ class ScanRecord:
     @property
     def is_conclusive(self) -> bool:
         """Whether every failure is only a warning."""
-        return all(failure.warning for failure in self.failures)
+        return all(failure.warning() for failure in self.failures)
 
     @property
     def shortfall(self) -> Note | None:
@@ -200,21 +199,21 @@ def _template_failure(file: str, message: str) -> Failure:
     return Failure(RenderError(message, Cause.TEMPLATE), RenderTarget(file, file))
 
 
-def scan_report(record: ScanRecord, *, verbose: bool, quotes_tools: bool) -> Report:
+def scan_report(record: ScanRecord, *, verbose: bool) -> Report:
     """Report what was not rendered, what could not be checked, and what was skipped.
 
-    With `verbose`, the notes name all files that were not checked, instead of the first few.
-    See `describe_failure` for `quotes_tools`.
+    With `verbose`, the notes name all files that were not checked, instead of the first few,
+    and the report quotes the errors of Helm and Kustomize.
     """
     warnings: dict[str, Finding] = {}
     unchecked = []
     for failure in record.failures:
-        if warning := failure.warning:
+        if warning := failure.warning(verbose=verbose):
             # A template is reported with its first error, and any other target with its last.
             if warning.subject in record.targets or warning.subject not in warnings:
                 warnings[warning.subject] = warning
         else:
-            unchecked.append(_unchecked_note(failure, quotes_tools=quotes_tools))
+            unchecked.append(_unchecked_note(failure, verbose=verbose))
     return Report(
         findings=(warnings[name] for name in sorted(warnings)),
         notes=_notes(record, verbose=verbose),
@@ -222,10 +221,10 @@ def scan_report(record: ScanRecord, *, verbose: bool, quotes_tools: bool) -> Rep
     )
 
 
-def _unchecked_note(failure: Failure, *, quotes_tools: bool) -> Note:
+def _unchecked_note(failure: Failure, *, verbose: bool) -> Note:
     message = str(failure.error)
     if target := failure.target:
-        reason = describe_failure(failure.error, target.file, quotes_tools=quotes_tools)
+        reason = describe_failure(failure.error, target.file, verbose=verbose)
         message = f"{target_kind(target.file)} {target.name} was not rendered: {reason}"
     return Note(redact_urls(message))
 

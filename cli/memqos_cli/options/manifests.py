@@ -17,7 +17,7 @@ from memqos.manifests.reader import ReadOptions
 from memqos_cli.options.common import filenames_option, option_group
 from memqos_cli.options.defaults import SETTINGS_FILE, CLIDefaults, read_settings
 from memqos_cli.options.named_files import config_files
-from memqos_cli.output.model import DOCUMENT_FORMATS, Output
+from memqos_cli.output.model import Output
 from memqos_cli.output.progress import progress
 
 
@@ -54,8 +54,7 @@ class ManifestOptions:
         if settings != CLIDefaults():
             settings_files.append(SETTINGS_FILE)
         inventory = Inventory((*settings.exclude, *self.exclude), settings.charts)
-        quotes_tools = output.verbose or output.format in DOCUMENT_FORMATS
-        scan = Scan(options, inventory, output.verbose, settings_files, quotes_tools)
+        scan = Scan(options, inventory, output.verbose, settings_files)
         track = partial(progress, label="Reading manifests", waits=False)
         scan.read(self.names, allow_empty=self.allow_empty, track=track)
         require_used(self.names, scan.plain, config_files())

@@ -29,7 +29,7 @@ from memqos.manifests.chart import (
     referenced_values,
     require_unique_fields,
 )
-from memqos.manifests.rendering import Cause, RenderError, TemplateSyntaxError
+from memqos.manifests.rendering import Cause, RenderError, ToolError
 
 
 CHART_FILE = "Chart.yaml"
@@ -185,7 +185,7 @@ class Chart:
             file = template
         path = os.path.relpath(self.directory)
         pattern = f"./{CHART_FILE if path == '.' else path}"
-        return TemplateSyntaxError(
+        return ToolError(
             f"Helm {version.strip().partition('+')[0]} cannot parse {file}:{line}. "
             f"Correct the template, or list {pattern} under exclude in .memqos.yaml",
             problem,

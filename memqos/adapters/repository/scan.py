@@ -75,10 +75,9 @@ class Scan:
     Attributes:
         options: How to read the manifests of each target.
         inventory: Searches the directories.
-        verbose: Whether `report` names all files that were not checked, instead of the first few.
+        verbose: Whether `report` has all details; see `scan_report`.
         settings_files: The files that the caller reads itself, such as a baseline. They are not
             reported as skipped.
-        quotes_tools: Whether `Report.unchecked` may quote the errors of Helm and Kustomize.
         targets: The manifests of each target, by name. The name of the plain manifests is empty.
         patches: The patches of each rendered target.
         documents: The content of each input of a target that may state memory, by file.
@@ -89,7 +88,6 @@ class Scan:
     inventory: Inventory = Factory(Inventory)
     verbose: bool = False
     settings_files: Sequence[str] = ()
-    quotes_tools: bool = False
     targets: dict[str, ManifestSet] = Factory(dict)
     patches: dict[str, tuple[Patch, ...]] = Factory(dict)
     documents: dict[str, list[Document]] = Factory(dict)
@@ -172,7 +170,7 @@ class Scan:
     @property
     def report(self) -> Report:
         """What was not rendered, what could not be checked, and what was skipped."""
-        return scan_report(self.record, verbose=self.verbose, quotes_tools=self.quotes_tools)
+        return scan_report(self.record, verbose=self.verbose)
 
     def _count_as_used(self, files: Iterable[str]) -> None:
         """Do not report the documents of these files as skipped."""
@@ -373,7 +371,7 @@ class Scan:
 
     def _fail(self, target: _Renderable, failure: Failure) -> None:
         """Record a failure. A warning that the target did not render must not hide broken YAML."""
-        if failure.warning and failure.target in self.record.targets.values():
+        if failure.warning() and failure.target in self.record.targets.values():
             failure = failure._replace(error=self._syntax_error(target) or failure.error)
         self.record.failures.append(failure)
 

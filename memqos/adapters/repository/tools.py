@@ -14,7 +14,7 @@ from contextlib import suppress
 from threading import Event
 
 from memqos.errors import InputError, MissingDependencyError
-from memqos.manifests.rendering import tool_error
+from memqos.manifests.rendering import ToolError, tool_error
 
 
 MAX_SECONDS = 120
@@ -89,7 +89,7 @@ def run_tool(argv: Sequence[str], scratch: str, stop: Event, *, noise: str = "")
         reason = _reason(errors, noise) or f"status {process.returncode}"
         if process.returncode > 0 and re.search(_REJECTION, errors):
             raise tool_error(name, reason)
-        raise InputError(f"{name} failed: {reason}")
+        raise ToolError(f"{name} failed with status {process.returncode}", reason, name)
     return output
 
 

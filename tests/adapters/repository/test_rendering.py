@@ -281,7 +281,7 @@ def test_hostile_chart_reads_no_secret_and_fetches_nothing(url: str) -> None:
             "templates/a.yaml": '{{ fail (cat "read:" (.Files.Get ".git/config")) }}',
         }
     )
-    at_root = plan()
+    at_root = plan("-v")
     shutil.rmtree("templates")
     Path("Chart.yaml").unlink()
     write_files(
@@ -299,7 +299,7 @@ def test_hostile_chart_reads_no_secret_and_fetches_nothing(url: str) -> None:
     )
     Path("link/link").symlink_to("../../secret")
 
-    result = plan()
+    result = plan("-v")
 
     assert "read:" in unchecked(at_root)[0]
     assert (result.code, len(unchecked(result)), limits(result)) == (3, 3, {"web": 200})
@@ -361,7 +361,7 @@ def test_link_through_the_working_directory_reads_no_secret() -> None:
     Path("chart").symlink_to("a/b/c")
     Path("data").symlink_to("/proc/self/cwd/chart/../../../secret")
 
-    result = plan()
+    result = plan("-v")
 
     assert (result.code, "hunter2" in result.out + result.err) == (3, False)
 
@@ -625,7 +625,8 @@ def test_failed_job_points_to_each_error_without_quoting_helm(
         assert "hunter2" not in result.out + result.err
     verbose = plan("-o", "text", "-v")
     assert "hunter2" in verbose.out + verbose.err
-    assert "hunter2" in plan().out
+    assert "hunter2" not in plan().out
+    assert "hunter2" in plan("-v").out
 
 
 def test_annotation_is_on_the_line_of_the_template_that_failed() -> None:

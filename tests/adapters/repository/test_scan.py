@@ -560,6 +560,22 @@ def test_helm_failure_is_a_warning_only_if_helm_rejects_the_chart(
     assert (result.code, unrendered(result)) == (code, warnings)
 
 
+@pytest.mark.parametrize("prefix", ["Error", "fatal error"])
+@pytest.mark.parametrize("path", [".", "chart"])
+def test_report_quotes_a_tool_only_if_it_is_verbose(
+    prefix: str, path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    script = f"#!/bin/sh\necho '{prefix}: made-up-password' >&2; exit 1\n"
+    write_files({"chart/Chart.yaml": CHART, "../bin/helm": script})
+    Path("../bin/helm").chmod(0o755)
+    monkeypatch.setenv("PATH", str(Path("../bin").resolve()))
+
+    brief = memqos("plan-cgroups", path, "-o", "json")
+
+    assert "made-up-password" not in brief.out + brief.err
+    assert "made-up-password" in memqos("plan-cgroups", path, "-o", "json", "-v").out
+
+
 def test_advice_for_a_target_has_no_plan_that_lacks_the_options_of_the_run() -> None:
     write_files(REMOTE)
 
