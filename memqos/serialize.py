@@ -12,13 +12,13 @@ from types import GeneratorType
 from typing import Any
 
 
-_API_VERSION = "memqos/v1"
+API_VERSION = "memqos/v1"
 _PLAIN_TYPES = frozenset({str, int, bool, type(None)})
 
 
 def document(kind: str, *parts: Mapping[str, Any]) -> dict[str, Any]:
     """Return a document of `kind` that has the keys of all `parts`, in JSON's own types."""
-    fields = {"apiVersion": _API_VERSION, "kind": kind}
+    fields = {"apiVersion": API_VERSION, "kind": kind}
     for part in parts:
         fields |= plain(part)
     return fields

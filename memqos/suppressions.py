@@ -2,28 +2,21 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
-from typing import Optional
 
 from attrs import Factory, evolve, frozen
 
+from memqos.baseline import Baseline, is_accepted, matching_entries
 from memqos.errors import InputError
-from memqos.findings import Finding, Note, Report, Severity, expand_findings
+from memqos.findings import Finding, Note, Report, expand_findings
 from memqos.formats import fields
 from memqos.manifests.pod import Pod, object_path
-from memqos.rules.manifests import INVALID_IGNORE, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
+from memqos.rules.manifests import INVALID_IGNORE
 from memqos.wording import counted, did_you_mean, format_names
 
 
-#: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.
-FindingKey = tuple[Optional[str], ...]
-Baseline = Mapping[FindingKey, Collection[str]]
-_KEY_FIELDS = ("code", "pod", "container", "path", "file", "field")
-# One container can break these rules in several fields. Other rules do not always name a field.
-_CODES_BY_FIELD = (INVALID_WORKLOAD.code, UNKNOWN_RESOURCES_FIELD.code)
 _UNUSED = "a suppression matches no finding"
 _IGNORED = "findings were ignored"
 
@@ -52,7 +45,7 @@ class Suppressions:
     Attributes:
         rules: Rules that apply to every object that their pattern matches.
         annotations: Rules that apply to one object, by its exact ``Kind/namespace/name``.
-        baseline: The findings of an earlier run, each with the files of its locations.
+        baseline: The accepted findings of an earlier run.
         reads_annotations: Whether `suppress_for_pods` takes `annotations` from the pods.
     """
 
@@ -89,8 +82,8 @@ def suppress(
     for finding in expand_findings(report.findings):
         label = (labels or {}).get(finding.path or "", "")
         rule = _matching_rule(finding, label, suppressions)
-        is_accepted = rule is not None or any(_matching_keys(finding, suppressions.baseline))
-        if is_accepted and not finding.prevents_startup:
+        is_covered = rule is not None or is_accepted(finding, suppressions.baseline)
+        if is_covered and not finding.prevents_startup:
             suppressed.append(finding)
             by_rule.setdefault(rule, []).append(finding)
         else:
@@ -132,13 +125,12 @@ def _unused_suppressions(
                     f"the memqos/ignore annotation for {rule.code} on {pod} matches no finding",
                     cause=_UNUSED,
                 )
-    stale = {key[1:] for key in suppressions.baseline if key[1] in codes}
+    baseline = suppressions.baseline
+    stale = {entry for entries in baseline.values() for entry in entries if entry.code in codes}
     for finding in findings if stale else ():
-        # An entry is not stale if its finding has only become more severe.
-        mildest = evolve(finding, severity=Severity.INFO)
-        stale -= {key[1:] for key in _matching_keys(mildest, suppressions.baseline)}
+        stale.difference_update(matching_entries(finding, baseline))
     if stale:
-        names = format_names([f"{code} in {pod or 'node'}" for code, pod, *_ in stale])
+        names = format_names([f"{entry.code} in {entry.pod or 'node'}" for entry in stale])
         yield Note(
             f"the baseline has {counted(len(stale), 'finding')} that memqos no longer reports: "
             f"{names}",
@@ -260,83 +252,6 @@ def parse_ignore_annotations(
                 message = f"in the annotation memqos/ignore of {pod.path}, {error.message}"
                 notes.append(Note(message))
     return rules, Report(findings=findings, notes=notes)
-
-
-def parse_baseline(documents: Iterable[object]) -> Baseline:
-    """Parse the findings of an earlier run, for use as a baseline.
-
-    Args:
-        documents: The decoded JSON output of a checking command.
-
-    Returns:
-        The value for `Suppressions.baseline`.
-
-    Raises:
-        InputError: There are no documents, or a document is not a report.
-    """
-    baseline: dict[FindingKey, list[str]] = {}
-    for document in list(documents) or [None]:
-        if not isinstance(document, dict) or not {"status", "findings"} <= document.keys():
-            raise InputError("expected the JSON output of plan-cgroups or audit-cgroups")
-        for index, item in enumerate(fields.items(document["findings"], "$.findings")):
-            file = fields.lookup(item, "location", "file")
-            files = [file] if isinstance(file, str) and file != "-" else []
-            for key in _parse_keys(item, f"$.findings[{index}]"):
-                baseline.setdefault(key, []).extend(files)
-    return baseline
-
-
-def _parse_keys(item: object, path: str) -> Iterator[FindingKey]:
-    """Yield a baseline key for the finding's recorded severity and for each lower severity.
-
-    If the finding becomes more severe, it matches no key and is reported again.
-    """
-    finding = dict(fields.mapping(item, path))
-    evidence = fields.mapping(finding.get("evidence"), f"{path}.evidence")
-    finding.update(file=evidence.get("file"), field=evidence.get("field"))
-    values = (
-        None if finding.get(name) is None else fields.string(finding[name], f"{path}.{name}")
-        for name in _KEY_FIELDS
-    )
-    identity = _identity(*values)
-    for severity in Severity:
-        yield (severity, *identity)
-        if severity == finding.get("severity"):
-            break
-
-
-def _matching_keys(finding: Finding, baseline: Baseline) -> Iterator[FindingKey]:
-    """Yield the keys of a baseline that accept a finding.
-
-    An object gets ``@target`` once a second target defines it. An entry from before then still
-    applies, unless the finding comes from another file, such as the new target's patch.
-    """
-    if (key := _key(finding)) in baseline:
-        yield key
-    if baseline and finding.pod and finding.location:
-        key = _key(evolve(finding, pod=object_path(finding.pod)))
-        if finding.location.file in baseline.get(key, ()):
-            yield key
-
-
-def _key(finding: Finding) -> FindingKey:
-    subject = (finding.pod, finding.container, finding.path, finding.file)
-    return (finding.severity, *_identity(finding.code, *subject, finding.evidence.get("field")))
-
-
-def _identity(
-    code: str | None,
-    pod: str | None,
-    container: str | None,
-    path: str | None,
-    file: str | None,
-    field: str | None,
-) -> FindingKey:
-    # A list index changes when containers are reordered.
-    field = re.sub(r"\[\d+\]", "", field) if field and code in _CODES_BY_FIELD else None
-    # The path identifies a cgroup. Whether its names are known depends on the inputs of a run.
-    subject = (None, None, path) if path else (pod, container, None)
-    return (code, *subject, file, field)
 
 
 def _matching_rule(finding: Finding, label: str, suppressions: Suppressions) -> IgnoreRule | None:

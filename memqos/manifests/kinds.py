@@ -66,7 +66,7 @@ _GROUPS_WITHOUT_PODS = frozenset(
         "kubeadm.k8s.io",
         "kubelet.config.k8s.io",
         "kustomize.config.k8s.io",
-        "memqos",  # A report that was committed as a baseline.
+        "memqos",  # A baseline or a saved report.
         "networking.k8s.io",
         "node.k8s.io",
         "policy",

@@ -31,10 +31,7 @@ from memqos_cli.options.common import (
 from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source
-from memqos_cli.options.suppressions import (
-    load_suppressions,
-    suppression_options,
-)
+from memqos_cli.options.suppressions import SuppressionOptions, suppression_options
 from memqos_cli.output.memory_qos.audit import audit_screen
 from memqos_cli.output.memory_qos.metrics import audit_metrics
 from memqos_cli.output.model import Output
@@ -75,8 +72,7 @@ def command(
     recursive: bool | None,
     rollback: bool,
     reclaim_root: str,
-    baseline: str | None,
-    no_ignores: bool,
+    suppression: SuppressionOptions,
     validate: FieldValidation,
     output: Output,
     source: Source,
@@ -105,7 +101,7 @@ def command(
       memqos audit-cgroups --rollback
       memqos audit-cgroups -o tree --pod default/web
     """
-    require_one_stdin(*selection.filenames, *kubelet_config, node.file, baseline)
+    require_one_stdin(*selection.filenames, *kubelet_config, node.file, suppression.baseline)
     needs_metrics = output.format == "prometheus" or textfile is not None
     kubelet = KubeletReader(
         host if cgroup_root is None else None,
@@ -125,19 +121,22 @@ def command(
         events=needs_metrics,
     )
     tree, names = inputs.tree, inputs.names
-    audit = inputs.audit(
+    check = partial(
+        inputs.audit,
         reclaim_root=reclaim_root,
         rollback=rollback,
         resets=output.verbose,
         subtrees=selection.subtrees(host, names),
         hidden_pods=source.hidden_uids,
         shows_protection=output.format == "tree",
-        suppressions=load_suppressions(baseline, no_ignores=no_ignores),
     )
+    audit, new_baseline = suppression.run(lambda it: check(suppressions=it), output.fail_on)
     if textfile is not None:
         metrics = audit_metrics(audit, tree) if audit.protected or audit.report.findings else ""
         output = output.after_saving(partial(textfile.write, metrics))
+    suppression.save(new_baseline, output)
     if output.format == "prometheus":
         finish(audit, output, partial(audit_metrics, audit, tree))
     screen = partial(audit_screen, audit, names, pods or (), output)
-    finish(audit, output, lambda: evolve(screen(), has_baseline=bool(baseline)))
+    has_baseline = bool(suppression.baseline or new_baseline)
+    finish(audit, output, lambda: evolve(screen(), has_baseline=has_baseline))

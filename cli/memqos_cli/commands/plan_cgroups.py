@@ -13,6 +13,7 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.what_if import UnsupportedSettingError, WhatIf
 from memqos.rules.kubelet import REJECTED
 from memqos.rules.memory_qos import PLAN
+from memqos.suppressions import Suppressions
 from memqos_cli.options.common import (
     KubeletVersion,
     file_option,
@@ -27,10 +28,7 @@ from memqos_cli.options.manifests import ManifestOptions, manifest_options
 from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source
-from memqos_cli.options.suppressions import (
-    load_suppressions,
-    suppression_options,
-)
+from memqos_cli.options.suppressions import SuppressionOptions, suppression_options
 from memqos_cli.options.what_if import what_if_options
 from memqos_cli.output.memory_qos.plan import (
     change_notice,
@@ -117,8 +115,7 @@ def command(
     diff_version: int | None,
     root: str | None,
     plot: str | None,
-    baseline: str | None,
-    no_ignores: bool,
+    suppression: SuppressionOptions,
     source_dir: str | None,
     validate: FieldValidation,
     output: Output,
@@ -150,7 +147,12 @@ def command(
         # Helm may not have written anything yet. On a node, an idle pipe is usually that of ssh.
         expects_manifests = root is None and not manifests.allow_empty
         refuse_unread_input(
-            *kubelet_config, node.file, diff, baseline, root, includes_idle=expects_manifests
+            *kubelet_config,
+            node.file,
+            diff,
+            suppression.baseline,
+            root,
+            includes_idle=expects_manifests,
         )
     if not manifests.names and not kubelet_config and root is None:
         raise click.UsageError(
@@ -159,7 +161,7 @@ def command(
         )
     if plot is not None and not (root and manifests.names):
         raise click.UsageError("--plot needs --root, and the node's running pods with -f")
-    require_one_stdin(*manifests.names, *kubelet_config, node.file, diff, baseline)
+    require_one_stdin(*manifests.names, *kubelet_config, node.file, diff, suppression.baseline)
 
     has_locations = output.format in CI_FORMATS or source.has_files
     scan = manifests.read(
@@ -167,7 +169,8 @@ def command(
         lines=has_locations,
         has_sources=source_dir is not None,
         output=output,
-        baseline=baseline,
+        baseline=suppression.baseline,
+        output_file=suppression.write_baseline,
     )
     start_stage("Planning")
     inputs = read_plan_input(
@@ -179,7 +182,8 @@ def command(
         root=root,
         validate=validate,
     )
-    try:
+
+    def check(suppressions: Suppressions) -> Plan:
         plan = inputs.plan(
             kubelet_version=node.kubelet_version,
             what_if=what_if,
@@ -187,20 +191,27 @@ def command(
             colocated=replicas,
             allow_empty=manifests.allow_empty,
             fail_on=output.fail_on,
-            suppressions=load_suppressions(baseline, no_ignores=no_ignores),
+            suppressions=suppressions,
             hidden_pods=source.hidden_pods,
             source_dir=source_dir or ".",
         )
+        if not has_locations:
+            return plan
+        sources = inputs.sources(plan, source_dir or ".")
+        return evolve(plan, report=sources.add_locations(plan.report))
+
+    try:
+        plan, new_baseline = suppression.run(check, output.fail_on)
     except UnsupportedSettingError as error:
         option = "--diff-version" if diff_version else "--kubelet-version"
         raise click.UsageError(f"{error}; select a version with {option}") from None
     sources = inputs.sources(plan, source_dir or ".")
     notes = [_DIFF_NOTE] if inputs.proposed_files == (diff,) else []
     notes += sources.notes() if output.format in CI_FORMATS else ()
-    report = sources.add_locations(plan.report) if has_locations else plan.report
-    plan = evolve(plan, report=report + Report(notes=notes))
+    plan = evolve(plan, report=plan.report + Report(notes=notes))
     if plot is not None:
         output = output.after_saving(lambda: _save_plot(plan, plot))
+    suppression.save(new_baseline, output)
     if output.format == "github":
         output = evolve(output, notice=change_notice(plan, scan.record.shortfall))
     note_plan_state(plan, output)
@@ -212,7 +223,7 @@ def command(
             scan.record,
             output,
             has_config=inputs.kubelet.config is not None,
-            has_baseline=bool(baseline),
+            has_baseline=bool(suppression.baseline or new_baseline),
         ),
         hints=plan_hints(plan),
         subjects=lambda: sources.locate_subjects(cgroup.pod for cgroup in plan.cgroups),

@@ -44,6 +44,7 @@ class ManifestOptions:
         has_sources: bool,
         output: Output,
         baseline: str | None,
+        output_file: str | None,
     ) -> Scan:
         """Read and render the manifests, with a progress bar. See `ReadOptions` and `Scan`."""
         options = ReadOptions(
@@ -53,7 +54,7 @@ class ManifestOptions:
         settings_files = [baseline] if baseline else []
         if settings != CLIDefaults():
             settings_files.append(SETTINGS_FILE)
-        inventory = Inventory((*settings.exclude, *self.exclude), settings.charts)
+        inventory = Inventory((*settings.exclude, *self.exclude), settings.charts, output_file)
         scan = Scan(options, inventory, output.verbose, settings_files)
         track = partial(progress, label="Reading manifests", waits=False)
         scan.read(self.names, allow_empty=self.allow_empty, track=track)

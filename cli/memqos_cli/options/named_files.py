@@ -72,7 +72,7 @@ _PLACES = {
     FileKind.CHECKPOINT: _Place(("CHECKPOINT",), "validate-checkpoint"),
 }
 #: These name a file to write.
-_OUTPUTS = ("TARGET", "--actions", "--plot", "--record", "--textfile")
+_OUTPUTS = ("TARGET", "--actions", "--plot", "--record", "--textfile", "--write-baseline")
 _CONFIG_PARAMETERS = ("kubelet_config", "config", "patches", "diff")
 
 
@@ -83,9 +83,10 @@ def config_files() -> list[str]:
 
 
 def passed_paths(ctx: click.Context) -> list[str]:
-    """Return the files and directories that are on the command line."""
+    """Return the input files and directories that are on the command line."""
     params = (param for param in passed_parameters(ctx) if isinstance(param.type, click.Path))
-    return [name for param in params for name in _names(ctx.params[str(param.name)])]
+    inputs = (param for param in params if _labels(param).isdisjoint(_OUTPUTS))
+    return [name for param in inputs for name in _names(ctx.params[str(param.name)])]
 
 
 def refuse_wrong_files(ctx: click.Context, suspects: Container[str | None]) -> None:

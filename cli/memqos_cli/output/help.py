@@ -25,7 +25,7 @@ OPTION_GROUPS: Final = {
     "Cgroup layout": "layout runtime-cgroup system-cgroup sum-children",
     "Safeguard": "skip-unpopulated skip-unknown-limit protect-uid protect-self unless-available",
     "Prometheus": "prometheus query bearer-token-file",
-    "Finding": "fail-on fail-on-unknown-kinds baseline no-ignores",
+    "Finding": "fail-on fail-on-unknown-kinds baseline write-baseline no-ignores",
     "Output": "output plot textfile listen metrics record record-size actions source-dir",
     "General": "quiet verbose isolated debug help",
 }

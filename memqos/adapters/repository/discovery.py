@@ -33,6 +33,7 @@ class Inventory:
         exclude: Glob patterns for files and directories to skip. A pattern with a slash is a path
             from the working directory. Any other pattern matches a name at any depth.
         chart_values: For a chart's directory, the values files of each way to render it.
+        output_file: A file that the caller will write. It is treated as if it did not exist.
         files: The YAML and JSON files, each with the real path of its repository.
         chart_parts: The same for the files of charts. If the directories of two searches overlap,
             a file can be in both.
@@ -46,6 +47,7 @@ class Inventory:
 
     exclude: Sequence[str] = ()
     chart_values: Mapping[str, Sequence[tuple[str, ...]]] = Factory(dict)
+    output_file: str | None = None
     files: dict[str, str] = Factory(dict)
     chart_parts: dict[str, str] = Factory(dict)
     charts: list[Chart] = Factory(list)
@@ -90,7 +92,7 @@ class Inventory:
                 is_directory = entry.is_dir(follow_symlinks=False)
                 is_part = in_chart or (CHART_FILE in markers and name in CHART_PARTS)
                 is_test = _is_unit_test_directory(path) if CHART_FILE in markers else in_tests
-                if name == ".git":
+                if name == ".git" or self.is_output(path):
                     continue
                 if self._is_excluded(path):
                     record.skip(path, SkipReason.EXCLUDED)
@@ -115,6 +117,11 @@ class Inventory:
         if file == "-" or "\0" in file:  # Neither is the name of a file.
             return file
         return self._names.setdefault(os.path.realpath(file), file)
+
+    def is_output(self, file: str) -> bool:
+        """Return whether a path leads to `output_file`."""
+        output = self.output_file
+        return output is not None and os.path.realpath(file) == os.path.realpath(output)
 
     def is_left_out(self, file: str) -> bool:
         """Return whether a file is excluded, or is in a directory that the search excluded."""

@@ -184,7 +184,7 @@ class Scan:
                 for item in self.inventory.search(name, self.record):
                     if item.document:  # for its inline patches and Helm values
                         yield Entry(item.document, item.file, Role.AMOUNTS)
-            elif self.inventory.name_of(name) == name:
+            elif self.inventory.name_of(name) == name and not self.inventory.is_output(name):
                 yield from named_entries(name, self.options, allow_empty=allow_empty)
         used = set().union(*(item.paths for item in self.inventory.kustomizations.values()))
         for component in self.inventory.components:

@@ -259,9 +259,9 @@ def test_baseline_accepts_concatenated_documents(directory: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", "expected the JSON output of plan-cgroups"),
-        ("{}", "expected the JSON output of plan-cgroups"),
-        ("[]", "expected the JSON output of plan-cgroups"),
+        ("", "expected a baseline"),
+        ("{}", "expected a baseline"),
+        ("[]", "expected a baseline"),
         ('{"status": "OK", "findings": ["x"]}', "$.findings[0]: expected an object"),
         ('{"status": "OK", "findings": {"x": 1}}', "$.findings: expected an array"),
         (
