@@ -18,6 +18,7 @@ from memqos.formats.timestamps import parse_log_time
 from memqos.kubelet.distribution_table import TALOS, Distribution
 from memqos.kubelet.reservation_advice import setup_of
 from memqos.memory_qos.audit.headroom import missing_threshold
+from memqos.memory_qos.audit.usage_checks import pods_killed_from_outside
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
 from memqos.qos import QOSClass
 from memqos.rules import memory_qos as rules
@@ -105,9 +106,10 @@ def analyze_kills(
     logged = name_cgroups((), logs=records.log_names)
     config = audit.config.kubelet if audit and audit.has_config else None
     known = KnownNode(
-        pod_names=logged.pods,
+        pod_names={**logged.pods, **(names.pods if names else {})},
         container_names=logged.containers,
         running_pods={item.uid for item in names.identities.values() if item.uid} if names else (),
+        killed_from_outside=pods_killed_from_outside(tree) if tree else (),
         capacity_bytes=audit.memory.capacity_bytes if audit else None,
         allocatable_bytes=audit.memory.allocatable_bytes if audit else None,
         above_request=audit.memory.above_request if audit else (),

@@ -1,4 +1,4 @@
-"""Compare each kill at the limit of a container, a pod or a service with the node as it is now."""
+"""Compare each kill and eviction with the node as it is now."""
 
 from __future__ import annotations
 
@@ -8,14 +8,16 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.advice import Advice, no_action
+from memqos.advice import Advice, fix, no_action
 from memqos.cgroup.paths import find_pod, is_kubepods
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_size
 from memqos.findings import Finding, Severity
 from memqos.manifests.owners import workload_name
+from memqos.manifests.pod import Pod
 from memqos.postmortem.causes import remedies
 from memqos.postmortem.causes.recurrence import Series, find_series, series_key
+from memqos.postmortem.culprits import Culprit, find_culprits
 from memqos.postmortem.events import KillCause
 from memqos.postmortem.explanations import KillExplanation, KillGroup
 from memqos.postmortem.report import (
@@ -73,6 +75,15 @@ _POD_GONE = Change(
     "was OOM-killed and is no longer on this node",
     "The pod is no longer on this node, but that does not prove that the cause was fixed.",
 )
+_CAUSE_GONE = Change(
+    "cause-gone",
+    Severity.WARNING,
+    "a pod that caused an OOM kill is no longer on this node",
+    None,
+    "The pod that used the memory is no longer on this node, but that does not prove that the "
+    "cause was fixed.",
+    fix("Check that the workload that used the memory now has a limit that fits on the node."),
+)
 
 
 class CurrentNode:
@@ -123,19 +134,30 @@ class CurrentNode:
         `age_of` returns the seconds from a kill until the node was read, or None if unknown.
         A series of killed pods is over after `recent_seconds` at the latest.
         """
+
+        def is_past(kill: KillExplanation) -> bool:
+            # A snapshot cannot show what has changed since a later kill.
+            return self._is_live or (age_of(kill) or 0) >= 0
+
         at_limit = [kill for kill in analysis.events if kill.cause in _OWN_LIMITS]
         if None not in map(age_of, at_limit):  # Rotated logs are often joined newest first.
             at_limit.sort(key=lambda kill: -(age_of(kill) or 0))
         last_kills = {_holder(kill): kill for kill in at_limit}
-        # A snapshot cannot show what has changed since a later kill.
         last_limits = {
-            holder: kill.event.limit_bytes
-            for holder, kill in last_kills.items()
-            if self._is_live or (age_of(kill) or 0) >= 0
+            holder: kill.event.limit_bytes for holder, kill in last_kills.items() if is_past(kill)
         }
-        series = find_series(at_limit, age_of, recent_seconds)
+        culprits = find_culprits(analysis.events, age_of)
+        runaways = [
+            item.kill for key, item in culprits.items() if item.kill and id(item.kill) == key
+        ]
+        series = find_series([*at_limit, *runaways], age_of, recent_seconds)
         for group in _join_series(analysis.groups, series):
-            changes = [self._change_since(kill, last_limits) for kill in group.events]
+            changes = [
+                self._change_of_culprit(kill, culprits[id(kill)], series)
+                if id(kill) in culprits and is_past(kill)
+                else self._change_since(kill, last_limits)
+                for kill in group.events
+            ]
             parts: dict[tuple[Change | None, str], list[KillExplanation]] = {}
             for kill, change in zip(group.events, _with_recurrence(group, changes, series)):
                 is_named_by_logs = change is _POD_GONE or (kill.is_shared and kill.is_unlisted)
@@ -161,6 +183,37 @@ class CurrentNode:
         is_cache = kill.diagnoses[0].rule is PROTECTED_PAGE_CACHE
         return _unprotected(kill) if is_cache and _has_no_memory_min(kill, in_pod) else None
 
+    def _change_of_culprit(
+        self, kill: KillExplanation, culprit: Culprit, series: Mapping[Hashable, Series]
+    ) -> Change | None:
+        """Return whether what filled the node now has a lower limit, is gone, or keeps coming."""
+        own, pod = culprit.kill, find_pod(culprit.cgroup)
+        if own and own.pod:
+            holder = f"workload {own.owner or workload_name(own.pod_name or own.pod)}"
+            limit = max(self._replica_limits(own, culprit.container), default=MAX)
+        else:
+            holder = culprit.cgroup
+            limit = _lowest_limit([self._cgroups.get(holder)]) or MAX
+        if limit < culprit.usage_bytes:
+            return _contained(kill, holder, limit)
+        if kill.event.eviction or not (own and pod) or own.manifest or not self._is_gone(pod.uid):
+            return None
+        if ongoing := series.get(series_key(own)):
+            return _recurring(kill, ongoing) if kill is own else None
+        return _CAUSE_GONE
+
+    def _replica_limits(self, kill: KillExplanation, container: str | None) -> Iterator[int]:
+        """Yield a container's limit in each current pod of a workload, or MAX if none is known."""
+        if kill.manifest and not kill.manifest.active:  # Its replacement can be on another node.
+            yield remedies.declared_limit(kill, container) or MAX
+        workload = workload_name(kill.pod_name or kill.pod or "")
+        for uid, in_pod in self._pods.items():
+            if workload_name(kill.node.pod_names.get(uid, uid)) == workload:
+                cgroups = self._container_cgroups(
+                    in_pod, container, kill.replacement or kill.manifest
+                )
+                yield _lowest_limit([in_pod.get(""), *cgroups]) or MAX
+
     def _is_gone(self, uid: str) -> bool:
         return not (self._known_pods is None or uid in self._known_pods or uid in self._pods)
 
@@ -170,17 +223,26 @@ class CurrentNode:
         """Return the lowest memory.max of what reached its limit, or None if it is unknown."""
         cgroups = [self._cgroups.get(kill.event.limited_cgroup or "")]
         if kill.cause is KillCause.CONTAINER_LIMIT:  # Each restart creates another cgroup.
-            names = self._container_names
-            cgroups += [
-                cgroup
-                for child, cgroup in in_pod.items()
-                if "conmon" not in child  # CRI-O's monitor has the ID of its container.
-                and "/" not in child.removesuffix("/container")
-                and container_name(child, kill.manifest, names) == kill.container
-            ]
-        limits = [_limit_of(cgroup) for cgroup in cgroups if cgroup]
-        known = [limit for limit in limits if limit is not None]
-        return min(known, default=None) if known == limits else None
+            cgroups += self._container_cgroups(in_pod, kill.container, kill.manifest)
+        return _lowest_limit(cgroups)
+
+    def _container_cgroups(
+        self, in_pod: Mapping[str, CgroupFiles], name: str | None, manifest: Pod | None
+    ) -> list[CgroupFiles]:
+        return [
+            cgroup
+            for child, cgroup in in_pod.items()
+            if "conmon" not in child  # CRI-O's monitor has the ID of its container.
+            and "/" not in child.removesuffix("/container")
+            and container_name(child, manifest, self._container_names) == name
+        ]
+
+
+def _lowest_limit(cgroups: Sequence[CgroupFiles | None]) -> int | None:
+    """Return the lowest memory.max of the cgroups that exist, or None if any is unknown."""
+    limits = [_limit_of(cgroup) for cgroup in cgroups if cgroup]
+    known = [limit for limit in limits if limit is not None]
+    return min(known, default=None) if known == limits else None
 
 
 def _join_series(
@@ -222,15 +284,16 @@ def _with_recurrence(
 
 def _recurring(kill: KillExplanation, series: Series) -> Change:
     limit = format_bytes(kill.event.limit_bytes or 0)
+    event = "used up the memory" if kill.is_shared else f"was killed at a limit of {limit}"
     minutes = counted(math.ceil(series.quiet_seconds / 60), "minute")
     return Change(
         "recurring",
         Severity.ERROR,
         name_victim(kill, f"was OOM-killed in {series.pods} successive pods"),
         None,
-        f"The same program was killed at a limit of {limit} in {series.pods} successive pods, so "
-        "the next pod will probably be killed too. memqos will stop reporting the kills as "
-        f"recurring after {minutes} without a kill.",
+        f"The same program {event} in {series.pods} successive pods, so the next pod will "
+        "probably be killed too. memqos will stop reporting the kills as recurring after "
+        f"{minutes} without a kill.",
     )
 
 
@@ -271,6 +334,20 @@ def _limit_raised(kill: KillExplanation, then: int, now: int) -> Change:
         f"The limit {state}.",
         no_action("The limit was raised after this kill."),
         _holder(kill),
+    )
+
+
+def _contained(kill: KillExplanation, holder: str, limit: int) -> Change:
+    outcome = "evicted" if kill.event.eviction else "OOM-killed"
+    predicate = f"was {outcome}, but the cause now has a limit"
+    return Change(
+        "cause-limited",
+        Severity.WARNING,
+        f"a workload {predicate}",
+        predicate,
+        f"The limit of {holder} is now {format_bytes(limit)}, which is less than it used during "
+        "the shortage.",
+        fix(f"Keep the limit, and look for a memory leak in {holder}."),
     )
 
 

@@ -28,7 +28,12 @@ from memqos.postmortem.causes.kernel_rules import (
     missing_statistics,
     victim_program,
 )
-from memqos.postmortem.causes.recurrence import add_peaks, as_possible_leak, find_rising_limits
+from memqos.postmortem.causes.recurrence import (
+    KillsAtLimit,
+    add_peaks,
+    as_possible_leak,
+    find_rising_limits,
+)
 from memqos.postmortem.causes.status_rules import describe_termination
 from memqos.postmortem.causes.talos_memory import fired_on_node_pressure
 from memqos.postmortem.causes.userspace_rules import (
@@ -57,7 +62,7 @@ from memqos.postmortem.parsing.pod_statuses import (
 )
 from memqos.postmortem.summaries import summarize
 from memqos.quantity import format_bytes
-from memqos.rules.postmortem import PROCESS_MEMORY
+from memqos.rules.postmortem import PROCESS_MEMORY, TMPFS
 from memqos.serialize import document, pick
 from memqos.wording import counted, join_words
 
@@ -254,6 +259,8 @@ def explain_log(
             evolve(item, is_unlisted=bool(item.pod) and not _has_pod_name(item))
             for item in incidents
         ]
+    if node.capacity_bytes is None:
+        incidents = _add_logged_capacity(incidents)
     incidents = add_peaks(_mark_blamed(_add_replacements(incidents, pod_index.values())))
     reports = list(map(_diagnose, incidents))
     keyed = _with_group_keys(list(map(_explain, incidents, reports)))
@@ -291,6 +298,19 @@ def explain_log(
     return OOMAnalysis(
         events=explanations, groups=groups, node_findings=node_findings, exits=exits, report=report
     )
+
+
+def _add_logged_capacity(incidents: list[Incident]) -> list[Incident]:
+    """Take the size of each node from its node-wide OOM reports. dmesg prints no host name."""
+    nodes = {
+        item.event.node: evolve(item.node, capacity_bytes=item.memory.total_bytes)
+        for item in sorted(incidents, key=lambda item: item.memory.total_bytes or 0)
+        if item.is_node_shortage and item.event.page_size
+    }
+    return [
+        evolve(item, node=nodes.get(item.event.node) or nodes.get("", item.node))
+        for item in incidents
+    ]
 
 
 def _add_replacements(incidents: list[Incident], pods: Iterable[Pod]) -> list[Incident]:
@@ -466,10 +486,11 @@ def _workload(incident: Incident) -> str:
 def _with_group_keys(kills: Sequence[KillExplanation]) -> list[tuple[Hashable, KillExplanation]]:
     """Give each kill the key of its group. Kills at rising limits are one possible leak."""
     keyed = [(_group_key(kill), kill) for kill in kills]
-    candidates = [
-        index for index, kill in enumerate(kills) if kill.diagnoses[0].rule is PROCESS_MEMORY
-    ]
-    for *earlier, latest in find_rising_limits(kills, candidates):
+    histories: list[list[KillsAtLimit]] = []
+    for rule in (PROCESS_MEMORY, TMPFS):
+        candidates = [index for index, kill in enumerate(kills) if kill.diagnoses[0].rule is rule]
+        histories += find_rising_limits(kills, candidates)
+    for *earlier, latest in histories:
         key = _group_key(kills[max(latest.kills)])
         for stage in earlier:
             for index in stage.kills:

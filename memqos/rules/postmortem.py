@@ -5,6 +5,7 @@ from memqos.rules.kubelet import STATIC_CAUTION
 from memqos.rules.oom import LIMIT_MOVES_KILL
 
 
+OUTSIDE_POD = "The shortage was outside the pod, because its cgroup counts no OOM at its limits."
 MEMORY_MAX_CAUTION = (
     "If MemoryMax= is below the daemon's current usage, the kernel will probably kill the "
     "daemon at once. Check the usage first with 'systemctl status UNIT'."

@@ -226,7 +226,7 @@ def test_advice_is_safe_to_follow(directory: Path, monkeypatch: pytest.MonkeyPat
     [
         ("service-fills-tmpfs", "reservation"),
         ("request-fix-targets-the-template", "resources"),
-        ("capped-daemon-gets-opposite-advice", "daemon"),
+        ("leaking-daemon", "daemon"),
         ("enabling-the-unit-reloads-systemd", "boot-service"),
         ("drain-caution-first", "drain"),
     ],

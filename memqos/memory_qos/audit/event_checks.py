@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.advice import Advice, AdviceType, Command, Step, fix, no_action, workaround
 from memqos.cgroup.paths import find_pod, is_below, parent_of
@@ -402,7 +402,10 @@ def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
 
 
 def _stop_throttling(cgroup: _Cgroup) -> Advice:
-    return stop_throttling(cgroup.path, in_kubepods=cgroup.in_pod, manifest=cgroup.manifest)
+    may_leak = (cgroup.delta.reclaimable or 0) <= (cgroup.delta.usage or 0) / 2
+    return stop_throttling(
+        cgroup.path, in_kubepods=cgroup.in_pod, manifest=cgroup.manifest, may_leak=may_leak
+    )
 
 
 def stop_throttling(
@@ -412,11 +415,15 @@ def stop_throttling(
     limit: int | None = None,
     manifest: Pod | None = None,
     distribution: Distribution = UPSTREAM,
+    is_leftover: bool = False,
+    may_leak: bool = False,
 ) -> Advice:
     """Advise raising or removing the memory.high of a cgroup that was seen throttled.
 
     If the tree starts below the node's root, a pod is not `in_kubepods`. Its path on the node is
     then unknown, so there is no command. `limit` is the lowest limit to advise, in bytes.
+    `is_leftover` means that kubelet sets no memory.high, and `may_leak` that the usage is not
+    mostly page cache.
     """
     pod = find_pod(path)
     # crun runs a container in a child cgroup. Any other child belongs to the workload itself.
@@ -425,13 +432,17 @@ def stop_throttling(
         unit = " (MemoryHigh= for a systemd unit)" if is_systemd_cgroup(path) else ""
         advice = fix(f"Reduce memory usage, or raise memory.high{unit}.")
         return change_unit(advice, "MemoryHigh=SIZE", path)
+    effect = "Without throttling, the container will be able to reach its limit and be OOM-killed."
+    if is_leftover:
+        advice = fix("Clear memory.high, which kubelet does not set.", side_effects=[effect])
+        return with_reset(advice, path, "memory.high") if in_kubepods else advice
     lasting = raise_memory_high(manifest, distribution, limit)
+    if may_leak:  # Throttling holds off the kill that would show a leak.
+        leak = "If the container stalls again at a higher limit, look for a memory leak instead."
+        lasting = evolve(lasting, explanation=f"{lasting.explanation} {leak}")
     if not in_kubepods:
         return lasting
-    effect = (
-        "Without throttling, the container will be able to reach its limit and be OOM-killed. "
-        "The command's effect will end when the container restarts."
-    )
+    effect += " The command's effect will end when the container restarts."
     advice = workaround(
         f"{lasting.explanation} To stop the throttling now:", side_effects=[effect]
     )

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from memqos.advice import fix, no_action
-from memqos.cgroup.paths import parent_of
+from memqos.cgroup.paths import find_pod, parent_of
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat
@@ -26,12 +26,14 @@ from memqos.memory_qos.audit.event_checks import (
 from memqos.memory_qos.audit.events import CounterSample, event_delta
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.headroom import FREE_SHMEM, allocatable_bytes, kubelet_setup
+from memqos.memory_qos.audit.version_match import set_by_other_versions
 from memqos.memory_qos.hierarchy import CgroupNames, identify
 from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
 from memqos.memory_qos.plan.usage_checks import limit_with_headroom
 from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
+from memqos.rules.postmortem import OUTSIDE_POD
 from memqos.wording import counted
 
 
@@ -105,7 +107,10 @@ def _with_own_limit(
     stalled = node.by_path[stall.path or ""]
     refaulted = stalled.stat("workingset_refault_file") * node.plan.node.page_size
     bound, sized_bound = "its memory limit", f"its {format_bytes(limit)} limit"
+    advice = double_limit(reached)
     if _is_only_throttled(limited, node):
+        if _never_throttles(node):
+            advice = stop_throttling(limited.path, in_kubepods=True, is_leftover=True)
         bound = "memory.high"
         high = format_bytes(limited.sizes[bound])
         sized_bound = f"memory.high ({high}), where the kernel throttles it below its limit"
@@ -121,7 +126,7 @@ def _with_own_limit(
                 "refaulted_bytes": refaulted,
                 "thrashing_stall_percent": _sustained_stall_percent(stalled),
             },
-            advice=double_limit(reached),
+            advice=advice,
         )
     if stall.rule == rules.THROTTLED:  # Its advice already includes a higher limit.
         return stall
@@ -132,7 +137,7 @@ def _with_own_limit(
     return evolve(
         stall,
         message=f"{stall.message} The cgroup is at {sized_bound}.",
-        advice=only_if(condition, double_limit(reached)),
+        advice=only_if(condition, advice),
     )
 
 
@@ -167,6 +172,7 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
     cache = stat["file"] - stat.get("shmem", 0) if "file" in stat else None
     # If dropping the page cache would not be enough, one stalled task is already stuck.
     is_stuck = cache is not None and usage - cache > high
+    is_mostly_cache = cache is not None and cache > usage / 2 and not is_stuck
     level = pressure.some.avg10 if is_stuck else pressure.full.avg10
     if not level:
         return
@@ -192,10 +198,11 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
             limit=_limit_for_usage(audited, node),
             manifest=node.pods.get(audited.pod or ""),
             distribution=kubelet_setup(node).distribution,
+            is_leftover=_never_throttles(node),
+            may_leak=not is_mostly_cache,
         ),
         cause=(cgroup.path, "throttling"),
     )
-    is_mostly_cache = cache is not None and cache > usage / 2 and not is_stuck
     if level <= PRESSURE_SIGNIFICANT:
         advice = no_action("The stalls are short.")
         finding = evolve(finding, severity=Severity.INFO, advice=advice)
@@ -210,10 +217,19 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
     yield finding
 
 
+def _never_throttles(node: AuditedNode) -> bool:
+    """Return whether kubelet is known to set no memory.high, whichever version it may be."""
+    config = node.plan.config
+    if not node.has_config or config.throttles:
+        return False
+    return "memory.high" not in set_by_other_versions(config)
+
+
 def _limit_for_usage(cgroup: AuditedCgroup, node: AuditedNode) -> int | None:
     """Return the limit that lifts memory.high above the usage, which throttling holds down.
 
-    Return None unless the request, the limit and the configured factor explain memory.high.
+    Return None unless the request, the limit and the configured factor explain memory.high, and
+    the new limit fits on the node.
     """
     plan, sizes = node.plan, cgroup.sizes
     if not (node.has_config and plan.config.throttles and plan.config.factor and cgroup.usage):
@@ -223,9 +239,10 @@ def _limit_for_usage(cgroup: AuditedCgroup, node: AuditedNode) -> int | None:
         if container.name == cgroup.container:
             request = to_bytes(container.requests.memory)
     high = memory_high(request, sizes["memory.max"], None, plan.config.factor, plan.node.page_size)
-    return (
-        limit_with_headroom(plan, request, cgroup.usage) if high == sizes["memory.high"] else None
-    )
+    if high != sizes["memory.high"]:
+        return None
+    limit = limit_with_headroom(plan, request, cgroup.usage)
+    return limit if limit <= (allocatable_bytes(node) or MAX) else None
 
 
 def _pressure_findings(tree: CgroupTree) -> Iterator[Finding]:
@@ -236,6 +253,18 @@ def _pressure_findings(tree: CgroupTree) -> Iterator[Finding]:
         if path != "/" and pressure is not None and pressure.full.avg10
     }
     return event_findings(deltas)
+
+
+def pods_killed_from_outside(tree: CgroupTree) -> set[str]:
+    """Return the UIDs of the pods whose cgroups count OOM kills, but no OOM of their own."""
+    uids = set()
+    # With memory_localevents, a pod's counters do not include those of its containers.
+    for cgroup in () if tree.local_events else tree.cgroups:
+        if (pod := find_pod(cgroup.path)) and not pod.child:
+            events = cgroup.value("memory.events", parse_flat) or {}
+            if events.get("oom_kill") and events.get("oom") == 0:
+                uids.add(pod.uid)
+    return uids
 
 
 def _check_kills(tree: CgroupTree) -> Iterator[Finding]:
@@ -253,17 +282,19 @@ def _check_kills(tree: CgroupTree) -> Iterator[Finding]:
         kills[owners[path]] += count
         if parent and not tree.local_events:
             kills[parent] -= count
+    bystanders = pods_killed_from_outside(tree)
     for path, count in (+kills).items():
         role = identities[path].role
         if role == KUBEPODS:  # These pods are gone, so there is nothing left to fix.
             continue
         place = " in earlier containers of this pod" if role.startswith("pod:") else ""
+        cause = f" {OUTSIDE_POD}" if identities[path].uid in bystanders else ""
         yield Finding(
             rule=rules.OOM_KILL,
             severity=Severity.WARNING,
             path=path,
             message=f"The OOM killer killed {counted(count, 'process')}{place}. The cgroup's "
-            "counter does not record when this happened.",
+            f"counter does not record when this happened.{cause}",
             summary="a cgroup had an OOM kill at an unknown time",
             predicate="had an OOM kill at an unknown time",
             evidence={"actual": str(count), "count": count},

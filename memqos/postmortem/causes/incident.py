@@ -45,9 +45,10 @@ class KnownNode:
     """What was read from the node of a log. Unknown values are None or empty.
 
     Attributes:
-        pod_names: The ``namespace/name`` of the pods in /var/log/pods, by UID.
+        pod_names: The ``namespace/name`` of the pods in /var/log/pods or the pod list, by UID.
         container_names: The names in /var/log/containers, by container ID.
         running_pods: The UIDs of the pods that have a cgroup.
+        killed_from_outside: The UIDs of those that count OOM kills, but no OOM of their own.
         capacity_bytes: The node's memory.
         allocatable_bytes: The part of it that pods can use.
         above_request: See `NodeMemory`.
@@ -57,10 +58,15 @@ class KnownNode:
     pod_names: Mapping[str, str] = field(factory=dict)
     container_names: Mapping[str, str] = field(factory=dict)
     running_pods: Collection[str] = ()
+    killed_from_outside: Collection[str] = ()
     capacity_bytes: int | None = None
     allocatable_bytes: int | None = None
     above_request: tuple[tuple[str, int, int], ...] = ()
     kubelet: KubeletSetup = field(factory=KubeletSetup)
+
+    def is_filled_by(self, usage_bytes: int) -> bool:
+        """Return whether a usage is known to be most of the memory that pods can use."""
+        return 0 < (self.allocatable_bytes or self.capacity_bytes or 0) < 2 * usage_bytes
 
 
 UNKNOWN_NODE = KnownNode()
@@ -144,8 +150,19 @@ class Incident:
     def is_own_limit(self) -> bool:
         """Whether the victim's container or pod reached its limit, or its status suggests so."""
         if self.event.termination:
-            return bool(self.event.termination.has_limit)
+            is_ruled_out = self.is_killed_from_outside or self.is_limit_above_node
+            return bool(self.event.termination.has_limit) and not is_ruled_out
         return self.cause in (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT)
+
+    @property
+    def is_killed_from_outside(self) -> bool:
+        """Whether the counters of the victim's pod show that none of its limits caused a kill."""
+        return self.manifest is not None and self.manifest.uid in self.node.killed_from_outside
+
+    @property
+    def is_limit_above_node(self) -> bool:
+        """Whether the limit in the event is known to exceed the node's memory."""
+        return 0 < (self.node.capacity_bytes or 0) < (self.event.limit_bytes or 0)
 
     @property
     def pod_name(self) -> str | None:

@@ -102,6 +102,23 @@ def blamed_programs(incident: Incident) -> Iterator[Hashable]:
         yield _program(incident, suspect)
 
 
+def blamed_process(incident: Incident) -> KilledProcess | None:
+    """Return the process that filled the node or kubepods, whether or not it was the victim."""
+    event, suspect = incident.event, _suspect(incident)
+    if not incident.is_shared:
+        return None
+    if suspect and (_bystander(incident) or _other_filled_node(incident)):
+        key = suspect.name, suspect.oom_score_adj
+        tasks = (task for task in event.tasks if (task.name, task.oom_score_adj) == key)
+        task = max(tasks, key=lambda task: task.rss_pages)
+        size = _private_bytes(incident, suspect) - suspect.swap_bytes
+        return KilledProcess(task.pid, task.name, size, oom_score_adj=task.oom_score_adj)
+    if event.victim and (finding := _victim_filled_node(incident)):
+        is_one_of_many = incident.cause is KillCause.PODS_LIMIT and not is_certain(finding)
+        return None if is_one_of_many else evolve(event.victim, anon_bytes=incident.victim_bytes)
+    return _largest_next_victim(incident) if _bystander_by_next_kill(incident) else None
+
+
 def victim_program(incident: Incident) -> Iterator[Hashable]:
     """Yield the keys that identify a victim across restarts: its cgroup and its process."""
     if incident.event.cgroup:
@@ -244,10 +261,8 @@ def _kernel_memory(incident: Incident) -> Finding | None:
 
 
 def _tmpfs(incident: Incident) -> Finding | None:
-    size = incident.memory.size_of(MemoryKind.SHMEM)
-    if _lacks_statistics(incident) and incident.event.victim:
-        size = incident.event.victim.shmem_bytes or 0
-    if user := _shared_memory_user(incident, size):
+    size = _shared_bytes(incident)
+    if user := shared_memory_user(incident):
         advice = remedies.shrink_shared_memory(incident, user.name)
         detail = f"Process {user.name} ({format_bytes(user.rss_bytes)} RSS) maps most of it."
         return _by_share(incident, rules.TMPFS, size, "Shared memory", advice, detail)
@@ -265,9 +280,15 @@ def _lacks_statistics(incident: Incident) -> bool:
     return not incident.memory.size_of(*kinds)
 
 
-def _shared_memory_user(incident: Incident, shared_bytes: int) -> Consumer | None:
+def _shared_bytes(incident: Incident) -> int:
+    if _lacks_statistics(incident) and incident.event.victim:
+        return incident.event.victim.shmem_bytes or 0
+    return incident.memory.size_of(MemoryKind.SHMEM)
+
+
+def shared_memory_user(incident: Incident) -> Consumer | None:
     """Return the process that maps nearly all shared memory, as a virtual machine does."""
-    memory = incident.memory
+    memory, shared_bytes = incident.memory, _shared_bytes(incident)
     cache_bytes = memory.size_of(MemoryKind.CACHE, MemoryKind.DIRTY)
     other_bytes = cache_bytes + memory.size_of(MemoryKind.ANON, MemoryKind.UNEVICTABLE)
     # Before Linux 6.8, the task table has only the RSS. It counts if other kinds of memory cannot

@@ -14,9 +14,11 @@ from memqos.formats.timestamps import parse_log_time
 from memqos.manifests.owners import workload_name
 from memqos.memory_qos.sizing import Peak, doubled_bytes, only_if
 from memqos.postmortem.causes.incident import Incident
-from memqos.postmortem.causes.remedies import reached_limit
+from memqos.postmortem.causes.kernel_rules import shared_memory_user
+from memqos.postmortem.causes.remedies import reached_limit, stop_tmpfs_growth
 from memqos.postmortem.events import KillCause, recorded_bytes
 from memqos.quantity import format_bytes
+from memqos.rules.postmortem import TMPFS
 
 
 _MIN_SERIES_PODS = 3
@@ -51,7 +53,7 @@ def find_rising_limits(
 ) -> Iterator[list[KillsAtLimit]]:
     """Yield the history of each workload that was killed again at a higher limit, oldest first.
 
-    `candidates` has the indexes of the kills whose cause is process memory. The other kills only
+    `candidates` has the indexes of the kills that have the same cause. The other kills only
     show when their pods ran.
     """
     by_process: dict[str, dict[Hashable, KillsAtLimit]] = defaultdict(dict)
@@ -215,12 +217,16 @@ def as_possible_leak(cause: Finding, kill: Incident, earlier: KillsAtLimit) -> F
         "delay the next kill. If the usage levels off",
         cause.advice,
     )
+    if cause.rule is TMPFS and not shared_memory_user(kill):
+        advice = stop_tmpfs_growth(kill)
+    elif kill.peak:
+        advice = cause.advice
     return evolve(
         cause,
         message=f"{cause.message} {subject} killed at a limit of "
         f"{format_bytes(earlier.limit_bytes)} and again at "
         f"{format_bytes(kill.event.limit_bytes or 0)}. It might have a memory leak.",
-        advice=cause.advice if kill.peak else advice,
+        advice=advice,
         evidence={**cause.evidence, "earlier_limit_bytes": earlier.limit_bytes},
     )
 
@@ -239,9 +245,11 @@ class Series(NamedTuple):
     quiet_seconds: float
 
 
-def series_key(kill: Incident) -> tuple[str, int] | None:
+def series_key(kill: Incident) -> tuple[str, int | None] | None:
     """Return the process and the limit of a kill, or None if it cannot be part of a series."""
     victim, limit = kill.event.victim, kill.event.limit_bytes
+    if victim and kill.pod and kill.is_shared:
+        return victim.name, None
     return (victim.name, limit) if kill.is_own_limit and victim and limit else None
 
 

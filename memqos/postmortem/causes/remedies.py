@@ -10,7 +10,7 @@ from memqos.advice import Advice, Command, Step, fix, no_action, workaround
 from memqos.kubelet.distribution_table import TALOS
 from memqos.kubelet.edits import with_rollout_caution
 from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation
-from memqos.manifests.pod import limits_declared, pod_request, qos_class, to_bytes
+from memqos.manifests.pod import limits_declared, pod_limit, pod_request, qos_class, to_bytes
 from memqos.memory_qos.advice import change_unit
 from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests
 from memqos.memory_qos.sizing import (
@@ -45,6 +45,10 @@ _TALOS_COMMANDS = {
 _SMALL_LIMIT_BYTES = 1 << 30
 # Usage exceeds a limit by this factor only if the limit was lowered.
 _LOWERED_LIMIT_RATIO = 1.1
+_TMPFS_CAUTION = (
+    "Recreating the pod will delete these files. If you set sizeLimit, writes beyond that size "
+    "will fail."
+)
 
 
 def run(description: str, *argv: str, needs_root: bool = False) -> Step:
@@ -186,16 +190,23 @@ def find_sockets(incident: Incident) -> Advice:
 def fit_tmpfs(incident: Incident) -> Advice:
     """Return advice for a pod whose files in tmpfs filled its limit."""
     advice = double_limit(reached_limit(incident)) if incident.is_own_limit else resize(incident)
-    effect = (
-        "Recreating the pod will delete these files. If you set sizeLimit, writes beyond that "
-        "size will fail."
-    )
     return evolve(
         advice,
         explanation=f"{advice.explanation} Alternatively, store less in emptyDir "
         "volumes, /dev/shm, or a database's shared buffers, and then recreate the pod. If the "
         "files keep growing, set the emptyDir's sizeLimit below the memory limit.",
-        side_effects=(*advice.side_effects, effect),
+        side_effects=(*advice.side_effects, _TMPFS_CAUTION),
+    )
+
+
+def stop_tmpfs_growth(incident: Incident) -> Advice:
+    """Return advice for a pod whose files in tmpfs also filled a higher limit."""
+    return _with_fallback(
+        incident,
+        "Make the program remove its old files from emptyDir volumes and /dev/shm, and keep the "
+        "emptyDir's sizeLimit below the memory limit. Then recreate the pod. If the program "
+        "needs all of these files",
+        _TMPFS_CAUTION,
     )
 
 
@@ -404,7 +415,7 @@ def reached_limit(incident: Incident) -> ReachedLimit:
         container=container,
         unnamed=unnamed,
         setting=control_plane_limit(manifest) if incident.pod else "the limit",
-        node_bytes=incident.node.allocatable_bytes,
+        node_bytes=incident.node.allocatable_bytes or incident.node.capacity_bytes,
         peak=incident.peak,
     )
 
@@ -430,13 +441,15 @@ def _container_of(process: str) -> str:
     return "the starting container" if is_runtime else f"the container that runs {process}"
 
 
-def has_limit(incident: Incident, container: str | None) -> bool:
-    """Return whether a container is known to have a memory limit. If it is unnamed, all must."""
+def declared_limit(incident: Incident, container: str | None) -> int | None:
+    """Return the bytes to which the latest spec limits a container, or else its pod, if any."""
     pod = incident.replacement or incident.manifest or incident.event.manifest
     if pod is None:
-        return False
-    named = (item.limits for item in pod.containers if item.name == container)
-    return limits_declared(pod) or any(limits.memory for limits in named)
+        return None
+    for item in pod.containers:
+        if item.name == container and item.limits.memory:
+            return to_bytes(item.limits.memory)
+    return to_bytes(pod_limit(pod)) if limits_declared(pod) else None
 
 
 def fit_pod_to_node(incident: Incident, usage_bytes: int | None = None) -> Advice:
@@ -446,8 +459,14 @@ def fit_pod_to_node(incident: Incident, usage_bytes: int | None = None) -> Advic
     """
     if incident.qos is not QOSClass.GUARANTEED:
         explanation = f"Set resources.requests.memory of {incident.subject} to its normal usage"
-        if not has_limit(incident, incident.container):
+        limit = declared_limit(incident, incident.container)
+        is_filled = usage_bytes and incident.node.is_filled_by(usage_bytes)
+        peak = usage_bytes if is_filled else usage_above_request(incident)
+        if limit is None:
             explanation += ", and set a memory limit that fits on the node"
+        elif incident.is_limit_above_node or (peak and peak < limit):
+            usage_bytes = None  # A request of the peak would exceed the new limit.
+            explanation += f", and lower its {format_bytes(limit)} limit to fit on the node"
         return raise_request(reached_limit(incident), f"{explanation}.", usage_bytes)
     start = "The pod is Guaranteed, so it used no more than it requests."
     move = "pods that exceed their requests to other nodes."

@@ -26,7 +26,14 @@ def diagnose_termination(incident: Incident) -> Finding | None:
     termination, limit = incident.event.termination, incident.event.limit_bytes
     if termination is None:
         return None
-    if termination.is_during_start:
+    advice: Advice | None
+    if incident.is_limit_above_node:
+        rule, advice = rules.OVERCOMMITTED, remedies.fit_pod_to_node(incident)
+        evidence = "The node ran out of memory. The container's limit exceeds the node's size."
+    elif incident.is_killed_from_outside and termination.has_limit is not False:
+        advice = remedies.collect_log(incident)
+        return diagnosis(rules.UNDETERMINED, rules.OUTSIDE_POD, advice, certain=False)
+    elif termination.is_during_start:
         rule, advice, evidence = _failed_start(incident)
     elif termination.has_limit:
         rule, advice = rules.PROCESS_MEMORY, remedies.resize(incident)

@@ -19,8 +19,8 @@ from memqos.oom.config import OOMConfig, parse_oom_config
 from memqos.oom.killable import component_limit, control_plane_limit, find_killable
 from memqos.postmortem.causes.incident import Incident, diagnosis
 from memqos.postmortem.causes.remedies import (
+    declared_limit,
     fit_pod_to_node,
-    has_limit,
     reached_limit,
     run,
     talosctl,
@@ -214,7 +214,8 @@ def find_runaway(eviction: Eviction) -> EvictedContainer | None:
 
 def _fit_runaway(container: EvictedContainer, incident: Incident) -> Advice:
     subject = f"container {container.name}" if incident.names_container else "the container"
-    if has_limit(incident, container.name):
+    limit, usage = declared_limit(incident, container.name), recorded_bytes(container.usage)
+    if limit and (limit < usage or not incident.node.is_filled_by(usage)):
         explanation = (
             f"Set resources.requests.memory of {subject} to its normal usage, not to this peak. "
             "If the usage keeps growing, look for a memory leak."

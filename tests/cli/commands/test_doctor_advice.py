@@ -482,3 +482,43 @@ def test_kill_in_the_line_of_another_program_matters_only_if_none_was_read() -> 
     LOG.write_text((CASES / "explain-oom/sockets-of-a-pod/dmesg.txt").read_text() + echo)
     notes = memqos("explain-oom", LOG, "-o", "json").json["notes"]
     assert not any(note["unchecked"] for note in notes)
+
+
+@pytest.mark.parametrize(
+    ("files", "old", "new"),
+    [
+        ("proc/*/mounts", "memory_recursiveprot", "memory_localevents"),
+        ("**/pod2fd681f7*/memory.events", "oom 0", "oom 1"),
+        ("**/pod2fd681f7*/memory.events", "oom 0\n", ""),
+    ],
+)
+def test_limit_stays_the_likely_cause_unless_the_counters_rule_it_out(
+    files: str, old: str, new: str
+) -> None:
+    copy_case("bystander-gets-a-higher-limit")
+    for file in Path("node").glob(files):
+        replace(file, old, new)
+
+    assert "process-memory" in findings("doctor", "node", "-f", PODS)
+
+
+@pytest.mark.parametrize(
+    ("version", "kind"), [((), "workaround"), (("--kubelet-version", "1.37"), "fix")]
+)
+def test_memory_high_is_a_leftover_only_if_no_possible_version_throttles(
+    version: tuple[str, ...], kind: str
+) -> None:
+    copy_case("stale-high-is-not-the-factor")
+    Path("node/memqos/kubelet-release").unlink()
+    configure(featureGates={"MemoryQoS": True})
+
+    assert findings("doctor", "node", *version)["livelock-suspected"]["advice"]["type"] == kind
+
+
+def test_stall_gets_no_limit_above_the_memory_of_all_pods() -> None:
+    copy_case("stalled-leak-only-gets-more")
+    Path("node/sys/fs/cgroup/kubepods/memory.max").write_text(str(256 << 20))
+
+    advice = findings("doctor", "node", "-f", PODS)["livelock-suspected"]["advice"]
+
+    assert "257Mi" not in advice["explanation"]

@@ -50,7 +50,8 @@ def test_eviction_frees_the_tmpfs_before_its_edit_and_warns_of_the_rollout() -> 
 def test_daemons_are_not_blamed_for_an_evicted_runaway(tmp_path: Path) -> None:
     shutil.copy(HOST_TMPFS / "node.tar.gz", tmp_path)
     pods = (HOST_TMPFS / "pods.json").read_text()
-    (tmp_path / "pods.json").write_text(pods.replace("158796Ki", "1100Mi"))
+    unlimited = re.sub(r'"limits": *\{[^}]*\}', '"limits": {}', pods)
+    (tmp_path / "pods.json").write_text(unlimited.replace("158796Ki", "1100Mi"))
 
     advice = advice_for("eviction", diagnose(tmp_path))
 

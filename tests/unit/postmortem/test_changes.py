@@ -17,7 +17,6 @@ from tests.support.oom_logs import (
     UID,
     cgroup_report,
     log_text,
-    node_report,
 )
 
 
@@ -62,11 +61,6 @@ def test_empty_log_directory_counts_as_read() -> None:
 
     assert changes(cgroup_report(), cgroups, logged=[other]) == ["pod-gone"]
     assert changes(cgroup_report(), cgroups, logged=()) == ["pod-gone"]
-
-
-def test_node_wide_kill_is_not_compared() -> None:
-    assert changes(node_report(7000), {}, logged=()) == [None]
-    assert changes(cgroup_report("/kubepods"), {}, logged=()) == [None]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,80 @@
+"""Link the kills and evictions of a node-wide shortage to what filled the node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
+
+from memqos.postmortem.causes.kernel_rules import blamed_process
+from memqos.postmortem.causes.userspace_rules import find_runaway
+from memqos.postmortem.events import recorded_bytes
+from memqos.postmortem.explanations import KillExplanation
+from memqos.rules.postmortem import BYSTANDER, PROCESS_MEMORY
+
+
+# An eviction belongs to a shortage whose cause was recorded at most this much later.
+_SAME_SHORTAGE_SECONDS = 300
+
+
+class Culprit(NamedTuple):
+    """The container or the service that filled a node.
+
+    Attributes:
+        usage_bytes: What it used at the time.
+        cgroup: Its cgroup at the time; empty if unknown.
+        kill: Its own kill or eviction, if there was one.
+        container: The container's name or short ID.
+    """
+
+    usage_bytes: int
+    cgroup: str
+    kill: KillExplanation | None = None
+    container: str | None = None
+
+
+def find_culprits(
+    kills: Sequence[KillExplanation], age_of: Callable[[KillExplanation], float | None]
+) -> dict[int, Culprit]:
+    """Return the known culprits by the ``id`` of each event. `age_of` returns seconds."""
+    by_process = {(item.pid, item.name): kill for kill in kills for item in kill.event.processes}
+    culprits = {}
+    next_culprit, next_age = None, 0.0
+    for kill in sorted(kills, key=lambda kill: age_of(kill) or 0):  # newest first
+        age = age_of(kill)
+        is_close = age is not None and age - next_age <= _SAME_SHORTAGE_SECONDS
+        if culprit := _evicted_culprit(kill) or _logged_culprit(kill, by_process):
+            culprits[id(kill)] = culprit
+            if age is not None:
+                next_culprit, next_age = culprit, age
+        elif next_culprit and is_close and kill.event.eviction and kill.is_node_shortage:
+            culprits[id(kill)] = next_culprit
+    return culprits
+
+
+def _evicted_culprit(kill: KillExplanation) -> Culprit | None:
+    """Return the evicted container that was a runaway, or held most of the node."""
+    eviction = kill.event.eviction
+    if not (eviction and eviction.containers and kill.is_node_shortage):
+        return None
+    largest = max(eviction.containers, key=lambda item: recorded_bytes(item.usage))
+    usage = recorded_bytes(largest.usage)
+    if largest == find_runaway(eviction) or kill.node.is_filled_by(usage):
+        return Culprit(usage, "", kill, largest.name)
+    return None
+
+
+def _logged_culprit(
+    kill: KillExplanation, by_process: Mapping[tuple[int, str], KillExplanation]
+) -> Culprit | None:
+    """Locate the process that a kill is blamed on. The kernel logs only a victim's cgroup."""
+    process = kill.diagnoses[0].rule in (PROCESS_MEMORY, BYSTANDER) and blamed_process(kill)
+    if not process:
+        return None
+    usage = process.anon_bytes or 0
+    is_victim = any(item.pid == process.pid for item in kill.event.processes)
+    if own := kill if is_victim else by_process.get((process.pid, process.name)):
+        return Culprit(usage, own.event.cgroup, own, own.container)
+    # A pod can imitate the name of a service, but kubelet gives no container an adjustment of 0.
+    if process.oom_score_adj == 0:
+        return Culprit(usage, f"/system.slice/{process.name}.service")
+    return None
