@@ -139,3 +139,10 @@ def test_trailing_semicolon_without_a_shell_is_part_of_the_value(tmp_path: Path)
     root = edited_node(tmp_path, "", "--reserved-memory=0:memory=1Gi;")
 
     assert [item["setting"] for item in warnings(root)] == ["reservedMemory"]
+
+
+def test_edit_of_the_first_of_two_feature_gates_flags_is_seen(tmp_path: Path) -> None:
+    flags = "--feature-gates=MemoryQoS={} --feature-gates=NodeSwap=true"
+    root = edited_node(tmp_path, flags.format("false"), flags.format("true"), WRAPPED)
+
+    assert [item["setting"] for item in warnings(root)] == ["featureGates"]

@@ -364,3 +364,15 @@ def test_deleted_config_flag_fails_if_running_or_stopped(tmp_path: Path, flags: 
     stopped = write_node(tmp_path / "stopped", make, edit, is_running=False)
     assert verdict(stopped) == verdict(snapshot(stopped)) == (status, codes)
     assert "restore the flag" in memqos("validate-checkpoint", "--root", stopped).err
+
+
+def test_removed_flag_that_only_the_old_process_has_is_no_error(tmp_path: Path) -> None:
+    edit = nodes.UPGRADED._replace(flags=FLAGS)
+
+    assert verdict(write_node(tmp_path, nodes.script_adds_a_flag, edit)) == ("OK", [])
+
+
+def test_empty_cpu_manager_option_is_invalid(tmp_path: Path) -> None:
+    root = write_node(tmp_path, nodes.kubeadm_deb, added("--cpu-manager-policy-options="))
+
+    assert verdict(root) == ("FAIL", ["flag-invalid"])

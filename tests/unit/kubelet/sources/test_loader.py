@@ -210,6 +210,15 @@ def test_error_in_talosctl_output_has_its_line_in_the_file() -> None:
     assert raised.value.line == 8
 
 
+def test_machine_config_with_any_drop_in_for_kubelet_is_refused() -> None:
+    drop_in = {"name": "20-sizes.conf", "contents": "[Service]\nEnvironmentFile=/etc/sizes\n"}
+    spec = {"config": {"systemd": {"units": [{"name": "kubelet.service", "dropins": [drop_in]}]}}}
+    text = f"kind: MachineConfig\nspec: {json.dumps(spec)}\n---\n{TEXT}"
+
+    with pytest.raises(InputError, match=r"systemd\.units\[0\]"):
+        parse_fragment(text.encode(), "f")
+
+
 def test_unrelated_objects_are_ignored() -> None:
     text = f"kind: MachineConfig\nspec: {{}}\n---\nkind: ConfigMap\n---\n{TEXT}"
     assert parse_fragment(text.encode(), "f").parse("f").memory_manager_policy == "Static"
