@@ -61,6 +61,7 @@ class Document:
         template: The file in Helm's ``# Source:`` comment, or None.
         is_large: Whether it is a large JSON document, or an item of one.
         repeated_keys: Each key that appears again, after the mapping that has it.
+        entries: If there is such a key, all keys and values of the top-level mapping, in order.
         strings: The quoted and block scalars of a YAML document.
         path: The JSON path of `data`. If it is an item that `iterate_items` split off, `number`,
             `line` and the paths for `locate` are those of the whole list.
@@ -73,6 +74,7 @@ class Document:
     template: str | None = None
     is_large: bool = False
     repeated_keys: Sequence[tuple[object, object]] = ()
+    entries: Sequence[tuple[object, object]] = ()
     strings: Sequence[str] = ()
     path: str = "$"
 
@@ -403,6 +405,7 @@ def _parse_yaml(
                     document.locate,
                     template,
                     repeated_keys=document.repeated_keys,
+                    entries=document.entries if document.repeated_keys else (),
                     strings=document.strings,
                 )
     except YAMLSyntaxError as error:

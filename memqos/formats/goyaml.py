@@ -150,6 +150,7 @@ class YAMLDocument:
         strings: The quoted and block scalars. No other scalar can contain a YAML mapping.
         alias_bytes: The expanded size of the aliases in this and all earlier documents.
         repeated_keys: Each key that appears again, after the mapping that has it.
+        entries: The keys and values of the top-level mapping, including repeated ones.
         overriding_line: A line on which a ``<<`` merge causes a key to be set twice, or None.
     """
 
@@ -162,6 +163,7 @@ class YAMLDocument:
     ) -> None:
         self.alias_bytes = alias_bytes
         self.repeated_keys: list[tuple[object, object]] = []
+        self.entries: list[tuple[object, object]] = []
         self.overriding_line: int | None = None
         self._allow_repeated_keys = allow_repeated_keys
         self.strings: list[str] = []
@@ -258,6 +260,8 @@ class YAMLDocument:
                 self.overriding_line = line
             if key in self._raw_keys and isinstance(value, (int, float)):
                 value = getattr(value_event, "value", value)
+            if depth == 1:
+                self.entries.append((key, value))
             mapping[key] = value
             lines[key] = line
         self._lines[id(mapping)] = merged_lines | lines if merged_lines else lines

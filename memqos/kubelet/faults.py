@@ -74,6 +74,7 @@ class FlagProblem(StrEnum):
     JOINED = "joined"
     CONFIG_ONLY = "config-only"
     STRAY_WORD = "stray-word"
+    BACKSLASH = "backslash"
     REMOVED = "removed"
 
 
@@ -134,16 +135,19 @@ class EditedFlag:
 
 @frozen(kw_only=True)
 class NextStart:
-    """How the files of a running kubelet compare with its process.
+    """What is wrong with the files that start kubelet, and how they compare with its process.
 
     Attributes:
         has_full_command: Whether they show the whole command. Otherwise, the running flags are
-            checked.
+            checked. It is true for a stopped kubelet, which has no other flags.
         may_need_reload: Whether that command differs, so that systemd may not have loaded it.
         edits: The flags that are known to differ.
         missing_file: A required environment file that does not exist, or an empty string.
-        unread_file: A file that could not be read or parsed, or an empty string.
+        unread_file: A file that could not be read, or an empty string.
         rejected_file: A file with a second ``ExecStart``, or an empty string.
+        malformed_file: A file with a syntax error, or an empty string.
+        replacing_file: A drop-in that takes ``--config`` from a stopped kubelet, or an empty
+            string.
     """
 
     has_full_command: bool = False
@@ -152,13 +156,14 @@ class NextStart:
     missing_file: str = ""
     unread_file: str = ""
     rejected_file: str = ""
+    malformed_file: str = ""
+    replacing_file: str = ""
 
     @property
     def is_uncertain(self) -> bool:
         """Whether the next start has a visible change that is not checked."""
-        return bool(
-            self.rejected_file if self.has_full_command else self.edits or self.missing_file
-        )
+        files = (self.missing_file, self.rejected_file, self.malformed_file, self.replacing_file)
+        return any(files) or (bool(self.edits) and not self.has_full_command)
 
 
 def encode_faults(main: Iterable[DecodeFault], drop_ins: Iterable[DecodeFault]) -> bytes:

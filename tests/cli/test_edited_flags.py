@@ -106,23 +106,19 @@ def test_both_kinds_of_advice_check_the_next_start(
         assert [item["code"] for item in memqos(*arguments, "-ojson").json["findings"]] == codes
 
 
-def test_repair_has_no_warning() -> None:
-    assert not warnings(RKE2_NODE, "rebaseline-checkpoint")
+def test_repair_has_no_warning(tmp_path: Path) -> None:
+    assert not warnings(edited_node(tmp_path, OLD, NEW), "rebaseline-checkpoint")
 
 
-@pytest.mark.parametrize(
-    ("text", "notes"), [("kubelet-arg: [system-reserved=memory=1Gi]", 0), ("a: 1\na: 2", 1)]
-)
-def test_rke2_may_add_flags_and_its_unread_file_is_a_note(
-    tmp_path: Path, text: str, notes: int
-) -> None:
+def test_unreadable_file_of_rke2_is_a_note(tmp_path: Path) -> None:
     root = shutil.copytree(RKE2_NODE, tmp_path / "node")
-    (root / RKE2_FILE).write_text(text)
+    (root / RKE2_FILE).unlink()
+    (root / RKE2_FILE).mkdir()
 
     report = memqos("validate-checkpoint", "--root", root, "-ojson").json
 
     assert (report["status"], report["findings"]) == ("OK", [])
-    assert str(report["notes"]).count(RKE2_FILE) == notes
+    assert str(report["notes"]).count(RKE2_FILE) == 1
 
 
 def test_arguments_of_k3s_are_compared_with_its_unit(tmp_path: Path) -> None:

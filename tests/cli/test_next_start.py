@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from memqos.adapters.fs.roots import open_host
+from memqos.adapters.node.checkpoint.access import find_unit
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.records import NEXT_START_RECORD
 from memqos.advice import Command, Step, fix
@@ -87,6 +88,18 @@ def test_misleading_files_cause_no_false_alarm_and_no_silent_ok(
     assert verdict(snapshot(root)) == verdict(root)
 
 
+@pytest.mark.parametrize("edit", [nodes.HEALTHY, nodes.DELETED], ids=["healthy", "edited"])
+@pytest.mark.parametrize(
+    "make", [nodes.rke2_after_kubeadm, nodes.k3s_after_kubeadm, nodes.kubeadm_after_k3s]
+)
+def test_leftovers_do_not_count_after_kubelet_stops(
+    tmp_path: Path, make: Layout, edit: Edit
+) -> None:
+    root = write_node(tmp_path, make, edit, is_running=False)
+
+    assert verdict(root) == (("OK", []) if edit.starts else ("FAIL", ["reserved-memory-invalid"]))
+
+
 @pytest.mark.parametrize(
     "line",
     [
@@ -94,7 +107,7 @@ def test_misleading_files_cause_no_false_alarm_and_no_silent_ok(
         "EnvironmentFile=-/etc/default/*.env",
         "EnvironmentFile=-/unseen/kubelet.env",
         "EnvironmentFile=-/etc/default",
-        "EnvironmentFile=/etc/default/sizes\nExecStartPre=/opt/bin/sizes",
+        f"ExecStart=\nExecStart=/bin/sh -c '{' '.join(nodes.KUBELET)} `/opt/bin/sizes`'",
         "Environment=KUBELET_KUBECONFIG_ARGS=--kubeconfig=/etc/other",
         f"ExecStart=\n{nodes.START} --system-reserved=memory=${{UNSET}}",
         f"EnvironmentFile=\nExecStart=\n{nodes.START} --enable-server $UNSET",
@@ -124,6 +137,12 @@ def test_unit_of_another_service_is_ignored(tmp_path: Path) -> None:
         (nodes.script_adds_a_flag, added("--config-dir=/etc/new.d")),
         (nodes.kubeadm_deb, added("--root-dir=/data")),
         (nodes.rke2, added("--feature-gates+=NodeSwap=true", "--kube-reserved=memory=1Gi")),
+        (
+            with_drop_in("EnvironmentFile=/etc/gone", "ExecStartPre=/bin/touch /etc/gone"),
+            nodes.HEALTHY,
+        ),
+        (with_drop_in("ExecStart=", f'{nodes.START} "--v=2'), nodes.HEALTHY),
+        (with_drop_in("ExecStart=", "ExecStart=/opt/start --v=2 \\ "), nodes.HEALTHY),
         (with_drop_in("EnvironmentFile=/etc/default/gone"), nodes.HEALTHY),
         (with_drop_in(f"{nodes.START} $KUBELET_EXTRA_ARGS"), nodes.HEALTHY),
     ],
@@ -363,7 +382,8 @@ def test_deleted_config_flag_fails_if_running_or_stopped(tmp_path: Path, flags: 
     assert status == "FAIL"
     stopped = write_node(tmp_path / "stopped", make, edit, is_running=False)
     assert verdict(stopped) == verdict(snapshot(stopped)) == (status, codes)
-    assert "restore the flag" in memqos("validate-checkpoint", "--root", stopped).err
+    (finding,) = check(stopped)["findings"]
+    assert finding["advice"]["explanation"].startswith("First restore --config")
 
 
 def test_removed_flag_that_only_the_old_process_has_is_no_error(tmp_path: Path) -> None:
@@ -376,3 +396,58 @@ def test_empty_cpu_manager_option_is_invalid(tmp_path: Path) -> None:
     root = write_node(tmp_path, nodes.kubeadm_deb, added("--cpu-manager-policy-options="))
 
     assert verdict(root) == ("FAIL", ["flag-invalid"])
+
+
+@pytest.mark.parametrize(
+    ("cgroup", "is_enabled", "status"),
+    [
+        ("/system.slice/containerd.service", False, "FAIL"),
+        ("/system.slice/absent.service", False, "FAIL"),
+        ("/system.slice/agent.service", True, "FAIL"),
+        ("/system.slice/agent.service", False, "OK"),
+        ("/system.slice/docker-0123456789ab.scope", True, "OK"),
+        ("/system.slice/containerd.service/0123456789ab", True, "OK"),
+    ],
+)
+def test_usual_unit_counts_unless_something_else_starts_kubelet(
+    tmp_path: Path, cgroup: str, is_enabled: bool, status: str
+) -> None:
+    root = write_node(tmp_path, nodes.kubeadm_deb, nodes.RAISED)
+    (root / "proc/900/cgroup").write_text(f"0::{cgroup}\n")
+    for name in ("containerd", "agent"):
+        (root / nodes.UNIT).with_stem(name).write_text(nodes.service(f"ExecStart=/bin/{name}"))
+    if not is_enabled:
+        (root / nodes.WANTS / "kubelet.service").unlink()
+
+    assert verdict(root) == (status, [] if status == "OK" else ["reserved-memory-invalid"])
+
+
+def test_fix_stops_k0s_and_not_the_service_of_its_cgroup(tmp_path: Path) -> None:
+    root = write_node(tmp_path, nodes.k0s, nodes.RAISED)
+    (root / "proc/900/cgroup").write_text("0::/system.slice/containerd.service\n")
+    (root / "run/systemd/system").mkdir(parents=True)
+
+    assert find_unit(open_host(root)) == "k0sworker"
+
+
+def test_repeated_keys_of_rke2_replace_or_append(tmp_path: Path) -> None:
+    root = write_node(tmp_path, nodes.rke2, nodes.HEALTHY._replace(flags=[]))
+    file = root / "etc/rancher/rke2/config.yaml"
+    appended = "".join(f"kubelet-arg+: ['{flag}']\n" for flag in FLAGS)
+    file.write_text(f"kubelet-arg: [kube-reserved=memory=9Gi]\n{file.read_text()}{appended}")
+
+    assert verdict(root) == ("OK", [])
+    assert "next-start-flags" not in skipped(root)
+
+
+@pytest.mark.parametrize(
+    "file", ["etc/rancher/rke2/config.yaml", "usr/local/lib/systemd/system/rke2-agent.service"]
+)
+def test_syntax_error_is_named_and_stops_no_audit_or_snapshot(tmp_path: Path, file: str) -> None:
+    root = write_node(tmp_path / "node", nodes.rke2, nodes.HEALTHY)
+    (root / file).write_text((root / file).read_text().rstrip() + ' "')
+
+    (finding,) = check(snapshot(root))["findings"]
+
+    assert (finding["code"], finding["location"]["file"]) == ("flag-edited", f"/{file}")
+    assert KubeletReader(open_host(root)).for_audit().config is not None

@@ -200,7 +200,7 @@ def files(*patterns: str) -> Callable[[], Iterable[bytes]]:
 
 def check_unit(source: str) -> None:
     """Check the flags of a systemd unit, as on a node."""
-    if unit := parse_unit(source, ""):
+    if unit := parse_unit(source, [source]):
         check_flags(CommandLine(kubelet_flags.split_flags(unit.text), {"unit": source}, unit))
 
 

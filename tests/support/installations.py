@@ -113,6 +113,7 @@ def kubelet_arg(flags: list[str]) -> str:
 ORDINARY: Layouts = {}
 TRAPS: Layouts = {}
 UNIT = "etc/systemd/system/kubelet.service"
+WANTS = "etc/systemd/system/multi-user.target.wants"
 CONFIG = "var/lib/kubelet/config.yaml"
 KUBELET = ["/usr/bin/kubelet", "--kubeconfig=/etc/kubernetes/kubelet.conf", f"--config=/{CONFIG}"]
 START = "ExecStart=" + " ".join(KUBELET)
@@ -474,6 +475,12 @@ def _machine_files() -> dict[str, str]:
     }
 
 
+def enable(root: Path, unit: str) -> None:
+    """Make systemd start a unit at boot."""
+    (root / WANTS).mkdir(parents=True, exist_ok=True)
+    (root / WANTS / unit).symlink_to(f"../{unit}")
+
+
 def write_node(root: Path, make: Layout, edit: Edit, *, is_running: bool = True) -> Path:
     """Write the process and the generated files from before an edit, and the rest from after."""
     before = make(edit.running, config_text(FIELDS))
@@ -484,6 +491,7 @@ def write_node(root: Path, make: Layout, edit: Edit, *, is_running: bool = True)
     ).items():
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         (root / path).write_text(text)
+    enable(root, Path(before.cgroup).name)
     add_process(root, 1, "/usr/lib/systemd/systemd", cgroup="0::/init.scope\n")
     if is_running:
         process = add_process(root, 900, *before.argv, cgroup=f"0::{before.cgroup}\n")

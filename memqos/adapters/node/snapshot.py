@@ -317,6 +317,8 @@ def _add_next_start(host: Host, snapshot: Snapshot) -> None:
                 "missingFile": _node_path(host, start.missing_file),
                 "unreadFile": _node_path(host, start.unread_file),
                 "rejectedFile": _node_path(host, start.rejected_file),
+                "malformedFile": _node_path(host, start.malformed_file),
+                "replacingFile": _node_path(host, start.replacing_file),
             }
             snapshot.files[NEXT_START_RECORD] = json.dumps(record, indent=2).encode() + b"\n"
 

@@ -156,6 +156,9 @@ def is_valid(name: str, text: str) -> bool:
 def _word_faults(command: CommandLine) -> Iterator[FlagFault]:
     """Yield the stray words and a missing last value, if kubelet's exact arguments are known."""
     unit = command.unit
+    if unit and unit.broken_line_end:
+        yield _fault(FlagProblem.BACKSLASH, "", unit.broken_line_end, command)
+        return
     if unit is None or not unit.is_direct or not unit.can_expand(unit.words):
         return
     # After the prefix @, the second word is the name of the process.
@@ -288,6 +291,8 @@ def decode_next_start(value: object) -> NextStart:
         missing_file=fields.string(item.get("missingFile", ""), "$.missingFile"),
         unread_file=fields.string(item.get("unreadFile", ""), "$.unreadFile"),
         rejected_file=fields.string(item.get("rejectedFile", ""), "$.rejectedFile"),
+        malformed_file=fields.string(item.get("malformedFile", ""), "$.malformedFile"),
+        replacing_file=fields.string(item.get("replacingFile", ""), "$.replacingFile"),
     )
 
 

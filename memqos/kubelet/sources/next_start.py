@@ -1,17 +1,18 @@
-"""Decide whether the files of a running kubelet show the whole command of its next start.
+"""Decide which unit starts kubelet, and whether its files show the whole command.
 
-The process identifies the installation, because a node can have the leftovers of other installers.
+A node can have the leftovers of other installers, so a process identifies the unit if it can.
 """
 
 from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from attrs import evolve
 
+from memqos.errors import MemqosError
 from memqos.kubelet.faults import EditedFlag, FlagFault, NextStart
 from memqos.kubelet.sources.command_line import (
     KNOWN_FLAGS,
@@ -27,6 +28,7 @@ from memqos.kubelet.sources.flags import (
     PATH_FLAGS,
     Flags,
     group_flags,
+    has_flag,
     parse_flag,
     split_flags,
 )
@@ -34,6 +36,7 @@ from memqos.kubelet.sources.systemd import Unit
 from memqos.versions import REMOVED_FLAGS
 
 
+KUBEADM_CONFIG: Final = f"{DEFAULT_ROOT_DIR}/config.yaml"
 #: Since 1.32, k3s and RKE2 create this directory for kubelet's drop-ins in their data directory.
 RANCHER_DIRECTORY: Final = "agent/etc/kubelet.conf.d"
 RKE2_CONFIG_DIR: Final = f"/var/lib/rancher/rke2/{RANCHER_DIRECTORY}"
@@ -41,28 +44,57 @@ RKE2_CONFIG_DIR: Final = f"/var/lib/rancher/rke2/{RANCHER_DIRECTORY}"
 _RKE2_PATHS: Final = (f"/{RANCHER_DIRECTORY}", "/agent/kubelet.kubeconfig")
 #: What a shell, a template or a specifier of systemd replaces before kubelet sees it.
 _SUBSTITUTION: Final = r"[$`{]|%[A-Za-z]"
+#: These launchers take no kubelet flags from their unit, and their process shows none.
+SELF_CONFIGURED: Final = ("microk8s", "microshift")
+
+
+class Service(NamedTuple):
+    """The files of a systemd service.
+
+    Attributes:
+        name: The name of the unit, without its suffix.
+        texts: The text of each file by its name in messages, in systemd's order.
+        unit: Their settings, or None if there are none or if there is an `error`.
+        error: Why a file cannot be read or parsed. It counts only if the service starts kubelet.
+        is_enabled: Whether systemd starts it at boot.
+        sees_files: Whether every file that the command depends on was read.
+        missing_file: A required environment file that does not exist, or an empty string.
+        replacing_file: The result of `find_replacing_file`.
+    """
+
+    name: str
+    texts: Mapping[str, str]
+    unit: Unit | None = None
+    error: MemqosError | None = None
+    is_enabled: bool = False
+    sees_files: bool = False
+    missing_file: str = ""
+    replacing_file: str = ""
+
+    @property
+    def flags(self) -> Flags:
+        """The flags in ``ExecStart``. Raises `error` if there is one."""
+        if self.error:
+            raise self.error
+        return split_flags(self.unit.text) if self.unit else {}
 
 
 class Installation(NamedTuple):
-    """A running kubelet, and what the files that start it say.
+    """A kubelet, and what the files that start it say.
 
     Attributes:
-        launcher: The result of `find_launcher`.
-        program: The first argument of the process.
-        running: Its flags, or None if k3s hides them.
+        launcher: The program that takes the flags; see `find_launcher`.
+        program: The first argument of the process, or an empty string if kubelet is stopped.
+        running: Its flags, or None if there is no process that shows them.
         command: The flags in the files.
-        unit: The systemd unit of the process, or None if it is not visible.
-        sees_files: Whether every file that the command depends on was read.
-        missing_file: A required environment file that does not exist, or an empty string.
+        service: The service that starts it, which has no unit if that is not visible.
     """
 
     launcher: str
     program: str
     running: Flags | None
     command: CommandLine
-    unit: Unit | None
-    sees_files: bool
-    missing_file: str
+    service: Service
 
 
 def unit_name(cgroup: str) -> str | None:
@@ -73,13 +105,51 @@ def unit_name(cgroup: str) -> str | None:
 
 
 def find_launcher(program: str, running: Flags, unit: Unit | None = None) -> str:
-    """Return the program that takes the flags: ``kubelet``, ``k3s``, ``rke2`` or ``k0s``."""
-    if posixpath.basename(program).startswith("k3s"):
-        return "k3s"
+    """Return ``kubelet``, ``k3s``, ``rke2``, ``k0s`` or one of `SELF_CONFIGURED`."""
+    if match := re.match("k3s|kubelite|microshift", posixpath.basename(program)):
+        return "microk8s" if match[0] == "kubelite" else match[0]
     paths = [*running.get("config-dir", ()), *running.get("kubeconfig", ())]
     if any(path.endswith(_RKE2_PATHS) for path in paths):
         return "rke2"
-    return "k0s" if unit and unit.program_name == "k0s" else "kubelet"
+    has_k0s_path = any("/k0s/" in path for path in (program, *running.get("config", ())))
+    return "k0s" if has_k0s_path or (unit and unit.program_name == "k0s") else "kubelet"
+
+
+def rank(launcher: str, flags: Flags, *, is_enabled: bool, lacks_config: bool) -> tuple[bool, ...]:
+    """Return a key that is highest for the unit that most probably starts a stopped kubelet."""
+    has_arguments = has_flag(flags)
+    is_self_configured = launcher in SELF_CONFIGURED
+    if not (is_enabled or has_arguments or is_self_configured):
+        return ()
+    return not lacks_config, is_enabled, is_self_configured, "kubelet-arg" in flags, has_arguments
+
+
+def may_start(usual: Service, cgroup: str, owner: Service) -> bool:
+    """Return whether a launcher's usual unit can have started a kubelet in `owner`'s cgroup."""
+    if not owner.name or re.search("[0-9a-f]{12}", cgroup):  # a login session or a container
+        return usual.unit is not None and "run" in usual.unit.arguments
+    # Any other service can start kubelet with a script.
+    is_host = owner.unit is None or owner.name in ("kubelet", "containerd", "crio", "docker")
+    return is_host or usual.is_enabled
+
+
+def find_replacing_file(unit: Unit, texts: Mapping[str, str]) -> str:
+    """Return the drop-in that takes kubeadm's ``--config`` out of a unit, or an empty string.
+
+    `texts` has the drop-ins in systemd's order, each after those that it hides by its name.
+    """
+    original, line = locate_flag("", f"--config={KUBEADM_CONFIG}", texts)
+    is_literal = unit.program_name == "kubelet" and not unit.substitutes_command
+    if line is None or not is_literal or "config" in group_flags(unit.arguments)[0]:
+        return ""
+    *_, last = (name for name in texts if name.endswith(posixpath.basename(original)))
+    return last if last != original else find_setting("ExecStart|.*KUBELET_CONFIG_ARGS", texts)
+
+
+def find_setting(pattern: str, texts: Mapping[str, str]) -> str:
+    """Return the last file that has a matching setting, or an empty string."""
+    search = re.compile(rf"(?m)^[ \t]*(?:{pattern})[ \t]*=").search
+    return next((name for name in reversed(list(texts)) if search(texts[name])), "")
 
 
 def k0s_flags(unit: Unit, running: Flags) -> Flags:
@@ -91,17 +161,25 @@ def k0s_flags(unit: Unit, running: Flags) -> Flags:
     return paths | split_flags(own.get("kubelet-extra-args", [""])[-1])
 
 
-def compare(installation: Installation) -> NextStart:
-    """Compare the files of an installation with its process."""
-    running, flags = installation.running, installation.command.flags
+def compare(installation: Installation) -> NextStart | None:
+    """Compare an installation's files with its process. Without one, return only mistakes."""
+    launcher, program, running, command, service = installation
+    # MicroK8s and MicroShift show no flags, and are read as if they were stopped.
+    is_stopped = not program or (running is None and launcher != "k3s")
+    flags, unit, file = command.flags, service.unit, find_setting("ExecStart", service.texts)
     start = NextStart(
-        has_full_command=_has_full_command(installation),
-        missing_file=installation.missing_file,
-        rejected_file=_rejected_file(installation),
+        has_full_command=is_stopped or _has_full_command(installation),
+        missing_file=service.missing_file,
+        rejected_file=file if unit and unit.repeats_command else "",
     )
+    if is_stopped:
+        start = evolve(start, replacing_file=service.replacing_file)
+        return start if start.is_uncertain else None
+    if unit and unit.broken_line_end and not start.has_full_command:
+        start = evolve(start, malformed_file=file)
     if running is None:
         return start
-    literal = {name for name in (*running, *flags) if _is_literal(name, installation.command)}
+    literal = {name for name in (*running, *flags) if _is_literal(name, command)}
     if "kubeconfig" in literal.intersection(running, flags):
         old, new = (each["kubeconfig"][-1].partition(" ")[0] for each in (running, flags))
         if old != new:
@@ -109,7 +187,7 @@ def compare(installation: Installation) -> NextStart:
     # The checkpoint is read from the directory of the process.
     has_full_command = start.has_full_command and _is_same("root-dir", running, flags)
     edits = tuple(_find_edits(installation, running, has_full_command=has_full_command))
-    if installation.launcher != "kubelet":  # A distribution adds flags and paths of its own.
+    if launcher != "kubelet":  # A distribution adds flags and paths of its own.
         literal = literal.intersection(flags).difference(PATH_FLAGS)
     differs = any(running.get(name) != flags.get(name) for name in literal)
     may_need_reload = has_full_command and (differs or bool(edits))
@@ -118,15 +196,10 @@ def compare(installation: Installation) -> NextStart:
     )
 
 
-def _rejected_file(installation: Installation) -> str:
-    unit, texts = installation.unit, installation.command.texts
-    files = [name for name, text in texts.items() if re.search(r"(?m)^[ \t]*ExecStart\b", text)]
-    return files[-1] if files and unit and unit.repeats_command else ""
-
-
 def _has_full_command(installation: Installation) -> bool:
-    launcher, program, running, command, unit, sees_files, _ = installation
-    if unit is None or not sees_files or not _can_expand(unit):
+    launcher, program, running, command, service = installation
+    unit = service.unit
+    if unit is None or not service.sees_files or unit.substitutes_command or not _can_expand(unit):
         return False
     if not all(_is_literal(name, command) for name in READ_FLAGS):
         return False
@@ -138,6 +211,13 @@ def _has_full_command(installation: Installation) -> bool:
     # name+= and name-= extend a value that only the distribution knows.
     is_relative = any(name.endswith(("+", "-")) for name in command.flags)
     return unit.program_name == launcher and not is_relative
+
+
+def runs_without_config(service: Service) -> bool:
+    """Return whether a unit shows the whole command of a cluster's kubelet, without --config."""
+    unit, flags = service.unit, service.flags
+    is_whole = unit is not None and unit.is_direct and unit.can_expand(unit.words)
+    return is_whole and service.sees_files and "kubeconfig" in flags and "config" not in flags
 
 
 def _can_expand(unit: Unit) -> bool:

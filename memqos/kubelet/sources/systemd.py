@@ -17,20 +17,21 @@ from memqos.kubelet.sources.flags import MAX_COMMAND_LENGTH, split_flags, split_
 
 _SETTING: Final = r"([A-Za-z][\w-]*)\s*=(.*)"
 _VARIABLE: Final = r"\$\{?(\w+)"
+_BROKEN_LINE_END: Final = r"(?m)\\[ \t]+(?=\r?$)"
 _ESCAPE: Final = r"""(?x)
     \\ (?:
         (?P<letter>[abfnrstv\\"'])
       | (?P<hex> x(?!00)[0-9a-fA-F]{2} | u(?!0000)[0-9a-fA-F]{4}
                | U(?!0{8})00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4} )
       | (?P<octal>(?!000)[0-3][0-7]{2})
-      | (?P<unknown>.)
+      | (?P<unknown>.?)
     ) | \0
 """
 _ESCAPED_LETTERS: Final = dict(zip("abfnrstv", "\a\b\f\n\r \t\v"))
 _ENVIRONMENT_ENTRY: Final = r"""(?x)
     [ \t]* (?:
         (?P<export>export[ ]+)? (?P<name>\w+) [ \t]* = [ \t]*
-        (?: "(?P<double>(?:[^"\\]|\\[\s\S])*)" | '(?P<single>[^']*)' )?
+        (?: "(?P<double>(?:[^"\\]|\\[\s\S])*)"? | '(?P<single>[^']*)'? )?
         (?P<bare>(?:[^\\\n]|\\[\s\S])*)
       | [#;].*
       | (?P<other>.*)
@@ -51,7 +52,9 @@ class Unit(NamedTuple):
         is_drop_in: Whether the text is a drop-in without its main unit.
         is_direct: Whether ``ExecStart`` passes arguments to kubelet without a shell or a wrapper.
         words: The last ``ExecStart`` before its variables are expanded.
-        repeats_command: Whether an earlier ``ExecStart`` was not cleared.
+        repeats_command: Whether an earlier ``ExecStart`` was not cleared, which systemd rejects.
+        broken_line_end: A backslash and the white space after it, if they end kubelet's command.
+            The other attributes then describe the corrected unit, which a repair needs.
     """
 
     arguments: tuple[str, ...]
@@ -64,6 +67,7 @@ class Unit(NamedTuple):
     is_direct: bool
     words: tuple[str, ...]
     repeats_command: bool
+    broken_line_end: str = ""
 
     def can_expand(self, words: Iterable[str]) -> bool:
         """Return whether the unit sets every variable that the words use."""
@@ -77,6 +81,11 @@ class Unit(NamedTuple):
     def changes_environment(self, command: str) -> bool:
         """Return whether a command in ``ExecStartPre`` may change the variables."""
         return any(name in command for name in ("set-environment", *self.environment_files))
+
+    @property
+    def substitutes_command(self) -> bool:
+        """Whether a shell inserts the output of another command, which can be any flags."""
+        return not self.is_direct and any("$(" in word or "`" in word for word in self.words)
 
     @property
     def program_name(self) -> str:
@@ -101,29 +110,33 @@ class Unit(NamedTuple):
         return "\n".join([self.text, format_environment(variables), *self.other_lines])
 
 
-def parse_unit(text: str, environment: str | None = None) -> Unit | None:
+def parse_unit(text: str, environment: Iterable[str] | None = None) -> Unit | None:
     """Parse a unit followed by its drop-ins, as ``systemctl cat`` prints them.
 
     Args:
         text: The unit.
-        environment: The content of its environment files, or None if they were not read. Variables
+        environment: The text of each environment file, or None if they were not read. Variables
             that an unread file could set are not expanded.
 
     Returns:
         The unit, or None if it sets neither a command nor an environment.
 
     Raises:
-        InputError: A quote is not closed, or the command line is too long.
+        InputError: The command line is too long, or has an open quote. Without `environment`, an
+            open quote in ``Environment`` is an error too, although systemd skips that assignment.
     """
     settings, invalid_lines, other_lines = _service_settings(text)
     if not any(settings.values()):
         return None
     variables = {}
     for assignments in settings["Environment"]:
-        for assignment in _split_escaped(assignments, keeps_unknown=False):
+        quote = "" if environment is None else _open_quote(re.sub(_ESCAPE, "", assignments))
+        entries = list(_split_escaped(assignments + quote, keeps_unknown=False))
+        for assignment in entries[:-1] if quote else entries:
             name, _, value = assignment.partition("=")
             variables[name] = value
-    variables.update(parse_environment(environment or ""))
+    for file in environment or ():
+        variables.update(parse_environment(file))
     for entry in split_words(" ".join(settings["UnsetEnvironment"])):
         name, has_value, value = entry.partition("=")
         if not has_value or variables.get(name) == value:
@@ -150,15 +163,26 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
         is_drop_in,
         is_direct,
         tuple(words),
-        repeats_command=len(settings["ExecStart"]) > 1,
+        repeats_command=len(settings["ExecStart"]) > 1 and "Type=oneshot" not in other_lines,
     )
+
+
+def parse_node_unit(text: str, environment: Sequence[str]) -> Unit | None:
+    """Like `parse_unit`, but also find a `Unit.broken_line_end`."""
+    unit, line_end = parse_unit(text, environment), re.search(_BROKEN_LINE_END, text)
+    if unit is None or line_end is None or unit.words[-1:] != ("\\",):
+        return unit
+    if unit.program_name in ("k3s", "rke2", "k0s"):  # They do not pass the backslash on.
+        return unit
+    corrected = parse_unit(re.sub(_BROKEN_LINE_END, r"\\", text), environment)
+    return corrected and corrected._replace(broken_line_end=line_end[0])
 
 
 def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
     """Parse ``NAME=VALUE`` lines. The last assignment to a name wins.
 
     Args:
-        text: The environment file.
+        text: The environment file. An open quote ends where the file does.
         strict: Reject lines that are not assignments, and accept ``export``. Use this for a
             file that could be a shell script.
 
@@ -170,6 +194,8 @@ def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
         bare = (entry["bare"] or "").strip()
         is_quoted = entry["double"] is not None or entry["single"] is not None
         if strict:
+            if entry.end() in (entry.end("double"), entry.end("single")):
+                raise InputError("a quoted value has no closing quotation mark")
             bare = re.split(r"(?:^|\s)#", bare)[0]
             if entry["other"] or (is_quoted and bare):
                 line = entry.string.count("\n", 0, entry.start()) + 1
@@ -194,6 +220,11 @@ def split_flag_file(text: str) -> dict[str, list[str]]:
     return split_flags(" ".join(parse_environment(text).values() or lines))
 
 
+def _open_quote(text: str) -> str:
+    """Return the quotation mark that the text does not close, or an empty string."""
+    return re.sub(r"""(?s)'[^']*'|"(?:[^"\\]|\\.)*"|\\.|(['"]).*|.""", r"\1", text)
+
+
 def _split_escaped(text: str, *, keeps_unknown: bool) -> Iterator[str]:
     """Split a setting into words, and replace C escapes, also inside quotes.
 
@@ -204,7 +235,7 @@ def _split_escaped(text: str, *, keeps_unknown: bool) -> Iterator[str]:
     for masked in split_words(re.sub(_ESCAPE, "\0", text)):
         start, *pieces = masked.split("\0")
         pairs = list(zip(pieces, escapes))
-        if not keeps_unknown and any(escape["unknown"] for _, escape in pairs):
+        if not keeps_unknown and any(escape["unknown"] is not None for _, escape in pairs):
             return
         yield start + "".join(_unescape(escape) + piece for piece, escape in pairs)
 
@@ -265,8 +296,9 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
         line = raw_line.strip()
         if line.startswith(("#", ";")):
             continue
-        pieces.append(line.removesuffix("\\"))
-        if not line.endswith("\\"):
+        is_continued = raw_line.endswith(("\\", "\\\r"))
+        pieces.append(line[:-1] if is_continued else line)
+        if not is_continued:
             if joined := " ".join(pieces).strip():
                 yield number, joined
             pieces = []
@@ -287,7 +319,8 @@ def _expand(words: Sequence[str], variables: Mapping[str, str], *, is_complete: 
     arguments = []
     for word in words:
         if re.fullmatch(r"\$\w+", word):
-            arguments += split_words(look_up(word[1:]))
+            text = look_up(word[1:])
+            arguments += split_words(text + _open_quote(text))
         else:
             arguments.append(re.sub(r"\$\{(\w+)\}", lambda use: look_up(use[1], use[0]), word))
     return arguments

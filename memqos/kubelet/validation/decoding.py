@@ -100,6 +100,8 @@ def _describe(fault: FlagFault) -> tuple[str, str]:
         return f"it cannot parse the value of {flag}", f"Write your value in the form {form}."
     if fault.problem is FlagProblem.JOINED:
         return f"the value of {flag} contains other flags", f"Separate the flags. {_BRACES}"
+    if fault.problem is FlagProblem.BACKSLASH:
+        return "white space after a backslash ends its command", "Remove that white space."
     if not fault.flag:
         return (
             "an argument is empty, or is neither a flag nor a value",

@@ -1,4 +1,4 @@
-"""Report how the flags in a running kubelet's files differ from those of its process."""
+"""Report mistakes in the files that start kubelet, and how they differ from its process."""
 
 from __future__ import annotations
 
@@ -29,6 +29,26 @@ _SECOND_COMMAND = Finding(
         "'systemctl daemon-reload' before the restart."
     ),
 )
+_MISSING_FILE = Finding(
+    rule=FLAG_EDITED,
+    message="kubelet's unit requires this environment file, which does not exist, so a restart "
+    "will probably fail.",
+    summary="an environment file of kubelet's unit is missing",
+    advice=fix("Restore the file before you restart kubelet."),
+)
+_MALFORMED_FILE = Finding(
+    rule=FLAG_EDITED,
+    message="This file has a syntax error, so a restart of kubelet will probably fail.",
+    summary="a file that kubelet's next start needs has a syntax error",
+    advice=fix("Correct its quotation marks, indentation or line ends, and run memqos again."),
+)
+_LOST_CONFIG = Finding(
+    rule=FLAG_EDITED,
+    message="This drop-in replaces the settings that pass --config, so kubelet will not read its "
+    "configuration file.",
+    summary="kubelet's unit has lost its --config flag",
+    advice=fix("Restore --config, and run 'systemctl daemon-reload' before you start kubelet."),
+)
 
 
 def new_value(edit: EditedFlag) -> object:
@@ -48,26 +68,22 @@ def without_checked(start: NextStart, fields: Mapping[str, Any]) -> NextStart:
 
 def report_next_start(start: NextStart, checks: Report) -> Report:
     """Say what stands between the result of the startup `checks` and the next start."""
-    if start.has_full_command and start.rejected_file:
-        return Report(findings=[evolve(_SECOND_COMMAND, location=Location(start.rejected_file))])
+    fails = any(finding.prevents_startup for finding in checks.findings)
+    mistakes = (
+        (_SECOND_COMMAND, start.rejected_file),
+        (_MISSING_FILE, start.missing_file),
+        (_MALFORMED_FILE, start.malformed_file),
+        (_LOST_CONFIG, "" if fails else start.replacing_file),  # See `question_deletion`.
+    )
+    findings = [evolve(finding, location=Location(file)) for finding, file in mistakes if file]
+    if start.has_full_command and findings:
+        return Report(findings=findings)
     if start.has_full_command:
         is_advised = any(RELOAD_SYSTEMD in item.advice.explanation for item in checks.findings)
         return Report(notes=[Note(_RELOAD)] if start.may_need_reload and not is_advised else [])
-    findings = list(map(_edit_warning, start.edits))
-    if start.missing_file:
-        findings.append(
-            Finding(
-                rule=FLAG_EDITED,
-                message="kubelet's unit requires this environment file, which does not exist, so "
-                "a restart will probably fail.",
-                summary="an environment file of kubelet's unit is missing",
-                advice=fix("Restore the file before you restart kubelet."),
-                location=Location(start.missing_file),
-            )
-        )
-    problem = "memqos could not read or parse this file, which can set kubelet's flags"
+    problem = "memqos could not read this file, which can set kubelet's flags"
     return Report(
-        findings=findings,
+        findings=[*map(_edit_warning, start.edits), *findings],
         skipped=[SkippedCheck("next-start-flags", MissingInput.KUBELET_COMMAND)],
         notes=[Note.for_file(start.unread_file, problem)] if start.unread_file else [],
     )
@@ -117,13 +133,19 @@ def question_deletion(advice: Advice, config: KubeletConfig | None) -> Advice:
     """Make advice conditional if a flag seems deleted, as it does if its source is not visible."""
     edits = _checked_edits(config)
     flags = [f"--{edit.flag}" for edit in edits if edit.is_deleted and edit.flag in READ_FLAGS]
-    if not flags:
+    if flags:
+        condition = (
+            f"First restore {join_words(flags)} to match the running kubelet, or check "
+            "'systemctl cat' for kubelet's unit and 'systemctl show-environment' for a source "
+            "that memqos cannot see. The other steps apply only if the deletion was intended."
+        )
+    elif config and config.source.next_start and config.source.next_start.replacing_file:
+        condition = (
+            "First restore --config, which a drop-in removes from kubelet's unit, and run memqos "
+            "again. The other steps apply only if this error remains."
+        )
+    else:
         return advice
-    condition = (
-        f"First restore {join_words(flags)} to match the running kubelet, or check "
-        "'systemctl cat' for kubelet's unit and 'systemctl show-environment' for a source that "
-        "memqos cannot see. The other steps apply only if the deletion was intended."
-    )
     return evolve(advice, explanation=f"{condition} {advice.explanation}", condition=condition)
 
 

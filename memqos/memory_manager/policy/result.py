@@ -89,7 +89,7 @@ class ValidationResult:
         excess: An error message if the reservations exceed the node's capacity.
         other_failures: The errors outside the Memory Manager. They do not affect `verdict`.
         skipped: The checks that lacked an input.
-        unchecked: The rejected settings that a file which memqos has not seen may correct.
+        unchecked: The refusals that depend on a file or a version that memqos has not seen.
         assumption: Why the result follows KEP-6232, or None for a released kubelet.
         log_line: The line that reports the cause, if the result comes from a kubelet log.
     """

@@ -13,7 +13,7 @@ from attrs import evolve
 
 from memqos.advice import MissingInput, SkippedCheck, fix
 from memqos.errors import InputError
-from memqos.findings import Finding, Report
+from memqos.findings import Finding, Note, Report
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.validation.cpu_manager import (
@@ -28,7 +28,13 @@ from memqos.kubelet.validation.node import (
     requires_cgroup_v2,
     systemd_driver_errors,
 )
-from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, decide, describe_changes, reject
+from memqos.kubelet.validation.rejections import (
+    CPU_CHECKPOINT,
+    decide,
+    describe_changes,
+    reject,
+    uncertain_refusal,
+)
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
 from memqos.memory_manager.checkpoint.cpu import CPUState, is_first_format, parse_cpu_state
 from memqos.rules.kubelet import CGROUP_V1_REFUSED, NUMA_NODE_LIMIT, SWAP_REFUSED
@@ -71,7 +77,8 @@ def check_cgroup_version(
     minor_version: int,
     *,
     version_assumed: bool,
-) -> Finding | SkippedCheck | None:
+    is_running: bool = False,
+) -> Finding | Note | SkippedCheck | None:
     """Check the settings that require cgroup v2. `cgroup_version` is None if it is unknown."""
     check = CGROUP_V1_REFUSED.code
     settings = config or with_source(KubeletConfig(), is_partial=True)
@@ -84,9 +91,7 @@ def check_cgroup_version(
         return error
     if settings.fail_cgroup_v1 is None and settings.source.is_partial:
         return SkippedCheck(check, _needed_config(config))
-    if settings.fail_cgroup_v1 is None and version_assumed:
-        return SkippedCheck(check, MissingInput.KUBELET_VERSION)
-    return reject(
+    refusal = reject(
         CGROUP_V1_REFUSED,
         "the node uses cgroup v1, but failCgroupV1 is true",
         {"failCgroupV1": False},
@@ -97,6 +102,11 @@ def check_cgroup_version(
             ),
         ),
     )
+    if settings.fail_cgroup_v1 or not version_assumed:
+        return refusal
+    if is_running:  # It has accepted the cgroup version.
+        return SkippedCheck(check, MissingInput.KUBELET_VERSION)
+    return uncertain_refusal([refusal], first_kubelet(Feature.FAIL_CGROUP_V1) - 1)
 
 
 def check_reserved_cgroups(config: KubeletConfig | None) -> Finding | SkippedCheck | None:
@@ -129,7 +139,7 @@ def check_cpu_state(
     minor_version: int,
     pod_level_gate: bool,
     version_assumed: bool = False,
-) -> Finding | SkippedCheck | None:
+) -> Finding | Note | SkippedCheck | None:
     """Check that ``cpu_manager_state`` is intact and matches the policy and the online CPUs."""
     # Text before the JSON comes from the tool that copied the file.
     if checkpoint is None or (b"\n{" in checkpoint and checkpoint.lstrip()[:1] != b"{"):
@@ -150,8 +160,8 @@ def check_cpu_state(
         skipped = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.RUNTIME_CONTAINERS)
         return skipped if state.has_container_ids else outcome
     if is_first_format(checkpoint):
-        skipped = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.KUBELET_VERSION)
-        return skipped if version_assumed else _stale(FIRST_FORMAT)
+        refusal, earlier = _stale(FIRST_FORMAT), first_kubelet(Feature.NO_CPU_CHECKPOINT_V1) - 1
+        return uncertain_refusal([refusal], earlier) if version_assumed else refusal
     return _stale("is corrupted (its checksum does not match its contents)")
 
 

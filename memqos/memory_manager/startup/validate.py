@@ -121,6 +121,7 @@ class Coverage:
         missing_inputs: The inputs that were assumed because the snapshot or copied directory
             lacks them. If there are any, `advise` never recommends removing the checkpoint.
         may_run_guaranteed_pods: False only if it is known that no Guaranteed pod is running.
+        is_running: Whether kubelet is known to be running.
         is_rebaselined: Whether the checkpoint is re-baselined before each start of kubelet.
         assumed_version: The minor version whose rules apply if the version is unknown. If None,
             `assume_version` chooses it.
@@ -136,6 +137,7 @@ class Coverage:
     own_config: KubeletConfig | None = None
     missing_inputs: tuple[MissingInput, ...] = ()
     may_run_guaranteed_pods: bool = True
+    is_running: bool = False
     is_rebaselined: bool = False
     assumed_version: int | None = None
     installed_version: int | None = None
@@ -389,10 +391,12 @@ def evaluate(
             inputs.cgroup_version,
             inputs.minor_version,
             version_assumed=inputs.version_assumed,
+            is_running=inputs.coverage.is_running,
         ),
         check_reserved_cgroups(inputs.config),
     )
     other_skipped = [check for check in other_checks if isinstance(check, SkippedCheck)]
+    uncertainties = [check for check in other_checks if isinstance(check, Note)]
     reported = settings.config_rejection.findings if settings.config_rejection else ()
     failures = tuple(check for check in other_checks if isinstance(check, Finding))
     if any(error.rule is FLAG_INVALID for error in unrelated):
@@ -401,7 +405,7 @@ def evaluate(
         result,
         other_failures=tuple(failure for failure in failures if failure not in reported),
         skipped=(*_skipped_checks(inputs, result), *other_skipped, *undecided.skipped),
-        unchecked=undecided.unchecked,
+        unchecked=(*undecided.unchecked, *uncertainties),
         assumption=assumption,
     )
     if not inputs.coverage.machine_known:
@@ -477,9 +481,7 @@ def _warnings(inputs: ValidationInput) -> Iterator[str]:
     if isinstance(loaded, LoadedCheckpoint) and loaded.dropped_pod_entries:
         yield "kubelet drops the podEntries of the checkpoint because it loads the file as v1"
     is_rejected = kubelet_has(inputs.minor_version, Feature.NO_CPU_CHECKPOINT_V1)
-    if (inputs.version_assumed or not is_rejected) and is_first_format(
-        inputs.cpu_checkpoint or b""
-    ):
+    if not is_rejected and is_first_format(inputs.cpu_checkpoint or b""):
         yield (
             f"{CPU_CHECKPOINT} {FIRST_FORMAT}. Check the node with that version before you upgrade"
         )

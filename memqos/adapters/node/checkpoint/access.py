@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.kubelet.flags import (
     DISTRIBUTION_UNITS,
+    find_process_service,
     find_root_dir,
     read_recorded_root_dir,
 )
@@ -25,7 +26,7 @@ def find_unit(host: Host) -> str | None:
     cgroup = processes[0].cgroup if processes else ""
     match = re.search(r"/([\w@.-]+)\.service", cgroup)
     if match:
-        return match[1]
+        return find_process_service(host, processes[0])[1].name or match[1]
     for unit in DISTRIBUTION_UNITS:
         if host.is_link(f"etc/systemd/system/multi-user.target.wants/{unit}.service"):
             return unit

@@ -29,7 +29,7 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.flags import find_root_dir, read_recorded_root_dir
 from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.node.kubelet.processes import find_kubelet
-from memqos.adapters.node.kubelet.state import is_rebaselined
+from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
 from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
@@ -433,6 +433,7 @@ def _add_node_state(
             is_node=True,
             own_config=config and kubelet.own_config,
             may_run_guaranteed_pods=has_pods,
+            is_running=bool(read_kubelet_state(host).is_running),
             is_rebaselined=is_rebaselined(host),
             installed_version=installed[0] if installed else None,
         ),

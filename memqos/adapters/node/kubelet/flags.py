@@ -6,7 +6,6 @@ import errno
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple
 
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.kubelet.processes import find_kubelet
@@ -26,12 +25,24 @@ from memqos.kubelet.sources.flags import (
     list_to_edit,
     split_flags,
 )
-from memqos.kubelet.sources.next_start import Installation, find_launcher, k0s_flags, unit_name
+from memqos.kubelet.sources.next_start import (
+    KUBEADM_CONFIG,
+    SELF_CONFIGURED,
+    Installation,
+    Service,
+    find_launcher,
+    find_replacing_file,
+    find_setting,
+    k0s_flags,
+    may_start,
+    rank,
+    unit_name,
+)
 from memqos.kubelet.sources.systemd import (
     Unit,
     format_environment,
     parse_environment,
-    parse_unit,
+    parse_node_unit,
     pre_start_commands,
     split_flag_file,
 )
@@ -47,9 +58,18 @@ UNIT_DIRECTORIES = (
     "etc/systemd/system",
 )
 RANCHER_UNITS = ("k3s", "k3s-agent", "rke2-server", "rke2-agent")
-K0S_UNITS = ("k0sworker", "k0scontroller")
 #: Units of distributions that embed or supervise kubelet.
-DISTRIBUTION_UNITS = (*RANCHER_UNITS, *K0S_UNITS, "microshift", "snap.microk8s.daemon-kubelite")
+DISTRIBUTION_UNITS = (
+    *RANCHER_UNITS,
+    "k0sworker",
+    "k0scontroller",
+    "microshift",
+    "snap.microk8s.daemon-kubelite",
+)
+#: The name of each unit contains its launcher. Between equal units, the first launcher wins.
+_LAUNCHERS = ("kubelet", "rke2", "k3s", "k0s", *SELF_CONFIGURED)
+#: The shipped units see these directories, but not all of their files.
+_SANDBOXED = ("home", "home/kubernetes", "root")
 #: Files with kubelet's flags, in order of increasing precedence.
 _KUBEADM_FLAG_FILES = (
     "var/lib/kubelet/kubeadm-flags.env",
@@ -62,18 +82,6 @@ MICROK8S_FLAG_FILE = "var/snap/microk8s/current/args/kubelet"
 _CONFIG_FLAGS = frozenset({"config", "config-dir", "kubelet-arg", *FLAGS})
 #: RKE2 implements these removed flags itself. Source: ``ExtractFromArgs`` in its pkg/logging.
 _RKE2_LOG_FLAGS = ("alsologtostderr", "log-dir", "logtostderr")
-
-
-class _UnitFiles(NamedTuple):
-    """A unit, and the text of each of its files by path, in systemd's order.
-
-    The other attributes are those of `Installation`.
-    """
-
-    unit: Unit | None
-    texts: dict[str, str]
-    sees_files: bool = False
-    missing_file: str = ""
 
 
 def read_process(host: Host) -> tuple[Process | None, Flags]:
@@ -95,44 +103,83 @@ def read_process(host: Host) -> tuple[Process | None, Flags]:
     return processes[0], flag_sets[0]
 
 
-def read_installation(host: Host, process: Process, flags: Flags) -> Installation:
-    """Read the files that start a kubelet, given the result of `read_process`.
+def read_installation(host: Host, process: Process | None, flags: Flags) -> Installation:
+    """Read the files that start kubelet, given the result of `read_process`.
 
     Raises:
         HostIOError: A file that sets the flags cannot be read.
         InputError: Such a file is malformed.
     """
-    name, program = unit_name(process.cgroup), process.argv[0]
-    files = _read_unit_files(host, name) if name else _UnitFiles(None, {})
-    launcher = find_launcher(program, flags, files.unit)
-    if files.unit and launcher not in f"{name} {files.unit.text}":
-        files = _UnitFiles(None, {})  # kubeletCgroups can name the cgroup of another service.
-    unit, sees_files = files.unit, files.sees_files
-    texts = _by_display_name(host, files.texts)
-    running: Flags | None = flags
+    launcher, service = find_process_service(host, process) if process else find_service(host)
+    program = process.argv[0] if process else ""
+    unit, texts, unit_flags = service.unit, service.texts, service.flags
+    running = flags or None
     if launcher in ("k3s", "rke2"):
-        file = rancher_config(launcher, [unit])
+        file = rancher_config(launcher, unit)
         if host.exists(f"{file}.d"):
             host.list(f"{file}.d")  # An unreadable directory must not look empty.
-        sees_files &= host.exists(posixpath.dirname(file))
+        if not host.exists(posixpath.dirname(file)):
+            service = service._replace(sees_files=False)
         in_file = read_rancher_file_arguments(host, file)
-        next_flags = rancher_flags(launcher, [*in_file, *unit_arguments(unit)])
-        command = CommandLine(next_flags, read_flag_files(host, (), file) | texts)
-        if launcher == "k3s":  # It does not show the arguments that it took from its file.
-            running = rancher_flags(launcher, in_file + flags["kubelet-arg"]) if flags else None
+        next_flags = rancher_flags(launcher, in_file + unit_flags.get("kubelet-arg", []))
+        command = CommandLine(next_flags, {**read_rancher_texts(host, file), **texts})
+        if launcher == "k3s" and flags:  # It does not show the arguments from its file.
+            running = rancher_flags(launcher, in_file + flags["kubelet-arg"])
     elif unit is None:  # A container may see only the environment files.
-        is_kubeadm = name == "kubelet" and flags.get("config") == [
-            f"{DEFAULT_ROOT_DIR}/config.yaml"
-        ]
-        command = read_command_line(host, read_kubeadm_flags(host) if is_kubeadm else {})
+        is_kubeadm = service.name == "kubelet" and flags.get("config") == [KUBEADM_CONFIG]
+        command = read_kubeadm_command(host) if is_kubeadm else CommandLine({}, {})
     elif launcher == "k0s":
         command = CommandLine(k0s_flags(unit, flags), texts)
     else:
-        command = CommandLine(split_flags(unit.text), texts, unit)
-        if not has_flag(command.flags) and program not in unit.arguments:
+        command = CommandLine(unit_flags, texts, unit)
+        if process and not has_flag(unit_flags) and program not in unit.arguments:
             # A script takes them from the environment.
             command = command._replace(flags=_kubeadm_flags(unit.variables))
-    return Installation(launcher, program, running, command, unit, sees_files, files.missing_file)
+    return Installation(launcher, program, running, command, service)
+
+
+def find_process_service(host: Host, process: Process) -> tuple[str, Service]:
+    """Return the launcher and the service of a process. kubeletCgroups can name another unit."""
+    name = unit_name(process.cgroup) or ""
+    owner = read_service(host, name, is_running=True)
+    launcher = find_launcher(process.argv[0], _split_argv(process.argv), owner.unit)
+    if (owner.unit or owner.error) and launcher in f"{name} {owner.unit and owner.unit.text}":
+        return launcher, owner
+    _, usual = find_service(host, launcher, is_running=True)
+    if (usual.unit or usual.error) and may_start(usual, process.cgroup, owner):
+        return launcher, usual
+    return launcher, Service(name, {})
+
+
+def find_service(host: Host, only: str = "", *, is_running: bool = False) -> tuple[str, Service]:
+    """Return the launcher and the service that `rank` prefers, among all or `only` one's units."""
+    candidates = [
+        (launcher, read_service(host, name, is_running=is_running))
+        for launcher in ([only] if only else _LAUNCHERS)
+        for name in ("kubelet", *DISTRIBUTION_UNITS)
+        if launcher in name
+    ]
+    installed = [item for item in candidates if item[1].unit or item[1].error]
+    if installed and not only:  # A copy can have the files of these two without their units.
+        installed.insert(0, candidates[0])
+        if host.has_file(MICROK8S_FLAG_FILE):
+            installed += [item for item in candidates if item[0] == "microk8s"]
+    return max(installed, key=lambda item: _rank(host, *item), default=candidates[0])
+
+
+def _rank(host: Host, launcher: str, service: Service) -> tuple[bool, ...]:
+    flags: Flags = {}
+    with suppress(MemqosError):  # A mistake counts only in the unit that wins.
+        flags = _read_start_flags(host, launcher, service)
+    file = flags.get("config", [""])[-1].lstrip("/") if launcher == "kubelet" else ""
+    lacks_config = bool(file) and not host.exists(file) and not _may_be_hidden(file)
+    return rank(launcher, flags, is_enabled=service.is_enabled, lacks_config=lacks_config)
+
+
+def _is_enabled(host: Host, name: str) -> bool:
+    is_masked = host.link_target(f"{UNIT_DIRECTORIES[-1]}/{name}.service") == "/dev/null"
+    links = (f"{path}/multi-user.target.wants/{name}.service" for path in UNIT_DIRECTORIES)
+    return not is_masked and any(map(host.link_target, links))
 
 
 def rancher_flags(distribution: str, arguments: Iterable[str]) -> Flags:
@@ -142,46 +189,10 @@ def rancher_flags(distribution: str, arguments: Iterable[str]) -> Flags:
     return {name: flags[name] for name in flags if name not in own}
 
 
-def unit_arguments(unit: Unit | None) -> list[str]:
-    """Return the values of ``--kubelet-arg`` in a unit."""
-    return split_flags(unit.text).get("kubelet-arg", []) if unit else []
-
-
-def read_unit_flags(host: Host, name: str) -> Flags:
-    """Return the flags in a systemd service, after applying drop-ins and environment files.
-
-    Raises:
-        InputError: The unit cannot be parsed.
-        HostIOError: Permission to read a part of kubelet's unit is denied.
-    """
-    unit = _read_unit(host, name)
-    return split_flags(unit.text) if unit else {}
-
-
-def has_whole_unit(host: Host) -> bool:
-    """Return whether ``kubelet.service`` shows the whole command of a kubelet in a cluster."""
-    unit, _, sees_files, _ = _read_unit_files(host, "kubelet")
-    if unit is None or not (sees_files and unit.is_direct and unit.can_expand(unit.words)):
-        return False
-    return "kubeconfig" in split_flags(unit.text)
-
-
-def read_command_line(host: Host, flags: Flags) -> CommandLine:
-    """Add the files that kubelet's flags were read from: those of its unit, or else kubeadm's."""
-    unit, texts, *_ = _read_unit_files(host, "kubelet")
-    if unit is None or not has_flag(split_flags(unit.text)):
-        unit, texts = None, {path: host.find_text(path) for path in _KUBEADM_FLAG_FILES}
-    return CommandLine(flags, _by_display_name(host, texts), unit)
-
-
-def read_flag_files(host: Host, units: Iterable[str], config_file: str = "") -> dict[str, str]:
-    """Return the `CommandLine.texts` of the named units, and of a k3s or RKE2 configuration."""
-    paths = _rancher_paths(host, config_file) if config_file else []
-    texts = {path: host.find_text(path) for path in paths}
-    for name in units:
-        with suppress(MemqosError):  # The texts only locate a flag.
-            texts |= _read_unit_files(host, name).texts
-    return _by_display_name(host, texts)
+def read_rancher_texts(host: Host, config_file: str) -> dict[str, str]:
+    """Return the `CommandLine.texts` of a k3s or RKE2 configuration."""
+    paths = _rancher_paths(host, config_file)
+    return _by_display_name(host, {path: host.find_text(path) for path in paths})
 
 
 def _by_display_name(host: Host, texts: Mapping[str, str]) -> dict[str, str]:
@@ -189,27 +200,21 @@ def _by_display_name(host: Host, texts: Mapping[str, str]) -> dict[str, str]:
 
 
 def read_unit_programs(host: Host, names: Iterable[str]) -> Iterator[str]:
-    """Yield the program in ``ExecStart`` of each installed unit; see `read_unit_flags`."""
-    return (unit.arguments[0] for _, unit in _read_units(host, names) if unit.arguments)
+    """Yield the program in ``ExecStart`` of each installed unit that can be read."""
+    units = (read_service(host, name).unit for name in names)
+    return (unit.arguments[0] for unit in units if unit and unit.arguments)
 
 
-def _read_units(host: Host, names: Iterable[str]) -> Iterator[tuple[str, Unit]]:
-    """Yield the name and contents of each installed unit."""
-    directories = list(filter(host.exists, UNIT_DIRECTORIES))
-    for name in names:
-        if unit := _read_unit(host, name, directories):
-            yield name, unit
+def read_service(host: Host, name: str, *, is_running: bool = False) -> Service:
+    """Read a systemd service with its drop-ins and environment files."""
+    try:
+        service = _read_service(host, name, is_running=is_running)
+    except MemqosError as error:
+        service = Service(name, {}, error=error)
+    return service._replace(is_enabled=_is_enabled(host, name))
 
 
-def _read_unit(
-    host: Host, name: str, directories: Sequence[str] = UNIT_DIRECTORIES
-) -> Unit | None:
-    return _read_unit_files(host, name, directories).unit
-
-
-def _read_unit_files(
-    host: Host, name: str, directories: Sequence[str] = UNIT_DIRECTORIES
-) -> _UnitFiles:
+def _read_service(host: Host, name: str, *, is_running: bool) -> Service:
     unreadable = []
 
     def read(path: str) -> str:
@@ -223,79 +228,86 @@ def _read_unit_files(
                 unreadable.append(path)
             return ""
 
-    texts: dict[str, str] = {}
-    drop_ins: dict[str, str] = {}
-    for directory in directories:
-        path = f"{directory}/{name}.service"
-        if main_file := read(path):
-            texts = {path: main_file}
-        if host.exists(f"{path}.d"):
-            for file in host.list(f"{path}.d"):
-                if file.endswith(".conf"):
-                    drop_ins[file] = f"{path}.d/{file}"
-    texts |= {drop_ins[file]: read(drop_ins[file]) for file in sorted(drop_ins)}
+    paths = [f"{directory}/{name}.service" for directory in filter(host.exists, UNIT_DIRECTORIES)]
+    drop_ins = _list_drop_ins(host, paths)
+    in_effect = {posixpath.basename(path): path for path in drop_ins}.values()
+    texts = {path: read(path) for path in [*list(filter(read, paths))[-1:], *in_effect]}
     # A section does not continue into the next file.
     text = "\n\n[Unit]\n".join(texts.values()).replace("%N", name)
     try:
-        unit = parse_unit(text, "")
+        unit = parse_node_unit(text, ())
         files = [file.lstrip("/") for file in (unit.environment_files if unit else ())]
         texts |= {file: read(file) for file in files}
-        unit = parse_unit(text, "\n".join(texts[file] for file in files))
+        unit = parse_node_unit(text, [texts[file] for file in files])
     except InputError as error:
-        raise error.locate(source=display_unit(host, name)) from None
-    commands = pre_start_commands([text])
-    if unit is None or unreadable or any(map(unit.changes_environment, commands)):
-        return _UnitFiles(unit, texts)
+        source = host.display(find_setting("ExecStart", texts) or next(iter(texts)))
+        raise error.locate(source=source) from None
+    service = Service(name, _by_display_name(host, texts), unit)
+    if unit is None:
+        return service
     # A variable can seem unset because memqos does not see the file that sets it.
-    unseen = [file for file in files if not _is_visible(host, file)]
-    for file in (path.lstrip("/") for path in unit.required_files):
-        if not host.exists(file):
-            is_missing = file not in unseen and not commands  # A command could create it.
-            return _UnitFiles(unit, texts, missing_file=host.display(file) if is_missing else "")
-    if unseen:
-        return _UnitFiles(unit, texts, sees_files="$" not in "".join(unit.words))
-    return _UnitFiles(unit.with_empty_variables() if files else unit, texts, sees_files=True)
+    absent = [file for file in files if not host.exists(file) and file not in unreadable]
+    required = [file for file in absent if f"/{file}" in unit.required_files]
+    for file in required:
+        if _is_missing(host, file, is_running=is_running, is_required=True):
+            return service._replace(missing_file=host.display(file))
+    if required or unreadable or any(map(unit.changes_environment, pre_start_commands([text]))):
+        return service
+    if not all(_is_missing(host, file, is_running=is_running) for file in absent):
+        if "$" in "".join(unit.words):
+            return service
+    elif files:
+        unit = unit.with_empty_variables()
+    all_texts = _by_display_name(host, {path: host.find_text(path) for path in drop_ins})
+    replacing_file = (
+        find_replacing_file(unit, all_texts) if host.exists(KUBEADM_CONFIG[1:]) else ""
+    )
+    return service._replace(unit=unit, sees_files=True, replacing_file=replacing_file)
 
 
-def _is_visible(host: Host, file: str) -> bool:
-    """Return whether memqos would find an environment file if the node had it."""
-    return set(file).isdisjoint("*?[%") and host.exists(posixpath.dirname(file))
+def _list_drop_ins(host: Host, units: Iterable[str]) -> list[str]:
+    """Return the drop-ins of a unit's files in order. Each hides earlier ones with its name."""
+    directories = filter(host.exists, (f"{unit}.d" for unit in units))
+    paths = (f"{directory}/{name}" for directory in directories for name in host.list(directory))
+    return sorted((path for path in paths if path.endswith(".conf")), key=posixpath.basename)
 
 
-def read_unit_settings(host: Host, names: Iterable[str]) -> Iterator[NamedSetting]:
-    """Yield the kubelet settings that the units name anywhere; see `read_unit_flags`."""
-    for name in names:
-        unit, texts, *_ = _read_unit_files(host, name)
-        yield from _named_settings(host, texts, unit.active_text if unit else None)
+def _may_be_hidden(file: str) -> bool:
+    """Return whether a path is a pattern, or is one that the shipped units cannot see."""
+    return not set(file).isdisjoint("*?[%") or file.startswith(("home/", "root/"))
+
+
+def _is_missing(host: Host, file: str, *, is_running: bool, is_required: bool = False) -> bool:
+    """Return whether systemd will also fail to find an environment file that memqos did not."""
+    directory = posixpath.dirname(file)
+    if file.startswith(("run/", "var/run/")) and not is_running:
+        return False  # At boot, it may not have been generated yet.
+    if host.exists(directory):
+        return set(file).isdisjoint("*?[%") and directory not in _SANDBOXED
+    is_expected = is_required or (is_running and file.startswith(("etc/", "run/")))
+    return is_expected and host.exists("etc/passwd") and not _may_be_hidden(file)
+
+
+def unit_settings(service: Service) -> Iterator[NamedSetting]:
+    """Yield the kubelet settings that a service names anywhere."""
+    return _named_settings(service.texts, service.unit.active_text if service.unit else None)
 
 
 def read_kubeadm_settings(host: Host) -> Iterator[NamedSetting]:
     """Yield the kubelet settings that the environment files of kubeadm's unit name anywhere."""
-    texts = {path: host.find_text(path) for path in _KUBEADM_FLAG_FILES}
-    variables = parse_environment("\n".join(texts.values()))
-    return _named_settings(host, texts, format_environment(variables))
+    texts, variables = _read_kubeadm_environment(host)
+    return _named_settings(texts, format_environment(variables))
 
 
-def _named_settings(
-    host: Host, texts: Mapping[str, str], active: str | None
-) -> Iterator[NamedSetting]:
-    for path, text in reversed(list(texts.items())):  # a later file overrides an earlier one
+def _named_settings(texts: Mapping[str, str], active: str | None) -> Iterator[NamedSetting]:
+    for name, text in reversed(list(texts.items())):  # a later file overrides an earlier one
         for place in settings_in_text(text, active):
-            yield place._replace(source=host.display(path))
+            yield place._replace(source=name)
 
 
-def find_rancher_config(host: Host, distribution: str) -> str:
-    """Return the path of the k3s or RKE2 configuration file.
-
-    A path that is set in the systemd unit takes precedence over the default path.
-    """
-    names = [name for name in RANCHER_UNITS if name.startswith(distribution)]
-    return rancher_config(distribution, (unit for _, unit in _read_units(host, names)))
-
-
-def rancher_config(distribution: str, units: Iterable[Unit | None]) -> str:
-    """Like `find_rancher_config`, for units that were already read."""
-    for unit in filter(None, units):
+def rancher_config(distribution: str, unit: Unit | None) -> str:
+    """Return the path of the k3s or RKE2 configuration file, which a unit can choose."""
+    if unit:
         flags = split_flags(unit.text)
         if paths := flags.get("config") or flags.get("c"):
             return paths[-1].lstrip("/")
@@ -304,26 +316,13 @@ def rancher_config(distribution: str, units: Iterable[Unit | None]) -> str:
     return DISTRIBUTIONS[distribution].flags_file
 
 
-def read_rancher_unit_arguments(host: Host) -> tuple[str, str, list[str]]:
-    """Find ``--kubelet-arg`` in a unit. Return "k3s" or "rke2", the unit's path and the values."""
-    for name, unit in _read_units(host, RANCHER_UNITS):
-        if arguments := unit_arguments(unit):
-            return name.partition("-")[0], display_unit(host, name), arguments
-    return "", "", []
+def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
+    """Return ``kubelet-arg`` from a k3s or RKE2 configuration file and its drop-ins.
 
-
-def add_rancher_file_arguments(host: Host, distribution: str, given: Iterable[str]) -> list[str]:
-    """Return all of ``kubelet-arg``, given the values on the command line of k3s or RKE2.
-
-    These are appended to the list in the file, although the documentation says they replace it.
+    The command line appends to this list, although the documentation says that it replaces it.
 
     Source: ``Parse`` in pkg/configfilearg/parser.go of k3s.
     """
-    return [*read_rancher_file_arguments(host, find_rancher_config(host, distribution)), *given]
-
-
-def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
-    """Return ``kubelet-arg`` from a k3s or RKE2 configuration file and its drop-ins."""
     lists = _read_rancher_lists(host, config_file).values()
     return [argument for arguments in lists for argument in arguments]
 
@@ -341,10 +340,11 @@ def _read_rancher_lists(host: Host, config_file: str) -> dict[str, list[str]]:
     lists: dict[str, list[str]] = {}
     for source, document in _read_rancher_documents(host, config_file):
         data = document.data if isinstance(document.data, dict) else {}
-        if "kubelet-arg" in data:
-            lists = {source: _as_strings(data["kubelet-arg"])}
-        if added := _as_strings(data.get("kubelet-arg+")):
-            lists.setdefault(source, []).extend(added)
+        for key, value in document.entries or data.items():
+            if key == "kubelet-arg":
+                lists = {source: _as_strings(value)}
+            elif key == "kubelet-arg+" and value:
+                lists.setdefault(source, []).extend(_as_strings(value))
     return lists
 
 
@@ -370,20 +370,19 @@ def _rancher_paths(host: Host, config_file: str) -> list[str]:
 def _read_rancher_documents(host: Host, config_file: str) -> Iterator[tuple[str, Document]]:
     for path in _rancher_paths(host, config_file):
         source = host.display(path)
-        yield from ((source, document) for document in parse_documents(host.read(path), source))
+        for document in parse_documents(host.read(path), source, allow_repeated_keys=True):
+            yield source, document
 
 
-def read_k0s_flags(host: Host) -> Flags:
-    """Return the flags in the k0s unit, including those in ``--kubelet-extra-args``."""
-    for _, unit in _read_units(host, K0S_UNITS):
-        if flags := split_flags(unit.text):
-            return flags
-    return {}
-
-
-def read_kubeadm_flags(host: Host) -> Flags:
+def read_kubeadm_command(host: Host) -> CommandLine:
     """Return the flags in the environment files that kubeadm's unit passes to kubelet."""
-    return _kubeadm_flags(parse_environment("\n".join(map(host.find_text, _KUBEADM_FLAG_FILES))))
+    texts, variables = _read_kubeadm_environment(host)
+    return CommandLine(_kubeadm_flags(variables), texts)
+
+
+def _read_kubeadm_environment(host: Host) -> tuple[dict[str, str], dict[str, str]]:
+    texts = _by_display_name(host, {path: host.find_text(path) for path in _KUBEADM_FLAG_FILES})
+    return texts, dict(item for text in texts.values() for item in parse_environment(text).items())
 
 
 def _kubeadm_flags(variables: Mapping[str, str]) -> dict[str, list[str]]:
@@ -403,9 +402,9 @@ def find_root_dir(host: Host, configured: str | None = None) -> str:
         HostIOError: A k3s or RKE2 configuration file cannot be read.
     """
     if configured is not None and read_recorded_root_dir(host) is None:
-        return _resolve_root_dir(host, {"root-dir": [configured]})
-    flag_sets = [_split_argv(process.argv) for process in find_kubelet(host).verified]
-    directories = {_resolve_root_dir(host, flags) for flags in flag_sets or [{}]}
+        return _resolve_root_dir({"root-dir": [configured]})
+    commands = [process.argv for process in find_kubelet(host).verified] or [()]
+    directories = {_resolve_root_dir(_read_root_dir_flags(host, argv)) for argv in commands}
     if len(directories) > 1:
         raise MissingInputError(
             MissingInput.KUBELET_CONFIG,
@@ -422,29 +421,40 @@ def read_recorded_root_dir(host: Host) -> str | None:
     return directory if directory.startswith("/") else None
 
 
-def _read_start_flags(host: Host) -> Flags:
-    """Read kubelet's flags from systemd units or from the distribution's configuration files."""
-    distribution, _, arguments = read_rancher_unit_arguments(host)
-    if arguments:
-        return list_flags(add_rancher_file_arguments(host, distribution, arguments))
-    if flags := read_unit_flags(host, "kubelet"):
-        return flags
-    for name in ("rke2", "k3s"):
-        if arguments := read_rancher_file_arguments(host, find_rancher_config(host, name)):
-            return list_flags(arguments)
-    if flags := read_k0s_flags(host):
-        data_dir = flags.get("data-dir", ["/var/lib/k0s"])[-1]
-        return {"root-dir": flags.get("kubelet-root-dir", [f"{data_dir}/kubelet"]), **flags}
-    file_flags: dict[str, list[str]] = {}
-    for path in (MICROK8S_FLAG_FILE, *_KUBEADM_FLAG_FILES):
-        file_flags |= split_flag_file(host.find_text(path))
-    return file_flags
+def _read_start_flags(host: Host, launcher: str, service: Service) -> Flags:
+    """Read the flags in a launcher's unit, and those in its own files."""
+    flags = service.flags
+    if launcher in ("k3s", "rke2"):
+        in_file = read_rancher_file_arguments(host, rancher_config(launcher, service.unit))
+        given = flags.get("kubelet-arg", [])
+        return list_flags(in_file + given) | ({"kubelet-arg": given} if given else {})
+    files = {"microk8s": [MICROK8S_FLAG_FILE], "kubelet": _KUBEADM_FLAG_FILES}.get(launcher, ())
+    return flags or dict(
+        item for path in files for item in split_flag_file(host.find_text(path)).items()
+    )
 
 
-def _resolve_root_dir(host: Host, process_flags: Flags) -> str:
-    flags = process_flags or _read_start_flags(host)
-    if "kubelet-arg" in flags:
-        flags = list_flags(add_rancher_file_arguments(host, "k3s", flags["kubelet-arg"]))
+def _read_root_dir_flags(host: Host, argv: Sequence[str]) -> Flags:
+    """Return the flags that decide the root directory. `argv` is empty if kubelet is stopped."""
+    running = _split_argv(argv) if argv else {}
+    if running and "kubelet-arg" not in running:
+        return running
+    launcher, service = find_service(host, find_launcher(argv[0], running) if argv else "")
+    if running:
+        in_file = read_rancher_file_arguments(host, rancher_config("k3s", service.unit))
+        return list_flags(in_file + running["kubelet-arg"])
+    is_guessed = launcher == "kubelet" and not (service.flags or service.is_enabled)
+    for name in ("rke2", "k3s", "k0s", "kubelet", "microk8s") if is_guessed else [launcher]:
+        flags = _read_start_flags(host, *find_service(host, name))
+        if flags and name == "k0s":
+            data_dir = flags.get("data-dir", ["/var/lib/k0s"])[-1]
+            return {"root-dir": flags.get("kubelet-root-dir", [f"{data_dir}/kubelet"]), **flags}
+        if flags:
+            return flags
+    return {}
+
+
+def _resolve_root_dir(flags: Flags) -> str:
     directory = flags.get("root-dir", [DEFAULT_ROOT_DIR])[-1]
     directory = directory.replace("${SNAP_COMMON}", "/var/snap/microk8s/common")
     if not directory.startswith("/") or "$" in directory:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.flags import read_process, read_unit_flags
+from memqos.adapters.node.kubelet.flags import read_process, read_service
 from memqos.adapters.node.records import NODE_NAME_RECORD
 from memqos.errors import MemqosError
 from memqos.kubelet.sources.flags import node_name
@@ -14,7 +14,7 @@ def read_node_name(host: Host) -> str | None:
     if not host.is_local and (recorded := host.find_text(NODE_NAME_RECORD).strip()):
         return recorded
     try:
-        flags = read_process(host)[1] or read_unit_flags(host, "kubelet")
+        flags = read_process(host)[1] or read_service(host, "kubelet").flags
     except MemqosError:
         return None
     return node_name(flags, _read_hostname(host))

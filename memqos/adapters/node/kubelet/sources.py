@@ -13,29 +13,21 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.flags import (
-    K0S_UNITS,
     MICROK8S_FLAG_FILE,
-    RANCHER_UNITS,
     display_unit,
-    find_rancher_config,
     find_rancher_file_to_edit,
-    has_whole_unit,
+    find_service,
     rancher_config,
     rancher_flags,
-    read_command_line,
-    read_flag_files,
     read_installation,
-    read_k0s_flags,
-    read_kubeadm_flags,
+    read_kubeadm_command,
     read_kubeadm_settings,
     read_process,
     read_rancher_file_arguments,
     read_rancher_file_settings,
-    read_rancher_unit_arguments,
-    read_unit_flags,
-    read_unit_programs,
-    read_unit_settings,
-    unit_arguments,
+    read_rancher_texts,
+    read_service,
+    unit_settings,
 )
 from memqos.adapters.node.records import (
     FAULTS_RECORD,
@@ -70,10 +62,12 @@ from memqos.kubelet.sources.next_start import (
     RANCHER_DIRECTORY,
     RKE2_CONFIG_DIR,
     Installation,
+    Service,
     compare,
     find_launcher,
+    k0s_flags,
     recheck,
-    unit_name,
+    runs_without_config,
 )
 from memqos.kubelet.sources.node_file import mentions_header, parse_node_file
 from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, decode_overrides
@@ -92,6 +86,10 @@ KUBELET_CONFIGS = (
     (MICROK8S_FLAG_FILE, ""),
     ("run/k0s/kubelet/config.yaml", ""),
     ("var/lib/k0s/kubelet-config.yaml", ""),  # older k0s
+)
+_NO_CONFIG_FLAG = (
+    f"kubelet's unit has no --config, so kubelet does not read /{KUBELET_CONFIGS[0][0]}. "
+    "If that is a mistake, restore the flag instead of applying any other fix"
 )
 _RANCHER_DROP_INS = "var/lib/rancher/{}/" + RANCHER_DIRECTORY
 #: At each start, k3s and RKE2 copy the paths in these flags to their drop-in directory.
@@ -151,13 +149,15 @@ def next_sources(host: Host) -> _Sources | None:
         return saved.with_command(next_start=read_next_start(host) or default)
     process, flags = read_process(host)
     installation, start = _compare_process(host, process, flags)
-    if process is None or installation is None or start is None:
-        sources = _process_sources(host, flags) if flags else _stopped_sources(host)
+    if installation is None:
+        sources = _process_sources(host, flags) if flags else _default_sources(host, "k3s")
         return sources and sources.with_command(next_start=start)
-    if installation.launcher == "k3s" or (
-        installation.launcher == "rke2" and start.has_full_command
-    ):
-        sources = _next_rancher_sources(host, process, flags, installation, start)
+    launcher, service = installation.launcher, installation.service
+    if process is None or start is None or not (flags or launcher == "k3s"):
+        sources = _installed_sources(host, launcher, service)
+        return sources and sources.with_command(next_start=start)
+    if launcher == "k3s" or (launcher == "rke2" and start.has_full_command):
+        sources = _next_rancher_sources(host, flags, installation, start)
     elif start.has_full_command:
         words = list(filter(None, process.argv[1:]))
         line = installation.command._replace(running=flags, running_words=words)
@@ -183,7 +183,7 @@ def running_sources(host: Host) -> _Sources | None:
 
 
 def read_next_start(host: Host) -> NextStart | None:
-    """Compare a running kubelet with its files. Return None if there is nothing to compare."""
+    """Check the files that start kubelet; see `compare`."""
     if host.is_local or not host.exists(NEXT_START_RECORD):
         return _compare_process(host, *read_process(host))[1]
     source = host.display(NEXT_START_RECORD)
@@ -197,16 +197,16 @@ def read_next_start(host: Host) -> NextStart | None:
 def _compare_process(
     host: Host, process: Process | None, flags: Flags
 ) -> tuple[Installation | None, NextStart | None]:
-    # MicroK8s and MicroShift show no flags, and are read as if they were stopped.
-    if process is None or not (flags or find_launcher(process.argv[0], flags) == "k3s"):
-        return None, None
+    """Read and compare the files. An error in them is raised unless kubelet or k3s runs."""
     try:
         installation = read_installation(host, process, flags)
         return installation, compare(installation)
-    except HostIOError as error:  # A healthy node can keep its files private, or repeat a key.
-        return None, NextStart(unread_file=error.path)
-    except InputError as error:
-        return None, NextStart(unread_file=error.source or "")
+    except (HostIOError, InputError) as error:
+        if process is None or not (flags or find_launcher(process.argv[0], flags) == "k3s"):
+            raise
+        if isinstance(error, HostIOError):  # A healthy node can keep its files private.
+            return None, NextStart(unread_file=error.path)
+        return None, NextStart(malformed_file=error.source or "")
 
 
 def find_node_config(
@@ -314,106 +314,97 @@ def _snapshot_sources(host: Host, prefix: str = "") -> _Sources:
     return sources.with_command(faults=drop_ins)._replace(file_faults=main)
 
 
-def _stopped_sources(host: Host) -> _Sources | None:
-    """Search the systemd units, and then the default paths."""
-    distribution, unit, arguments = read_rancher_unit_arguments(host)
-    if arguments:
-        file = find_rancher_config(host, distribution)
-        sources = _rancher_command_sources(host, distribution, file, arguments, unit)
-        return sources.with_unread(*read_unit_settings(host, RANCHER_UNITS))
-    flags = read_unit_flags(host, "kubelet")
-    has_file = "config" in flags and host.exists(flags["config"][-1].lstrip("/"))
-    if has_file or ("config" not in flags and "memory-manager-policy" in flags):
-        sources = _command_sources(host, read_command_line(host, flags))
-    elif "config" not in flags and host.has_file(KUBELET_CONFIGS[0][0]) and has_whole_unit(host):
-        note = (
-            f"kubelet's unit has no --config, so kubelet does not read /{KUBELET_CONFIGS[0][0]}. "
-            "If that is a mistake, restore the flag instead of applying any other fix"
-        )
-        command = read_command_line(host, flags)
-        sources = _command_sources(host, command).with_command(notes=(note,))
+def _installed_sources(host: Host, launcher: str, service: Service) -> _Sources | None:
+    """Return the sources of a service whose flags no process shows."""
+    if launcher == "kubelet":
+        return _kubelet_sources(host, service)
+    if launcher in ("k3s", "rke2") and "kubelet-arg" in service.flags:
+        return _installed_rancher_sources(host, launcher, service)
+    return _default_sources(host, launcher)
+
+
+def _kubelet_sources(host: Host, service: Service) -> _Sources | None:
+    """Return the sources of kubelet.service. Default paths complete a unit that is partly seen."""
+    kubeadm_file, unit, flags = KUBELET_CONFIGS[0][0], service.unit, service.flags
+    has_unit = has_flag(flags)
+    line = CommandLine(flags, service.texts, unit) if has_unit else read_kubeadm_command(host)
+    if "config" in flags:
+        is_complete = host.exists(flags["config"][-1].lstrip("/"))
     else:
-        return _guess_sources(host, flags)
-    return sources.with_unread(*_kubelet_unit_settings(host))
+        is_complete = "memory-manager-policy" in flags
+    notes: tuple[str, ...] = ()
+    lacks_file = False
+    if not is_complete and has_flag(line.flags) and host.has_file(kubeadm_file):
+        if not runs_without_config(service):
+            line = line._replace(flags={"config": [kubeadm_file], **line.flags})
+        elif not service.replacing_file:
+            notes = (_NO_CONFIG_FLAG,)
+    elif not is_complete:
+        is_in_use = service.is_enabled and has_flag(line.flags) and "config" not in flags
+        default_sources = _default_sources(host, "etc/kubernetes" if is_in_use else "")
+        if default_sources or not has_flag(line.flags):
+            return default_sources
+        lacks_file = "config" in line.flags or not has_unit
+    shows_flags = has_unit and not (unit and unit.substitutes_command)
+    sources = _command_sources(host, line, shows_flags=shows_flags)._replace(lacks_file=lacks_file)
+    return sources.with_command(notes=notes).with_unread(*_kubelet_unit_settings(host, service))
 
 
-def _kubelet_unit_settings(host: Host) -> list[NamedSetting]:
+def _kubelet_unit_settings(host: Host, service: Service) -> list[NamedSetting]:
     """Return the settings that kubelet's unit names. Without a unit, kubeadm's is assumed."""
-    named = list(read_unit_settings(host, ["kubelet"]))
-    has_unit = has_flag(read_unit_flags(host, "kubelet"))
-    return named if has_unit else [*named, *read_kubeadm_settings(host)]
+    named = list(unit_settings(service))
+    return named if has_flag(service.flags) else [*named, *read_kubeadm_settings(host)]
 
 
 def _process_sources(host: Host, flags: Flags, next_flags: Flags | None = None) -> _Sources:
     """Return the sources of the running flags. RKE2 will copy the files that `next_flags` name."""
     if given := flags.get("kubelet-arg"):
-        file = find_rancher_config(host, "k3s")
-        running = list_flags([*read_rancher_file_arguments(host, file), *given])
-        sources = _rancher_command_sources(host, "k3s", file, given, "k3s", running=running)
+        _, service = find_service(host, "k3s")
+        in_file = read_rancher_file_arguments(host, rancher_config("k3s", service.unit))
+        running = list_flags(in_file + given)
+        sources = _rancher_command_sources(host, "k3s", service, given, "k3s", running=running)
     elif flags.get("config-dir") == [RKE2_CONFIG_DIR]:
         # RKE2 regenerates these flags and files, so advice must point to its own configuration.
-        name = find_rancher_file_to_edit(host, find_rancher_config(host, "rke2"))
+        _, service = find_service(host, "rke2")
+        name = find_rancher_file_to_edit(host, rancher_config("rke2", service.unit))
         originals = {
             flag: paths
             for flag, paths in (next_flags or {}).items()
             if flag in _RANCHER_COPIES and host.exists(paths[-1].lstrip("/"))
         }
         arguments = _as_arguments({**flags, **originals})
-        sources = _rancher_sources(host, "rke2", arguments, name, running=flags)
+        sources = _rancher_sources(host, "rke2", service, arguments, name, running=flags)
     else:
-        texts = read_flag_files(host, ["kubelet"])
+        texts = read_service(host, "kubelet").texts
         sources = _command_sources(host, CommandLine(flags, texts, running=flags))
     return sources.with_running_gates(flags)
 
 
 def _next_rancher_sources(
-    host: Host, process: Process, flags: Flags, installation: Installation, start: NextStart
+    host: Host, flags: Flags, installation: Installation, start: NextStart
 ) -> _Sources | None:
     """Return the sources in the files of a running k3s or RKE2."""
-    launcher, unit = installation.launcher, installation.unit
-    file = rancher_config(launcher, [unit])
-    service = unit_name(process.cgroup) or launcher
+    launcher, service = installation.launcher, installation.service
     if flags and not start.has_full_command:
         given, name = flags["kubelet-arg"], launcher
-    elif unit:
-        given, name = unit_arguments(unit), display_unit(host, service)
-    else:  # With --kubelet-cgroups, k3s leaves the cgroup of its unit.
-        owner, name, given = read_rancher_unit_arguments(host)
-        file = find_rancher_config(host, launcher)
-        if owner != launcher:
-            return _installed_rancher_sources(host, launcher, file)
+    elif service.unit:
+        given, name = service.flags.get("kubelet-arg", []), display_unit(host, service.name)
+    else:
+        return _installed_sources(host, *find_service(host, launcher))
     running = list_flags(flags.get("kubelet-arg")) or flags
-    sources = _rancher_command_sources(host, launcher, file, given, name, running=running)
+    sources = _rancher_command_sources(host, launcher, service, given, name, running=running)
     if launcher == "rke2":  # Its process shows that no other key of the file reaches kubelet.
         return sources.with_command(unread=())
-    return sources if flags else sources.with_unread(*read_unit_settings(host, [service]))
+    return sources if flags else sources.with_unread(*unit_settings(service))
 
 
-def _guess_sources(host: Host, unit_flags: Flags) -> _Sources | None:
-    """Search the default paths. A container or a partial copy does not show the whole unit."""
-    kubeadm_file = KUBELET_CONFIGS[0][0]
-    has_unit = has_flag(unit_flags)
-    flags = unit_flags if has_unit else read_kubeadm_flags(host)
-    if has_flag(flags) and host.has_file(kubeadm_file):
-        flags = {"config": [kubeadm_file], **flags}
-        sources = _command_sources(host, read_command_line(host, flags), shows_flags=has_unit)
-        return sources.with_unread(*_kubelet_unit_settings(host))
-    if default_sources := _default_sources(host):
-        return default_sources
-    if not has_flag(flags):
-        return None
-    sources = _command_sources(host, read_command_line(host, flags), shows_flags=has_unit)
-    sources = sources._replace(lacks_file="config" in flags or not has_unit)
-    return sources.with_unread(*_kubelet_unit_settings(host))
-
-
-def _default_sources(host: Host) -> _Sources | None:
-    """Return the first configuration that exists in a distribution's default location."""
-    for file, directory in KUBELET_CONFIGS:
+def _default_sources(host: Host, below: str) -> _Sources | None:
+    """Return the first configuration in a default location whose path contains `below`."""
+    for file, directory in (paths for paths in KUBELET_CONFIGS if below in paths[0]):
         if file.startswith("etc/rancher/"):
-            distribution = file.split("/")[2]
-            path = find_rancher_config(host, distribution)
-            sources = _installed_rancher_sources(host, distribution, path)
+            distribution, service = find_service(host, file.split("/")[2])
+            path = rancher_config(distribution, service.unit)
+            sources = _installed_rancher_sources(host, distribution, service)
         else:
             path = file
             sources = _file_sources(host, file, directory) if host.has_file(file) else None
@@ -429,11 +420,15 @@ def _file_sources(host: Host, file: str, directory: str) -> _Sources:
         command = parse_file(host.read(file), host.display(file))
         command = evolve(command, node_files=(file,), shows_flags=True)
         return _Sources(host.display(file), None, Overrides(command))
-    command = _k0s_arguments(host) if "k0s" in file else ConfigFragment()
+    if "k0s" in file:
+        _, service = find_service(host, "k0s")
+        flags = {"config": [file], **(k0s_flags(service.unit, {}) if service.unit else {})}
+        line = CommandLine(flags, service.texts)
+        sources = _command_sources(host, line, shows_flags=bool(service.flags))
+        return sources.with_unread(*unit_settings(service))
     drop_ins = [_read_file(host, path) for path in _list_drop_ins(host, directory)]
-    named = read_unit_settings(host, K0S_UNITS) if "k0s" in file else _kubelet_unit_settings(host)
-    sources = _Sources(host.display(file), file, Overrides(command, drop_ins or None))
-    return sources.with_unread(*named)
+    sources = _Sources(host.display(file), file, Overrides(ConfigFragment(), drop_ins or None))
+    return sources.with_unread(*_kubelet_unit_settings(host, read_service(host, "kubelet")))
 
 
 def _command_sources(host: Host, line: CommandLine, *, shows_flags: bool = True) -> _Sources:
@@ -470,46 +465,37 @@ def may_hide_config_dir(host: Host) -> bool:
     return not host.is_local and not host.exists(NO_CONFIG_DIR_RECORD)
 
 
-def _k0s_arguments(host: Host) -> ConfigFragment:
-    """Return the extra flags that k0s passes to kubelet."""
-    flags = read_k0s_flags(host)
-    if "kubelet-extra-args" not in flags or not has_flag(flags):
-        return ConfigFragment(shows_flags=bool(flags))
-    texts = read_flag_files(host, K0S_UNITS)
-    flags, faults = check_flags(CommandLine(flags, texts))
-    command = ConfigFragment(flags=parse_flags(flags), flag_faults=faults, shows_flags=True)
-    return evolve(command, flag_locations=locate_flags(flags, texts))
-
-
 def _rancher_command_sources(
     host: Host,
     distribution: str,
-    file: str,
+    service: Service,
     given: list[str],
     name: str,
     *,
     running: Flags | None = None,
 ) -> _Sources:
     """Like `_rancher_sources`, for a command line that adds to the configuration file."""
+    file = rancher_config(distribution, service.unit)
     in_file = read_rancher_file_arguments(host, file)
     if not given or file_has_settings(list_flags(in_file), list_flags(given)):
         name = find_rancher_file_to_edit(host, file)
-    sources = _rancher_sources(host, distribution, [*in_file, *given], name, running=running)
+    sources = _rancher_sources(host, distribution, service, in_file + given, name, running=running)
     return sources.with_unread(*read_rancher_file_settings(host, file))
 
 
 def _rancher_sources(
     host: Host,
     distribution: str,
+    service: Service,
     arguments: Iterable[str],
     name: str,
     *,
-    shows_flags: bool = True,
     running: Flags | None = None,
 ) -> _Sources:
     """Return the file, drop-ins and arguments that k3s or RKE2 passes to kubelet."""
     flags = rancher_flags(distribution, arguments)
-    texts = read_flag_files(host, RANCHER_UNITS, find_rancher_config(host, distribution))
+    texts = read_rancher_texts(host, rancher_config(distribution, service.unit))
+    texts |= service.texts
     flags, faults = check_flags(CommandLine(flags, texts, running=running or {}))
     other_flags = {flag: flags[flag] for flag in flags if flag not in _RANCHER_COPIES}
     document = {"kubelet-arg": _as_arguments(other_flags)}
@@ -520,7 +506,7 @@ def _rancher_sources(
         is_pool=False,
         flag_faults=faults,
         flag_locations=locate_flags(flags, texts),
-        shows_flags=shows_flags,
+        shows_flags=bool(running or (service.unit and service.unit.arguments)),
         missing_config_dir=_missing_directory(host, flags.get("config-dir", [""])[-1]),
     )
     paths = _rancher_files(host, distribution, flags)
@@ -559,18 +545,16 @@ def _rancher_files(host: Host, distribution: str, flags: Flags) -> dict[str, str
     return {name: paths[name] for name in sorted(paths, key=lambda name: name.split("/"))}
 
 
-def _installed_rancher_sources(host: Host, distribution: str, file: str) -> _Sources | None:
+def _installed_rancher_sources(host: Host, distribution: str, service: Service) -> _Sources | None:
     """Return the sources in the files of k3s or RKE2, or None if it is not installed."""
-    arguments = read_rancher_file_arguments(host, file)
-    drop_ins = _RANCHER_DROP_INS.format(distribution)
-    if not (arguments or host.has_file(file) or host.exists(drop_ins)):
+    file = rancher_config(distribution, service.unit)
+    has_files = host.has_file(file) or host.exists(_RANCHER_DROP_INS.format(distribution))
+    has_arguments = service.unit and "kubelet-arg" in service.flags
+    if not (has_files or has_arguments or read_rancher_file_arguments(host, file)):
         return None
-    has_unit = any(read_unit_programs(host, RANCHER_UNITS))
-    name = find_rancher_file_to_edit(host, file)
-    sources = _rancher_sources(host, distribution, arguments, name, shows_flags=has_unit)
-    return sources.with_unread(
-        *read_rancher_file_settings(host, file), *read_unit_settings(host, RANCHER_UNITS)
-    )
+    given, name = service.flags.get("kubelet-arg", []), display_unit(host, service.name)
+    sources = _rancher_command_sources(host, distribution, service, given, name)
+    return sources.with_unread(*unit_settings(service))
 
 
 def _list_drop_ins(host: Host, directory: str) -> list[str]:

@@ -97,11 +97,8 @@ def _wants_rebaseline(host: Host, unit: str) -> bool:
 
 
 def _unit_lacks_program(host: Host) -> bool:
-    try:
-        programs = read_unit_programs(host, [_UNIT.removesuffix(".service")])
-        return any(_is_missing(host, program) for program in programs)
-    except MemqosError:  # systemd can read what this user cannot.
-        return False
+    programs = read_unit_programs(host, [_UNIT.removesuffix(".service")])
+    return any(_is_missing(host, program) for program in programs)
 
 
 def _is_missing(host: Host, program: str) -> bool:

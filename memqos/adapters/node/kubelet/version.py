@@ -9,7 +9,6 @@ from memqos._util import parse_int
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.flags import RANCHER_UNITS, read_unit_programs
 from memqos.adapters.node.records import VERSION_RECORD
-from memqos.errors import MemqosError
 
 
 _PROGRAMS = (
@@ -42,11 +41,8 @@ def read_kubelet_version(host: Host) -> tuple[int, str] | None:
 
 def _unit_programs(host: Host) -> list[str]:
     """List the programs that systemd starts as kubelet, if they are safe to run."""
-    try:
-        programs = read_unit_programs(host, ("kubelet", *RANCHER_UNITS))
-        return [program for program in programs if _is_trusted(program) and _is_kubelet(program)]
-    except MemqosError:  # reading the configuration reports this
-        return []
+    programs = read_unit_programs(host, ("kubelet", *RANCHER_UNITS))
+    return [program for program in programs if _is_trusted(program) and _is_kubelet(program)]
 
 
 def _is_trusted(program: str) -> bool:

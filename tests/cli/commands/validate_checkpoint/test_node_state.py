@@ -469,7 +469,6 @@ def test_fraction_in_reserved_memory_passes_if_a_tool_rewrites_it(
         ("1.35", {"failCgroupV1": False}, 0),
         ("1.34", {}, 0),
         ("1.34", {"singleProcessOOMKill": False}, 1),
-        ("unknown", {}, 0),
         ("unknown", {"failCgroupV1": True}, 1),
     ],
 )
@@ -486,6 +485,19 @@ def test_cgroup_v1_fails_only_if_kubelet_is_known_to_refuse_it(
     for fix in fixes(result.json):
         configure(root, fix["fields"])
     assert validate(root).code == 0
+
+
+@pytest.mark.parametrize(("is_running", "code"), [("true", 0), ("false", 3)])
+def test_cgroup_v1_needs_the_version_unless_kubelet_runs(
+    is_running: str, code: int, tmp_path: Path
+) -> None:
+    root = copy_node("admission", tmp_path)
+    mounts = "none /sys/fs/cgroup/memory cgroup rw 0 0\n"
+    write_files(root, {"proc/mounts": mounts, "memqos/kubelet-release": ""})
+    resize(root, -1)
+    assert memqos("rebaseline-checkpoint", "--root", root, "--write").code == 0
+    write_files(root, {"memqos/kubelet-running": is_running})
+    assert validate(root).code == code
 
 
 def test_switch_to_static_cpus_adds_a_reservation_and_resets_the_state(tmp_path: Path) -> None:

@@ -2,7 +2,8 @@
 
 import pytest
 
-from memqos.kubelet.sources.systemd import parse_unit
+from memqos.errors import InputError
+from memqos.kubelet.sources.systemd import parse_environment, parse_node_unit, parse_unit
 
 
 @pytest.mark.parametrize(
@@ -29,3 +30,40 @@ def test_unknown_escape_ends_an_environment_line() -> None:
     unit = parse_unit(r"Environment=A=1\x202 'B=x\sy' C=\q D=4")
     assert unit is not None
     assert unit.variables == {"A": "1 2", "B": "x y"}
+
+
+@pytest.mark.parametrize("rest", ['"B=2 C=3', "B=a'b C=3", "\\ \nB=2"])
+def test_invalid_assignment_ends_an_environment_line(rest: str) -> None:
+    unit = parse_unit(f"Environment=A=1 {rest}", [])
+    assert unit is not None
+    assert unit.variables == {"A": "1"}
+
+
+def test_open_quote_ends_with_its_file_or_variable() -> None:
+    unit = parse_unit("ExecStart=/bin/true $A $B", ['A="a\nb\n', "B=c 'd e\n"])
+    assert unit is not None
+    assert unit.arguments == ("/bin/true", "a", "b", "c", "d e")
+
+
+def test_open_quote_in_a_file_from_the_user_is_refused() -> None:
+    with pytest.raises(InputError, match="closing quotation"):
+        parse_unit('Environment="A=1')
+    with pytest.raises(InputError, match="closing quotation"):
+        parse_environment('A="1\n', strict=True)
+
+
+@pytest.mark.parametrize(
+    ("command", "last", "line_end"),
+    [
+        ("kubelet a \\\r\n b", "b", ""),
+        ("kubelet a \\\t\n b", "b", "\\\t"),
+        ("kubelet a\n# \\ ", "a", ""),
+        ("k3s a \\ \n b", "\\", ""),
+    ],
+)
+def test_white_space_after_a_backslash_ends_the_line(
+    command: str, last: str, line_end: str
+) -> None:
+    unit = parse_node_unit(f"ExecStart=/bin/{command}", [])
+    assert unit is not None
+    assert (unit.arguments[-1], unit.broken_line_end) == (last, line_end)

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from memqos.advice import SkippedCheck
-from memqos.findings import Finding
+from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import edited_fields
 from memqos.memory_manager.startup.other_managers import (
@@ -29,11 +29,11 @@ FOUR_CPUS = frozenset(range(4))
 REJECTED = "cpu-manager-state"
 
 
-def outcome(check: Finding | SkippedCheck | None) -> str:
-    """Return "passes", the input that a skipped check needs, or the code of an error."""
+def outcome(check: Finding | Note | SkippedCheck | None) -> str:
+    """Return "passes", the input that an undecided check needs, or the code of an error."""
     if check is None:
         return "passes"
-    return f"needs {check.needs}" if isinstance(check, SkippedCheck) else check.code
+    return check.code if isinstance(check, Finding) else f"needs {check.needs}"
 
 
 def cpu_state(shared: str, assigned: str = "", **fields: Any) -> bytes:

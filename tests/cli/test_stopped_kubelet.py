@@ -1,0 +1,131 @@
+"""Without a process, the checks find the unit that will start kubelet."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.support import installations as nodes
+from tests.support.installations import CONFIG, FLAGS, KUBELET, START, UNIT, service, variable
+from tests.support.processes import add_process
+from tests.support.program import memqos
+
+
+SETTINGS = nodes.config_text(nodes.FIELDS)
+KUBEADM = nodes.kubeadm_deb(FLAGS, SETTINGS).files
+ALL_FLAGS = [*FLAGS, "--kube-reserved=memory=412Mi", "--eviction-hard=memory.available<100Mi"]
+MICROK8S = {"var/snap/microk8s/current/args/kubelet": "\n".join(ALL_FLAGS)}
+OLD_K3S = {"etc/systemd/system/k3s.service": service("ExecStart=/bin/k3s server")}
+OLD_K0S = {"etc/systemd/system/k0sworker.service": service('ExecStart=/bin/k0s worker "--debug')}
+BAD_K3S = {**OLD_K3S, "etc/rancher/k3s/config.yaml": "kubelet-arg: [root-dir=/a, memory-swap=1]"}
+ONLY_FLAGS = " ".join(["ExecStart=/usr/bin/kubelet", KUBELET[1], *ALL_FLAGS])
+
+
+def kubeadm_with(*lines: str, name: str = "20-local") -> dict[str, str]:
+    return {**KUBEADM, f"{UNIT}.d/{name}.conf": service(*lines)}
+
+
+def config_flag_in(file: str) -> dict[str, str]:
+    fields = {
+        "memoryManagerPolicy": "Static",
+        "kubeReserved": {"memory": "924Mi"},
+        "reservedMemory": [{"numaNode": node, "limits": {"memory": "512Mi"}} for node in (0, 1)],
+    }
+    start = f"ExecStart=/usr/bin/kubelet {KUBELET[1]} $ARGS"
+    return {UNIT: service(f"EnvironmentFile={file}", start), CONFIG: nodes.config_text(fields)}
+
+
+def stopped_node(root: Path, files: dict[str, str], enabled: str = "kubelet") -> Path:
+    node = nodes.Node({**files, "etc/passwd": ""}, [], f"/{enabled}.service")
+    nodes.write_node(root, lambda *_: node, nodes.HEALTHY, is_running=False)
+    for name in ("home", "run"):
+        (root / name).mkdir(exist_ok=True)
+    return root
+
+
+def verdict(root: Path) -> tuple[str, list[str]]:
+    report = memqos("validate-checkpoint", "--root", root, "-ojson").json
+    return report["status"], [item["code"] for item in report["findings"]]
+
+
+def is_repaired(root: Path) -> bool:
+    (root / "sys/devices/system/node/node0/meminfo").write_text("Node 0 MemTotal: 32650000 kB\n")
+    memqos("rebaseline-checkpoint", "--root", root, "--write")
+    return str(32650000 << 10) in (root / "var/lib/kubelet/memory_manager_state").read_text()
+
+
+HEALTHY = {
+    "optional file in /run": (config_flag_in("-/run/node/env"), "kubelet"),
+    "required file in /run": (config_flag_in("/run/env"), "kubelet"),
+    "optional file in /home": (config_flag_in("-/home/core/env"), "kubelet"),
+    "required file in /home": (config_flag_in("/home/core/env"), "kubelet"),
+    "required file directly in /home": (config_flag_in("/home/env"), "kubelet"),
+    "MicroK8s and k3s": (MICROK8S | OLD_K3S, "none"),
+    "MicroK8s and broken leftovers": (MICROK8S | BAD_K3S | nodes.OLD_KUBEADM, "none"),
+    "only flags and k3s": ({UNIT: service(ONLY_FLAGS)} | BAD_K3S, "kubelet"),
+    "kubeadm and mistyped k0s": (KUBEADM | OLD_K0S, "none"),
+    "unit that is only a stub": (KUBEADM | OLD_K3S, "none"),
+    "k3s after kubeadm reset": (
+        nodes.k3s(FLAGS, SETTINGS).files | {UNIT: service(START)},
+        "kubelet",
+    ),
+    "oneshot": (kubeadm_with("Type=oneshot", f"{START} $KUBELET_EXTRA_ARGS"), "kubelet"),
+    "open quote": (
+        KUBEADM | {"etc/default/kubelet": variable("KUBELET_EXTRA_ARGS", FLAGS)[:-2]},
+        "kubelet",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", HEALTHY)
+def test_healthy_node_passes_and_is_repaired(tmp_path: Path, name: str) -> None:
+    root = stopped_node(tmp_path, *HEALTHY[name])
+
+    assert verdict(root) == ("OK", [])
+    assert is_repaired(root)
+
+
+@pytest.mark.parametrize(
+    ("files", "code"),
+    [
+        (kubeadm_with(f"{START} $KUBELET_EXTRA_ARGS"), "flag-edited"),
+        (kubeadm_with("EnvironmentFile=/etc/proxy/env"), "flag-edited"),
+        (kubeadm_with("Environment=GOMAXPROCS=4", name="10-kubeadm"), "flag-edited"),
+        (kubeadm_with("ExecStart=", ONLY_FLAGS), "flag-edited"),
+        (kubeadm_with("ExecStart=", f"{START} \\ ", " ".join(FLAGS)), "flag-invalid"),
+    ],
+)
+def test_mistake_in_the_unit_is_reported_and_blocks_no_repair(
+    tmp_path: Path, files: dict[str, str], code: str
+) -> None:
+    root, snapshot = stopped_node(tmp_path / "node", files), tmp_path / "snapshot"
+    memqos("snapshot", "--root", root, snapshot)
+
+    assert verdict(root)[1] == verdict(snapshot)[1] == [code]
+    assert is_repaired(root)
+
+
+def test_masked_unit_is_not_enabled(tmp_path: Path) -> None:
+    root = stopped_node(tmp_path, nodes.k3s_after_kubeadm(FLAGS, SETTINGS).files, "k3s")
+    nodes.enable(root, "kubelet.service")
+    (root / UNIT).symlink_to("/dev/null")
+
+    assert verdict(root) == ("OK", [])
+
+
+@pytest.mark.parametrize(("program", "status"), [("kubelite", "OK"), ("microshift", "UNKNOWN")])
+def test_enabled_leftover_does_not_displace_a_process_without_flags(
+    tmp_path: Path, program: str, status: str
+) -> None:
+    root = stopped_node(tmp_path, MICROK8S | nodes.OLD_KUBEADM | OLD_K0S)
+    add_process(root, 900, program)
+
+    assert verdict(root) == (status, [])
+
+
+def test_unit_without_config_says_that_the_default_file_is_unused(tmp_path: Path) -> None:
+    files = {UNIT: service(f"ExecStart=/usr/bin/kubelet {KUBELET[1]}"), CONFIG: SETTINGS}
+
+    result = memqos("validate-checkpoint", "--root", stopped_node(tmp_path, files))
+
+    assert result.code == 1
+    assert "restore the flag" in result.err
