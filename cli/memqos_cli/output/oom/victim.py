@@ -99,6 +99,7 @@ def _table(selection: VictimSelection, pod_names: Mapping[str, str], *, is_wide:
     header = ["NAME", "CLASS", "USAGE", "SCORE", "STATUS"]
     if is_wide:
         header += ["LIMIT", "CGROUP"]
+    victim = selection.victim if selection.report.is_conclusive else None
     rows = []
     for item in in_kill_order(selection):
         row = [
@@ -106,7 +107,7 @@ def _table(selection: VictimSelection, pod_names: Mapping[str, str], *, is_wide:
             class_label(item.candidate.oom_class),
             format_size(item.candidate.memory_current, exact=is_wide),
             score_label(item.score, exact=is_wide),
-            "victim" if item is selection.victim else _STATUS[item.eligibility],
+            "victim" if item is victim else _STATUS[item.eligibility],
         ]
         if is_wide:
             row += [format_size(item.candidate.memory_max, exact=True), item.path]
