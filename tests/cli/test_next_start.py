@@ -280,6 +280,19 @@ def test_audit_prefers_the_running_flags(tmp_path: Path, edit: Edit, reserved: s
         assert str(config.system_reserved["memory"]) == reserved
 
 
+@pytest.mark.parametrize(("has_full_command", "codes"), [(True, []), (False, ["flag-edited"])])
+def test_snapshot_keeps_the_key_that_0_8_0_wrote(
+    tmp_path: Path, has_full_command: bool, codes: list[str]
+) -> None:
+    root = snapshot(write_node(tmp_path / "node", nodes.kubeadm_deb, nodes.HEALTHY))
+    record = root / "memqos/kubelet-edited-flags.json"
+    assert json.loads(record.read_text())["isWhole"] is True
+    edit: Any = {"flag": "system-reserved", "values": [], "file": f"/{nodes.UNIT}", "line": None}
+    record.write_text(json.dumps({"isWhole": has_full_command, "edits": [edit]}))
+
+    assert verdict(root) == ("OK", codes)
+
+
 def test_snapshot_of_0_7_0_keeps_its_warning(tmp_path: Path) -> None:
     root = snapshot(write_node(tmp_path / "node", nodes.kubeadm_deb, nodes.HEALTHY))
     edit: Any = {"flag": "system-reserved", "values": [], "file": f"/{nodes.UNIT}", "line": None}
