@@ -126,10 +126,8 @@ def with_process_age(startup: Area, seconds: int | None) -> Area:
     """Say in the summary if kubelet's process is too young to show that kubelet has started."""
     if seconds is None or seconds >= _STARTUP_SECONDS:
         return startup
-    uncertainty = (
-        f"kubelet started only {counted(seconds, 'second')} ago, and may be in a crash loop."
-    )
-    return evolve(startup, summary=f"{startup.summary} {uncertainty}")
+    caveat = f"kubelet started only {counted(seconds, 'second')} ago, and may be in a crash loop."
+    return evolve(startup, summary=f"{startup.summary} {caveat}")
 
 
 def stopped_area(startup: Area, *, unit: str | None, is_talos: bool) -> Area:

@@ -236,9 +236,8 @@ def _notes(record: ScanRecord, *, verbose: bool) -> Iterator[Note]:
             count = counted(len(paths), f"{adjective} {noun}")
             yield Note(f"skipped {count}: {format_names(paths)}", skipped=(len(paths), noun))
     for reason, label in _ESSENTIAL.items():
-        for note in _list_paths(
-            label, None, set(record.skipped.get(reason, ())), complete=verbose
-        ):
+        skipped = set(record.skipped.get(reason, ()))
+        for note in _list_paths(label, None, skipped, complete=verbose):
             yield evolve(note, is_essential=True)
     if shortfall := record.shortfall:
         yield shortfall

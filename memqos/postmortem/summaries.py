@@ -78,8 +78,8 @@ def describe_outcome(group: KillGroup) -> str:
         return f"was {'rejected' if event.is_rejection else 'evicted'}{_times(count)}"
     if event.killer is Killer.KERNEL:
         return "was OOM-killed" if count == 1 else f"had {count} OOM kills"
-    uncertainty = "probably " if event.action and event.pod else ""
-    return f"was {uncertainty}OOM-killed{_times(count)} by {event.killer}"
+    qualifier = "probably " if event.action and event.pod else ""
+    return f"was {qualifier}OOM-killed{_times(count)} by {event.killer}"
 
 
 def _count(group: KillGroup) -> int:

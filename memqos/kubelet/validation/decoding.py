@@ -12,8 +12,8 @@ from memqos.rules.kubelet import CONFIG_UNDECODABLE, FLAG_INVALID
 from memqos.versions import REMOVED_FLAGS
 
 
-# Observed with runc 1.1.5 and systemd 252.
 RELOAD_SYSTEMD = "Then run 'systemctl daemon-reload'."
+# Observed with runc 1.1.5 and systemd 252.
 _RELOAD_CAUTION = (
     "With runc 1.1 and the systemd cgroup driver, a reload of systemd will turn off "
     "memory.oom.group in running containers, so an OOM kill will end only one of their processes. "

@@ -281,9 +281,8 @@ def _notes(
     if warning := kubelet_warning(inputs.minor_version):
         yield Note(warning)
     yield from unverified_gates(inputs.resolved.config, inputs.minor_version)
-    if (uncertainty := startup_uncertainty(inputs)) and not _version_uncertainties(
-        inputs, reservation.config
-    ):
+    uncertainty = startup_uncertainty(inputs)
+    if uncertainty and not _version_uncertainties(inputs, reservation.config):
         message = f"{uncertainty.message}. This result is for kubelet 1.{inputs.minor_version}"
         yield evolve(uncertainty, message=message)
     if not reservation.fields:

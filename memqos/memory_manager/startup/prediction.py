@@ -86,7 +86,8 @@ def require_verdict(inputs: ValidationInput) -> None:
 def choose_version(inputs: ValidationInput) -> ValidationInput:
     """For a node of unknown version, assume the supported version that objects the least.
 
-    A refusal that remains is one that every version makes. `startup_uncertainty` has the others.
+    A refusal that remains is one that every version makes. `startup_uncertainty` reports those
+    that depend on the version.
     """
     if not (inputs.coverage.is_node and inputs.version_assumed) or evaluate(inputs).starts:
         return inputs
@@ -139,7 +140,7 @@ def depends_on_version(inputs: ValidationInput, result: ValidationResult) -> boo
     A refusal is also compared with the versions before the supported ones, which still had the
     feature gates that were since removed.
     """
-    # `startup_uncertainty` covers a node that passes, and a simulation of KEP-6232 is no release.
+    # `startup_uncertainty` covers a node that passes. A simulation of KEP-6232 is not a release.
     if (inputs.coverage.is_node and result.starts) or result.assumption:
         return False
     versions = OTHER_KUBELETS if result.starts else (*OTHER_KUBELETS, *OLDER_KUBELETS)
