@@ -272,6 +272,7 @@ class Advice:
         }
 
     def _command_line(self) -> str:
+        """Join the commands into one shell line, or return "" if they cannot run on their own."""
         if self.edits or self.condition:
             return ""  # running only the commands would restart or drain a node for nothing
         positions = [index for index, step in enumerate(self.steps) if step.command]

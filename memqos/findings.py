@@ -461,8 +461,8 @@ def _union(first: tuple[Finding, ...], second: tuple[Finding, ...]) -> tuple[Fin
         return first or second
     first_levels, second_levels = _levels(first), _levels(second)
     return (
-        *(item for item in first if LEVELS[item.severity] >= second_levels[_identity(item)]),
-        *(item for item in second if LEVELS[item.severity] > first_levels[_identity(item)]),
+        *(item for item in first if LEVELS[item.severity] >= second_levels[_problem_key(item)]),
+        *(item for item in second if LEVELS[item.severity] > first_levels[_problem_key(item)]),
     )
 
 
@@ -470,12 +470,12 @@ def _levels(findings: Iterable[Finding]) -> Mapping[object, int]:
     """Return the highest severity level of each problem, or -1 for any other problem."""
     levels: dict[object, int] = defaultdict(lambda: -1)
     for finding in findings:
-        key = _identity(finding)
+        key = _problem_key(finding)
         levels[key] = max(levels[key], LEVELS[finding.severity])
     return levels
 
 
-def _identity(finding: Finding) -> object:
+def _problem_key(finding: Finding) -> object:
     # Commands word a rejected setting differently. Other findings differ by their message too.
     details = None if finding.rule.stops_kubelet else (finding.message, finding.location)
     return finding.code, finding.subject, finding.path, finding.setting, details

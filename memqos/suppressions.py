@@ -211,7 +211,7 @@ def parse_ignore_rules(
 def _parse_entry(entry: Mapping[str, str], source: str, codes: Collection[str]) -> IgnoreRule:
     if unknown := entry.keys() - {"code", "object", "reason"}:
         raise InputError(f"{min(unknown)!r} is not a valid key; expected code, object or reason")
-    rule = _rule(entry.get("code", ""), entry.get("reason", ""), source, codes)
+    rule = _validated_rule(entry.get("code", ""), entry.get("reason", ""), source, codes)
     return evolve(rule, pattern=entry.get("object", "*"))
 
 
@@ -239,7 +239,7 @@ def parse_ignore_annotations(
         entries = [line.partition(":") for line in pod.ignore.split("\n") if line.strip()]
         try:
             rules[pod.path] = tuple(
-                _rule(code, reason, "annotation", codes) for code, _, reason in entries
+                _validated_rule(code, reason, "annotation", codes) for code, _, reason in entries
             )
         except InputError as error:
             if pod.uid is None:
@@ -267,7 +267,7 @@ def _matching_rule(finding: Finding, label: str, suppressions: Suppressions) -> 
     return None
 
 
-def _rule(code: str, reason: str, source: str, codes: Collection[str]) -> IgnoreRule:
+def _validated_rule(code: str, reason: str, source: str, codes: Collection[str]) -> IgnoreRule:
     code = code.strip()
     if code not in codes:
         hint = did_you_mean(code, codes) or "see the list of finding codes"

@@ -341,7 +341,7 @@ def _split_json(values: JSONStream, detach: Detach) -> Iterator[Document]:
             yield _json_document(values.value(), number)
             continue
         line = values.line
-        head = _empty_list(values.take(len(start)))
+        head = _parse_as_empty_list(values.take(len(start)))
         items_path = "$" if start == "[" else "$.items"
         for index, item in enumerate(values.items()):
             path = f"{items_path}[{index}]"
@@ -366,7 +366,7 @@ def _large_list_start(values: JSONStream, detach: Detach) -> str | None:
     if match is None:
         return None
     try:
-        head = _empty_list(match[0])
+        head = _parse_as_empty_list(match[0])
     except JSONError:  # These are the items of a nested object, such as a volume.
         return None
     text = values.peek(_LARGE_JSON_BYTES)
@@ -379,7 +379,7 @@ def _large_list_start(values: JSONStream, detach: Detach) -> str | None:
     return match[0]
 
 
-def _empty_list(start: str) -> object:
+def _parse_as_empty_list(start: str) -> object:
     return [] if start == "[" else JSONStream(start + "]}").value().data
 
 

@@ -45,7 +45,7 @@ class JSONStream:
 
     def __init__(self, text: str, chunks: Iterable[str] = (), *, line: int = 1) -> None:
         self.line = line
-        self._text = _bounded(text)
+        self._text = _check_value_count(text)
         self._position = 0
         self._chunks = iter(chunks)
 
@@ -125,7 +125,7 @@ class JSONStream:
             missing -= len(chunk)
         if len(parts) == 1:
             return False
-        self._text = _bounded("".join(parts))
+        self._text = _check_value_count("".join(parts))
         self._position = 0
         return True
 
@@ -166,7 +166,7 @@ class JSONLines:
         return children
 
 
-def _bounded(text: str) -> str:
+def _check_value_count(text: str) -> str:
     if len(text) > _MAX_VALUES and sum(map(text.count, "[{,")) > _MAX_VALUES:
         raise InputError(f"the input has more than {_MAX_VALUES} values; {SIZE_HINT}")
     return text

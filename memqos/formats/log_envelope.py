@@ -157,22 +157,23 @@ def _is_partial(record: Mapping[str, object]) -> bool:
     return len(line.encode(errors="replace")) >= _DOCKER_LINE_BYTES and not line.endswith("\n")
 
 
-def _blank(match: re.Match[str]) -> str:
+def _keep_only_newlines(match: re.Match[str]) -> str:
     return "\n" * match[0].count("\n")
 
 
 def _hide_split_lines(text: str) -> str:
     """Empty or join the pieces of a split line, so that the text of a value starts no line."""
     if " stderr P " in text:
-        text = _PARTIAL_CRI_LINES.sub(_blank, text)
+        text = _PARTIAL_CRI_LINES.sub(_keep_only_newlines, text)
     return _SPLIT_STRING.sub(_join_string, text)
 
 
 def _join_string(match: re.Match[str]) -> str:
+    """Move a split string's line breaks to its end, unless it starts in a kernel line."""
     line_start = match.string.rfind("\n", 0, match.start()) + 1
     if _KERNEL_LINE.match(match.string, line_start, match.start()):
         return match[0]
-    return match[0].replace("\n", " ") + _blank(match)
+    return match[0].replace("\n", " ") + _keep_only_newlines(match)
 
 
 def _find_documents(text: str) -> Iterator[tuple[int, int, object]]:
@@ -186,7 +187,7 @@ def _find_documents(text: str) -> Iterator[tuple[int, int, object]]:
     starts = [match.end() for match in _UNINDENTED_START.finditer(text, offset)]
     for first, last in zip(starts, [*starts[1:], len(text)]):
         for start, end, document in _decode_stream(text[first:last]):
-            if any(_walk(document)):  # Other JSON can be the end of a wrapped line.
+            if any(_records_and_objects(document)):  # Other JSON can be the end of a wrapped line.
                 yield first + start, first + end, document
 
 
@@ -218,7 +219,7 @@ def blank_quoted_objects(text: str) -> str:
     """Replace API objects in YAML, and the output of ``kubectl describe``, with empty lines."""
     if not any(key in text for key in _QUOTED_OBJECT_KEYS):  # This is much faster.
         return text
-    return _QUOTED_OBJECT.sub(_blank, text)
+    return _QUOTED_OBJECT.sub(_keep_only_newlines, text)
 
 
 def unwrap(document: object) -> Iterator[LogRecord]:
@@ -227,15 +228,15 @@ def unwrap(document: object) -> Iterator[LogRecord]:
     A nested record inherits the node and the time of the records that contain it. It cannot
     replace their program, because that program may have written it.
     """
-    return (item for item in _walk(document) if isinstance(item, LogRecord))
+    return (item for item in _records_and_objects(document) if isinstance(item, LogRecord))
 
 
 def find_api_objects(document: object) -> Iterator[Mapping[str, Any]]:
     """Yield the outermost API objects, or parts of them, that are not inside a log message."""
-    return (item for item in _walk(document) if isinstance(item, dict))
+    return (item for item in _records_and_objects(document) if isinstance(item, dict))
 
 
-def _walk(document: object) -> Iterator[LogRecord | dict[str, Any]]:
+def _records_and_objects(document: object) -> Iterator[LogRecord | dict[str, Any]]:
     pending = [(document, LogRecord())]
     while pending:
         value, outer = pending.pop()
@@ -243,7 +244,7 @@ def _walk(document: object) -> Iterator[LogRecord | dict[str, Any]]:
             pending += [(child, outer) for child in reversed(value)]
         elif not isinstance(value, dict):
             continue
-        elif _is_structured(value):
+        elif _is_structured_klog(value):
             yield _read_record(value, outer)
         elif _API_FIELDS.isdisjoint(value):
             record = _read_record(value, outer)
@@ -270,7 +271,7 @@ def _continues_value(text: str) -> bool:
     return text.startswith("\t") or bool(_CUT_STRING.match(text))
 
 
-def _is_structured(record: Mapping[str, object]) -> bool:
+def _is_structured_klog(record: Mapping[str, object]) -> bool:
     return "msg" in record and ("caller" in record or "ts" in record)
 
 
@@ -284,7 +285,7 @@ def _is_record_list(value: object) -> bool:
 
 def _read_record(record: Mapping[str, object], outer: LogRecord) -> LogRecord:
     fields = _scalar_fields(record)
-    is_structured = _is_structured(record)
+    is_structured = _is_structured_klog(record)
     # A value of kubelet's that is named "host" can be the target of a probe.
     node = (
         fields.get("_hostname")
@@ -303,6 +304,7 @@ def _read_record(record: Mapping[str, object], outer: LogRecord) -> LogRecord:
 
 
 def _message(fields: Mapping[str, str]) -> str:
+    """Return the message, or "" for a probe's result or an Event other than OOMKilling."""
     message = _first(fields, MESSAGE_FIELDS)
     if message.startswith(("Liveness probe ", "Readiness probe ", "Startup probe ")):
         return ""
@@ -312,6 +314,7 @@ def _message(fields: Mapping[str, str]) -> str:
 
 
 def _program(fields: Mapping[str, str]) -> str:
+    """Return the program that wrote a record, without letting a process pose as the kernel."""
     program = _first(fields, _PROGRAM_FIELDS)
     # A pod chooses the names of its containers. Docker's name for one also has the pod's name.
     if re.match(r"/?k8s_|(?:kernel|user)$", fields.get("container_name", "")):
@@ -329,7 +332,7 @@ def _node_in_labels(record: Mapping[str, object]) -> str:
     labels = (
         _scalar_fields(value)
         for value in record.values()
-        if isinstance(value, dict) and not _is_structured(value)
+        if isinstance(value, dict) and not _is_structured_klog(value)
     )
     return next(filter(None, (_first(each, _NODE_FIELDS) for each in labels)), "")
 

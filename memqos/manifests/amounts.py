@@ -141,7 +141,7 @@ def find_resources(
                 container=container,
             )
         elif string_nesting:
-            yield from _in_string(value, path, locate, source, string_nesting - 1)
+            yield from _blocks_in_yaml_string(value, path, locate, source, string_nesting - 1)
 
 
 def is_compose(documents: Iterable[Document], name: str) -> bool:
@@ -263,7 +263,7 @@ def _is_schema(value: Mapping[str, object]) -> bool:
     return "paths" in value and ("openapi" in value or "swagger" in value)
 
 
-def _in_string(
+def _blocks_in_yaml_string(
     text: str, path: str, locate: _Locator, source: str, string_nesting: int
 ) -> Iterator[ResourcesBlock]:
     def locate_inside(inner: _Locator, inner_path: str) -> int | None:

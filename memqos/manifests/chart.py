@@ -123,6 +123,7 @@ def require_unique_fields(document: Document) -> None:
 
 
 def _planned_mappings(data: object) -> Iterator[object]:
+    """Yield each mapping that can be reached through the fields that a plan reads."""
     if isinstance(data, list):
         for item in data:
             yield from _planned_mappings(item)

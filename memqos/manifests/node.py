@@ -265,7 +265,7 @@ def resolve_node(
         nodes,
         key=lambda node: (
             node.system == "windows",
-            -_regular_memory(node),
+            -_capacity_without_hugepages(node),
             -(node.allocatable_bytes or 0),
         ),
     )
@@ -281,7 +281,7 @@ def resolve_node(
     return facts, ()
 
 
-def _regular_memory(node: NodeFacts) -> int:
+def _capacity_without_hugepages(node: NodeFacts) -> int:
     return (node.capacity_bytes or 0) - (node.hugepage_bytes or 0)
 
 
@@ -311,7 +311,7 @@ def merge_node_facts(base: NodeFacts, *overrides: NodeFacts) -> NodeFacts:
     for override in overrides:
         changes = asdict(override, filter=lambda field, value: value != field.default)
         merged = evolve(facts, **changes)
-        if _regular_memory(merged) != _regular_memory(facts):
+        if _capacity_without_hugepages(merged) != _capacity_without_hugepages(facts):
             merged = evolve(merged, allocatable_bytes=override.allocatable_bytes)
         facts = merged
     if facts.system == "windows":

@@ -277,11 +277,12 @@ def ignore_false_mirrors(pods: Sequence[Pod], node: str | None = None) -> tuple[
         return is_repeated or is_unbound or (node is not None and pod.node not in (None, node))
 
     return tuple(
-        _as_ordinary(pod) if pod.mirror_uid is not None and is_false(pod) else pod for pod in pods
+        _as_non_mirror_pod(pod) if pod.mirror_uid is not None and is_false(pod) else pod
+        for pod in pods
     )
 
 
-def _as_ordinary(pod: Pod) -> Pod:
+def _as_non_mirror_pod(pod: Pod) -> Pod:
     if pod.owner_kind == STATIC_POD:
         pod = evolve(pod, owner=None, owner_kind=None)
     return evolve(pod, uid=pod.mirror_uid or None, mirror_uid=None)

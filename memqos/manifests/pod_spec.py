@@ -486,6 +486,7 @@ def parse_amounts(value: object, path: str) -> Resources:
 
 
 def _amount(body: Mapping[str, object], name: str, path: str) -> int | None:
+    """Parse an amount to 10^-9 units, rounded up to a thousandth. An explicit null is 0."""
     value = body.get(name)
     if value is None:
         return 0 if name in body else None

@@ -235,6 +235,7 @@ def _directory(file: str) -> str:
 
 
 def _downloads(repositories: Mapping[str, Sequence[str]]) -> Iterator[Command]:
+    """Yield the Helm commands that download the dependencies of each chart directory."""
     # With a lock file, Helm uses only the HTTP repositories that were added.
     for url in sorted({url.rstrip("/") for urls in repositories.values() for url in urls}):
         # A password or a query string must not be printed.

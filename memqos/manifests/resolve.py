@@ -169,7 +169,7 @@ def _controller(definitions: Mapping[str, Workload], workload: Workload) -> Work
     for path in (workload.owner, owner_path(workload.pod)):
         owner = definitions.get(path or "")
         # The rank rules out cycles, and pods that own other pods, as Spark drivers do.
-        if owner is not None and _rank(owner) > _rank(workload):
+        if owner is not None and _owner_rank(owner) > _owner_rank(workload):
             return owner
     return None
 
@@ -184,7 +184,7 @@ def _controllers_of_bound_pods(definitions: Mapping[str, Workload]) -> set[str]:
     return paths
 
 
-def _rank(workload: Workload) -> int:
+def _owner_rank(workload: Workload) -> int:
     return _OWNER_RANKS.get(workload.pod.kind, _HIGHEST_RANK)
 
 

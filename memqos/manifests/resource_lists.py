@@ -58,6 +58,7 @@ def aggregate_containers(pod: Pod) -> Requirements:
 
 
 def _peaks(containers: Sequence[Container], lists: Sequence[ResourceList]) -> ResourceList:
+    """Return each resource's largest total among the containers that run at the same time."""
     peaks = {}
     for name in sorted({name for amounts in lists for name in amounts}):
         # Every resource is aggregated like memory.

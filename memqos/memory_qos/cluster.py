@@ -316,7 +316,7 @@ def cluster_status(
             node, configz.get(name), node_pods, proposal, (usage or {}).get(name)
         )
         if use_annotations:
-            result = _apply_annotations(result, workloads[name])
+            result = _apply_ignore_annotations(result, workloads[name])
         results.append(result)
     groups = _share_factor(_group_findings(results, workloads), results)
     if any(group.example.rule == rules.WOULD_STALL for group in groups):
@@ -407,7 +407,7 @@ def _evaluate_node(
             kubelet = mark_existing(kubelet, plan.config.kubelet)
             proposed = draft_plan(kubelet, node, pods, kubelet_version=proposal.minor_version)
             plan = _preview(plan, proposed, usage)
-            result = evolve(result, proposed=_change(plan, proposal))
+            result = evolve(result, proposed=_proposed_node_change(plan, proposal))
     except InputError as error:
         return _with_error(unknown, error)
     # The pod list is complete, even if it is empty.
@@ -427,7 +427,7 @@ def _with_error(result: NodeStatus, error: MemqosError) -> NodeStatus:
     return evolve(result, report=Report(unchecked=[Note.from_error(error)]))
 
 
-def _apply_annotations(result: NodeStatus, workloads: Iterable[Workload]) -> NodeStatus:
+def _apply_ignore_annotations(result: NodeStatus, workloads: Iterable[Workload]) -> NodeStatus:
     # An invalid annotation suppresses nothing.
     annotations, _ = parse_ignore_annotations((item.pod for item in workloads), rules.CODES)
     return evolve(result, report=suppress(result.report, Suppressions(annotations=annotations)))
@@ -447,7 +447,7 @@ def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[P
     return plan
 
 
-def _change(plan: Plan, proposal: Proposal) -> NodeChange | None:
+def _proposed_node_change(plan: Plan, proposal: Proposal) -> NodeChange | None:
     if not plan.kubelet_starts or plan.behavior is None:
         return None
     settings = _settings(plan.config)

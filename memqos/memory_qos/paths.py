@@ -30,18 +30,18 @@ def cgroup_name(components: tuple[str, ...], driver: Driver) -> str:
 
 def kubepods_path(driver: Driver, cgroup_root: str = "/") -> str:
     """Return the path of kubepods. `cgroup_root` uses cgroupfs syntax with either driver."""
-    return cgroup_name(_kubepods(cgroup_root), driver)
+    return cgroup_name(_kubepods_parts(cgroup_root), driver)
 
 
 def qos_path(qos: QOSClass, driver: Driver, cgroup_root: str = "/") -> str:
     """Return the path of a QoS class cgroup. For Guaranteed pods, this is kubepods."""
-    return cgroup_name(_qos(qos, cgroup_root), driver)
+    return cgroup_name(_qos_parts(qos, cgroup_root), driver)
 
 
 @lru_cache(maxsize=16)  # Pods that are not created yet share a placeholder for the UID.
 def pod_path(qos: QOSClass, uid: str, driver: Driver, cgroup_root: str = "/") -> str:
     """Return the path of a pod's cgroup."""
-    return cgroup_name((*_qos(qos, cgroup_root), f"pod{uid}"), driver)
+    return cgroup_name((*_qos_parts(qos, cgroup_root), f"pod{uid}"), driver)
 
 
 def reserved_path(cgroup: str, driver: Driver) -> str:
@@ -55,10 +55,10 @@ def reserved_path(cgroup: str, driver: Driver) -> str:
     return cgroup_name(tuple(base.split("-")), driver)
 
 
-def _kubepods(cgroup_root: str) -> tuple[str, ...]:
+def _kubepods_parts(cgroup_root: str) -> tuple[str, ...]:
     return (*(part for part in cgroup_root.split("/") if part), "kubepods")
 
 
-def _qos(qos: QOSClass, cgroup_root: str) -> tuple[str, ...]:
+def _qos_parts(qos: QOSClass, cgroup_root: str) -> tuple[str, ...]:
     names = {QOSClass.BURSTABLE: ("burstable",), QOSClass.BEST_EFFORT: ("besteffort",)}
-    return (*_kubepods(cgroup_root), *names.get(qos, ()))
+    return (*_kubepods_parts(cgroup_root), *names.get(qos, ()))

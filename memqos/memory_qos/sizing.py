@@ -141,7 +141,7 @@ def double_limit(limit: ReachedLimit) -> Advice:
         )
     current = limit.pod_level_bytes if limit.edits_pod_level else limit.container_bytes
     if limit.peak and current < limit.peak.size_bytes:
-        return _raise_limit(limit, _leak_or_need(limit.field, limit.peak), None)
+        return _raise_limit(limit, _explain_earlier_peak(limit.field, limit.peak), None)
     size = doubled_bytes(limit)
     if size is None:
         amount = " to twice its value, as a starting point" if limit.size_bytes is None else ""
@@ -204,7 +204,7 @@ def only_if(condition: str, advice: Advice) -> Advice:
     return evolve(advice, explanation=f"{condition}, {text[:1].lower()}{text[1:]}")
 
 
-def _leak_or_need(field: str, peak: Peak) -> str:
+def _explain_earlier_peak(field: str, peak: Peak) -> str:
     usage = format_bytes(peak.size_bytes)
     if peak.is_certain:
         return (

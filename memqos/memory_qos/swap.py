@@ -29,7 +29,7 @@ def pod_swap_max(config: MemoryQOSConfig, node: NodeFacts, pod: Pod, qos: QOSCla
         return str(pod.swap_limit_bytes)
     if pod.requests is None or config.kubelet.swap_behavior == WORKLOAD_SWAP:
         return None
-    if not _gets_share(config, pod, qos):
+    if not _gets_swap_share(config, pod, qos):
         return "0"
     return _share(node, _swappable_pod_request(config, pod))
 
@@ -42,7 +42,7 @@ def container_swap_max(
         return None
     if (explicit := explicit_swap_limit(config, pod, container)) is not None:
         return str(explicit)
-    if not _gets_share(config, pod, qos):
+    if not _gets_swap_share(config, pod, qos):
         return "0"
     request, limit = to_bytes(container.requests.memory), to_bytes(container.limits.memory)
     has_pod_request = pod.requests is not None and bool(pod.requests.memory)
@@ -63,7 +63,7 @@ def explicit_swap_limit(config: MemoryQOSConfig, pod: Pod, container: Container)
     return pod.swap_limit_bytes
 
 
-def _gets_share(config: MemoryQOSConfig, pod: Pod, qos: QOSClass) -> bool:
+def _gets_swap_share(config: MemoryQOSConfig, pod: Pod, qos: QOSClass) -> bool:
     is_limited_swap = config.kubelet.swap_behavior == LIMITED_SWAP
     return is_limited_swap and qos is QOSClass.BURSTABLE and not pod.critical
 

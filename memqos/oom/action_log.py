@@ -266,6 +266,7 @@ def _oldest_first(actions: Sequence[ActionRecord]) -> Sequence[ActionRecord]:
 def _evaluate_with_own_wait(
     trigger: CompiledExpression, actions: Sequence[ActionRecord]
 ) -> Iterator[tuple[ActionRecord, Cycle]]:
+    """Evaluate a trigger at each action, using the time since it would itself last have fired."""
     since_ns = NEVER_NS
     for previous, action in zip((None, *actions), actions):
         values = logged_values(action)

@@ -225,7 +225,7 @@ def parse_oom_config(
         RANKING_FIELD: ranking or _expression_text(document, RANKING_FIELD, problems),
     }
     expressions, unsupported = _compile(sources, rules, problems)
-    is_strict = _class_ordering(document, rules, problems, override=strict)
+    is_strict = _parse_strict_ordering(document, rules, problems, override=strict)
     interval = _parse_interval(document, problems)
     if problems:  # Talos rejects the document regardless of the unsupported parts.
         raise ConfigError(problems, talos)
@@ -333,7 +333,7 @@ def single_expression_note(name: str) -> Note:
     return Note(f"this Talos version {_SINGLE_EXPRESSION_BUGS[name]}", is_essential=True)
 
 
-def _class_ordering(
+def _parse_strict_ordering(
     document: Mapping[str, object],
     rules: TalosRules,
     problems: list[Finding],

@@ -286,7 +286,7 @@ def find_configs(
         if document is None:
             continue
         if not isinstance(document, dict):
-            others.append(_describe_other(document))
+            others.append(_describe_non_mapping(document))
             continue
         kind = document.get("kind")
         if kind == KIND:
@@ -299,7 +299,7 @@ def find_configs(
         is_machine_config = is_machine_config or (
             kind is None and {"version", "machine"} <= document.keys()
         )
-        others.append(_describe(document))
+        others.append(_describe_mapping(document))
     if not configs and not is_machine_config:
         contents = ", ".join(dict.fromkeys(others)) or "nothing"
         raise InputError(
@@ -331,13 +331,13 @@ def _is_misspelled_kind(kind: object) -> bool:
     return "oom" in name or bool(nearest(name, [KIND.lower()], 0.8))
 
 
-def _describe_other(document: object) -> str:
+def _describe_non_mapping(document: object) -> str:
     if isinstance(document, str) and _OOM_FILE_NAME.fullmatch(document):
         return f"a reference to the file {document.removeprefix('@')}"
     return "a list" if isinstance(document, list) else "plain text"
 
 
-def _describe(document: Mapping[Any, Any]) -> str:
+def _describe_mapping(document: Mapping[Any, Any]) -> str:
     if document.get("kind"):
         return f"kind {str(document['kind'])[:40]!r}"
     metadata = document.get("metadata")

@@ -268,7 +268,7 @@ def _evaluate_pod(
             result,
             order=2,
             reason=f"this Talos version kills a pod that scores {scored.score:g} as a last resort",
-            remedy=_upgrade(config),
+            remedy=_upgrade_remedy(config),
         )
     if scored.eligible:
         limited = score(evolve(scored.candidate, memory_max=2 * LARGE_BYTES))
@@ -285,7 +285,7 @@ def _evaluate_pod(
     return evolve(result, reason=f"class {oom_class.label} scores {scored.score:g}")
 
 
-def _without_limit(pod: Pod) -> list[str]:
+def _unlimited_containers(pod: Pod) -> list[str]:
     return [
         container.name
         for container in pod.containers
@@ -298,7 +298,7 @@ def _has_container_limit(pod: Pod) -> bool:
 
 
 def _why_unlimited(pod: Pod, qos: QOSClass) -> str:
-    missing = _without_limit(pod)
+    missing = _unlimited_containers(pod)
     if not _has_container_limit(pod):
         return "no container has a memory limit"
     if qos is QOSClass.BEST_EFFORT:
@@ -333,7 +333,7 @@ def component_limit(names: Iterable[str]) -> str | None:
 
 
 def _with_remedy(result: KillablePod, pod: Pod, config: OOMConfig) -> KillablePod:
-    missing = _without_limit(pod)
+    missing = _unlimited_containers(pod)
     field = control_plane_limit(pod)
     place = f"with {field}" if field else f"on {_name_containers(missing)}"
     ignores_limits = result.oom_class is OOMClass.BESTEFFORT and _has_container_limit(pod)
@@ -343,11 +343,11 @@ def _with_remedy(result: KillablePod, pod: Pod, config: OOMConfig) -> KillablePo
         removal = "remove spec.resources and " if pod.has_empty_resources else ""
         steps.append(f"{removal}recreate the pod")
     if config.kills_zero_scores:  # Once every pod has a limit, this version can kill kubelet.
-        steps.insert(0, _upgrade(config))
+        steps.insert(0, _upgrade_remedy(config))
     return evolve(result, remedy=", then ".join(steps), needs_limit=needs_limit)
 
 
-def _upgrade(config: OOMConfig) -> str:
+def _upgrade_remedy(config: OOMConfig) -> str:
     if config.talos.has_class_ordering:  # It is turned off, and no 1.12 release helps then.
         return "upgrade to Talos 1.13.6 or later"
     return f"upgrade to {upgrade_target(config.talos)}"

@@ -445,7 +445,7 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
         report = Report(notes=[*failures, *notes], unchecked=[NO_PRESSURE])
     else:  # Talos also skips a sample that it cannot evaluate.
         if starved and not fires and not step.warnings:
-            notes.append(_quiet_note(starved, step))
+            notes.append(_missed_shortage_note(starved, step))
         report = Report(notes=[*failures, *notes])
     return ReplaySummary(
         steps=sum(outcomes.values()),
@@ -458,7 +458,7 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
     )
 
 
-def _quiet_note(starved: int, step: Step) -> Note:
+def _missed_shortage_note(starved: int, step: Step) -> Note:
     if step.trigger.constant is False:
         reason, needs = "because it is always false", None
     elif not needs_psi(step.trigger.names):
@@ -489,6 +489,7 @@ def _share_available(step: Step) -> float | None:
 
 
 def _repeated_fires(fires: Sequence[Step]) -> Iterator[Note]:
+    """Note the fires that select a victim soon after an earlier kill, and so may be needless."""
     repeats: list[float] = []
     for previous, step in zip(fires, fires[1:]):
         if not 0 <= (step.seconds - previous.seconds) * 1e9 < _CACHE_REFILL_NS:

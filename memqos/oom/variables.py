@@ -163,7 +163,7 @@ def derivative_baseline(variables: Variables) -> TreeFiles:
 
 def _metric_value(files: Mapping[str, str], name: str) -> float:
     if name in SIZE_FILES:
-        return _int64(files.get(SIZE_FILES[name], ""))
+        return _int64_or_zero(files.get(SIZE_FILES[name], ""))
     return _pressure_variables(files.get(_PRESSURE))[name]
 
 
@@ -191,7 +191,7 @@ def _pressure_variables(text: str | None) -> Mapping[str, float]:
     return values
 
 
-def _int64(text: str) -> float:
+def _int64_or_zero(text: str) -> float:
     value = text.strip()
     if not _INTEGER.fullmatch(value) or not -(2**63) <= parse_int(value) < 2**63:
         return 0.0

@@ -415,7 +415,7 @@ def draft_audit(
 
     audit = audit_tree(tree.ordered())
     report = audit.report
-    ineffective = _ineffective(audit)
+    ineffective = _files_limited_by_ancestor(audit)
     if reread is not None and ineffective:
         audit = audit_tree(reread().ordered())
         report = audit.report.select(
@@ -481,7 +481,7 @@ def _may_have_stale_values(report: Report) -> bool:
     )
 
 
-def _ineffective(audit: Audit) -> set[tuple[str | None, str | None]]:
+def _files_limited_by_ancestor(audit: Audit) -> set[tuple[str | None, str | None]]:
     return {
         (finding.path, finding.file)
         for finding in expand_findings(audit.report.findings)

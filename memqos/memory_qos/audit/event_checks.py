@@ -222,6 +222,7 @@ def _stall_level(delta: EventDelta) -> float:
 
 
 def _pressure_level(delta: EventDelta) -> float:
+    """Return `_stall_level`, or the 10-second average if there is none for the whole window."""
     return _final_avg10(delta) if delta.stall_percent is None else _stall_level(delta)
 
 
@@ -340,7 +341,9 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
             "A child cgroup that no longer exists was throttled at memory.high "
             f"{counted(throttles, 'time')}. {_describe_stall(delta)}"
         )
-        advice = _measure(cgroup, "Check whether the restarted container is also throttled.")
+        advice = _advise_measuring(
+            cgroup, "Check whether the restarted container is also throttled."
+        )
         if _is_negligible(delta):
             advice = no_action("The stalls were negligible.")
         yield cgroup.finding(rules.THROTTLED, message, throttles, advice, cgroup.throttling_cause)
@@ -387,7 +390,7 @@ def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
     source = cgroup.nearest_with("high", "max")
     if source is None:
         cause = cgroup.throttling_cause  # Shared only with the throttling of a removed child.
-        advice = _measure(
+        advice = _advise_measuring(
             cgroup, "Check whether the stalls come from a limit or from low memory on the node."
         )
     elif source.count("high"):
@@ -485,7 +488,7 @@ def _raise_limit(cgroup: _Cgroup) -> Advice:
     )
 
 
-def _measure(cgroup: _Cgroup, explanation: str) -> Advice:
+def _advise_measuring(cgroup: _Cgroup, explanation: str) -> Advice:
     return fix(explanation, Step(command=Command(("memqos", "measure-events", cgroup.path))))
 
 

@@ -247,8 +247,8 @@ def event_delta(
         state,
         _increase(old.events, after.events),
         _increase(old.local, after.local),
-        _stall(baseline, after, "some"),
-        _stall(baseline, after, "full"),
+        _stall_delta_us(baseline, after, "some"),
+        _stall_delta_us(baseline, after, "full"),
         after.pressure,
         after.usage,
         usage_change,
@@ -259,6 +259,7 @@ def event_delta(
 
 
 def _reclaimable(reading: CounterSample) -> int | None:
+    """Return the page cache in bytes, without tmpfs, or None if unknown or the cgroup may swap."""
     if reading.swap_max != 0 or reading.stat is None or "file" not in reading.stat:
         return None
     return reading.stat["file"] - reading.stat.get("shmem", 0)  # tmpfs needs swap to be reclaimed.
@@ -285,7 +286,7 @@ def _increase(
     return {key: value - old.get(key, 0) for key, value in new.items()}
 
 
-def _stall(before: CounterSample | None, after: CounterSample, kind: str) -> int | None:
+def _stall_delta_us(before: CounterSample | None, after: CounterSample, kind: str) -> int | None:
     new = getattr(after.pressure, kind, None)
     if new is None:
         return None

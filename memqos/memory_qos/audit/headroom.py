@@ -329,6 +329,7 @@ def _margin(memory: NodeMemory) -> int:
 
 
 def _spare(memory: NodeMemory) -> int:
+    """Return the headroom in bytes below which the node counts as close to a threshold."""
     return (memory.capacity_bytes or 0) * _CLOSE_PERCENT // 100
 
 

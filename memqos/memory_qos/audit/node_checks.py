@@ -39,7 +39,7 @@ def environment_findings(
 ) -> Iterator[Finding]:
     """Check the node's cgroup driver, kernel, mount options and total protection."""
     codes = {code for finding in cgroup_findings for code in finding.codes}
-    yield from _check_driver(node)
+    yield from _check_driver_mismatch(node)
     if livelock := kernel_livelock(node.plan.node, _livelock_severity(node, cgroup_findings)):
         yield livelock
     if rules.INEFFECTIVE_ANCESTOR.code not in codes:
@@ -55,7 +55,7 @@ def environment_findings(
     yield from _check_total(node)
 
 
-def _check_driver(node: AuditedNode) -> Iterator[Finding]:
+def _check_driver_mismatch(node: AuditedNode) -> Iterator[Finding]:
     # Kata's shim leaves empty cgroups with such names behind.
     strays = stray_containers(cgroup.path for cgroup in node.cgroups if cgroup.usage != 0)
     if strays:

@@ -30,15 +30,15 @@ _LOWER_REQUESTS = edit_memory(
 
 def protection_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     """Check a cgroup's actual protection and limits, regardless of who set them."""
-    yield from _check_effective(cgroup, node)
+    yield from _check_limited_by_ancestor(cgroup, node)
     yield from _check_high(cgroup)
     yield from _check_min_equals_max(cgroup, node)
     yield from _check_overcommit(cgroup, node)
     yield from _check_allocatable(cgroup, node)
-    yield from _check_leak(cgroup, node)
+    yield from _check_inherited_min(cgroup, node)
 
 
-def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
+def _check_limited_by_ancestor(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     protection = node.protected[cgroup.path]
     page_size = node.plan.node.page_size
     for file in PROTECTION:
@@ -305,7 +305,7 @@ def _check_allocatable(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Fin
         )
 
 
-def _check_leak(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
+def _check_inherited_min(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     if cgroup.role not in (BURSTABLE, BESTEFFORT) or cgroup.usage is None:
         return
     protection = node.protected[cgroup.path]

@@ -184,7 +184,7 @@ def _wrong_value(
         message=f"{file} is {actual_text}, but {source} {expected_text}.",
         summary=f"a cgroup does not have the expected {file} of {expected_text}",
         predicate=f"does not have the expected {file} of {expected_text}",
-        advice=allow_for_delay(_check_inputs(remedy), cgroup, file),
+        advice=allow_for_delay(_advise_input_check(remedy), cgroup, file),
     )
 
 
@@ -209,7 +209,7 @@ def _format_difference(file: str, *values: str) -> tuple[str, ...]:
     return quantities if len(set(quantities)) == len(quantities) else values
 
 
-def _check_inputs(remedy: str) -> Advice:
+def _advise_input_check(remedy: str) -> Advice:
     """Advise on a value that differs. The difference does not show which side is wrong."""
     return fix(
         "Check that the pod list is current and that kubelet uses this configuration. If both "
@@ -280,7 +280,7 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
             evidence=evidence,
             severity=Severity.WARNING,
             message=f"{file} is {size}, but {_sources_call_for(node)} no value here.",
-            advice=_check_inputs("find the program that sets the value"),
+            advice=_advise_input_check("find the program that sets the value"),
         )
     is_written = file in (cgroup.desired or {})
     event = update_event(
@@ -305,7 +305,7 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
         finding,
         message=f"{file} is {size}, but {_sources_call_for(node)} no value here. This value "
         f"{effect}.",
-        advice=_check_inputs(_remedy(cgroup, file, KERNEL_DEFAULTS[file], node)),
+        advice=_advise_input_check(_remedy(cgroup, file, KERNEL_DEFAULTS[file], node)),
         cause=(cgroup.path, file),
     )
 
@@ -335,6 +335,7 @@ def reset_advice(stale: Finding, node: AuditedNode) -> Advice:
 def _stale_protection(
     cgroup: AuditedCgroup, file: str, node: AuditedNode
 ) -> tuple[Rule, Severity, str]:
+    """Return the rule and severity for leftover protection, and a phrase for its effect."""
     protected = node.protected[cgroup.path]
     effective = protected.effective_min if file == "memory.min" else protected.effective_low
     if effective:

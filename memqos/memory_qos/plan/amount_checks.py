@@ -178,9 +178,9 @@ class _Merger:
             source = _likeliest(rendered, _own_sources(problem, candidates))
         if source:
             self._stated.pop(id(source.finding), None)
-            self._move(index, self._claim(source, rendered))
+            self._relocate_planned(index, self._claim(source, rendered))
         elif not problem.needs_plan:
-            self._move(index, problem.finding)
+            self._relocate_planned(index, problem.finding)
 
     def trace_request(
         self, rendered: ResourcesBlock, values: Sequence[ResourcesBlock], template: Template
@@ -226,7 +226,7 @@ class _Merger:
             return source.finding
         return evolve(source.finding, cause=(user, str(cause)))
 
-    def _move(self, index: int, stated: Finding) -> None:
+    def _relocate_planned(self, index: int, stated: Finding) -> None:
         planned = self._planned[index]
         if planned.cause is None:  # A finding about a whole pod stays with its first container.
             self._planned[index] = evolve(planned, location=stated.location, cause=stated.cause)

@@ -215,6 +215,7 @@ def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding
 
 
 def _existing(running: int, kind: str) -> str:
+    """Return a phrase such as "2 running pods", or "existing pods" if `running` is 0."""
     return counted(running, f"running {kind}") if running else f"existing {kind}s"
 
 

@@ -153,7 +153,7 @@ def node_findings(
         schedulable_pods = [
             pod for pod in pods if fits_node(plan, pod) and counts_on_node(pod, plan.node)
         ]
-        yield from _check_total(
+        yield from _check_protected_total(
             plan, _requests_on_one_node(plan, schedulable_pods, colocated=colocated)
         )
         yield from _check_protection(plan, has_pods=bool(pods))
@@ -377,7 +377,7 @@ def _daemon_requests(first: NodeTerms, by_selector: Counter[NodeTerms]) -> int:
     return total
 
 
-def _check_total(plan: Plan, protected: int) -> Iterator[Finding]:
+def _check_protected_total(plan: Plan, protected: int) -> Iterator[Finding]:
     absolute, schedulable = plan.allocatable.absolute, plan.allocatable.status
     if absolute is not None and schedulable is not None and protected > schedulable:
         yield _finding(

@@ -130,7 +130,7 @@ def draft_plan(
     )
     if not has_config:
         notes += (DEFAULTS_ASSUMED,)
-    if _estimates_high(plan):
+    if _has_estimated_memory_high(plan):
         notes += (HIGH_ESTIMATED,)
     has_only_gate = kubelet.feature_gates.get(QOS_GATE) and settings.factor is None
     if settings.version_assumed and has_only_gate and node.cgroup_version == 2:
@@ -141,7 +141,7 @@ def draft_plan(
     return evolve(plan, pods=tuple(pods), version_assumed=settings.version_assumed, report=report)
 
 
-def _estimates_high(plan: Plan) -> bool:
+def _has_estimated_memory_high(plan: Plan) -> bool:
     if not (plan.allocatable.is_estimate and plan.config.throttles):
         return False
     return any(

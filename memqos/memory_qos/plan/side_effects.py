@@ -37,7 +37,7 @@ def with_side_effects(
     cache = {} if cache is None else cache
     try:
         edited = apply_edit(pod, advice.edits[0])
-        change = (_anonymous(pod), _anonymous(edited))
+        change = (_without_identity(pod), _without_identity(edited))
         if change not in cache:
             cache[change] = tuple(_side_effects(plan, pod, edited))
     except InputError:  # the fault is in the advice, so the user's input must still be planned
@@ -60,7 +60,7 @@ def new_findings_caution(rules: Iterable[Rule]) -> str:
     return f"This change will mean {problems}."
 
 
-def _anonymous(pod: Pod) -> Pod:
+def _without_identity(pod: Pod) -> Pod:
     containers = tuple(evolve(container, name="") for container in pod.containers)
     return evolve(
         pod,

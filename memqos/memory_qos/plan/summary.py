@@ -146,5 +146,6 @@ def count_unplanned_amounts(plan: Plan, targets: Collection[ManifestSet]) -> int
 
 
 def _memory(stated: ResourcesBlock) -> frozenset[tuple[str, str]]:
+    """Return the memory request and limit that a block states, as (side, text) pairs."""
     amounts = ((side, stated.amounts.get((side, "memory"))) for side in SIDES)
     return frozenset((side, amount.text) for side, amount in amounts if amount)

@@ -112,7 +112,9 @@ def preview_usage(plan: Plan, usage: NodeUsage | None, *, current: Plan | None =
     current = current or plan
     never_reclaimed, spread = _never_reclaimed(plan, usage)
     preview = UsagePreview(
-        containers=tuple(sorted((item for _, item in measured), key=_closeness, reverse=True)),
+        containers=tuple(
+            sorted((item for _, item in measured), key=_closeness_to_high, reverse=True)
+        ),
         suggested_factor=highest if all(factors) else None,
         never_reclaimed_before=_never_reclaimed(current, usage)[0] if current.has_values else None,
         never_reclaimed_after=never_reclaimed,
@@ -202,7 +204,7 @@ def _measure(plan: Plan, target: _Target, usage: NodeUsage) -> ContainerUsage | 
     )
 
 
-def _closeness(item: ContainerUsage) -> tuple[float, int]:
+def _closeness_to_high(item: ContainerUsage) -> tuple[float, int]:
     return item.anon_bytes / item.high_bytes if item.high_bytes else -1, item.usage_bytes
 
 

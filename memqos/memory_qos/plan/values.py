@@ -60,7 +60,7 @@ _SWAP_MAX = "memory.swap.max"
 def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
     """Calculate node allocatable memory, or use the Node's if the reservations are not given."""
     calculated, reported = _calculate_allocatable(config, node), node.allocatable_bytes
-    if reported is None or _gives_reservations(config.kubelet):
+    if reported is None or _is_reserved_memory_known(config.kubelet):
         return calculated
     if reported in (calculated.status, calculated.absolute):
         return calculated  # The Node shows no reservation that the configuration lacks.
@@ -85,7 +85,7 @@ def _reserved_memory(config: KubeletConfig) -> tuple[str | None, str | None]:
     return config.system_reserved.get("memory"), config.kube_reserved.get("memory")
 
 
-def _gives_reservations(config: KubeletConfig) -> bool:
+def _is_reserved_memory_known(config: KubeletConfig) -> bool:
     if "kubeReserved" in unknown_reservations(config):  # A tool or a missing file adds it.
         return False
     return any(_reserved_memory(config)) or config.source.shows_defaults
