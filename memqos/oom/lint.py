@@ -141,7 +141,7 @@ def _lint_trigger(config: OOMConfig) -> Iterator[Finding]:
 def _lint_extremes(config: OOMConfig) -> Iterator[Finding]:
     """Evaluate the trigger for an idle node and for a completely stalled node."""
     trigger = config.trigger
-    scenario = "an idle node"
+    failure = None
     try:
         if trigger.evaluate(Variables()):
             message = (
@@ -149,19 +149,29 @@ def _lint_extremes(config: OOMConfig) -> Iterator[Finding]:
                 "on a healthy node."
             )
             yield _trigger_warning(rules.TRUE_ON_ZERO, message)
-        scenario = "a completely stalled node"
+    except EvaluationError as error:
+        failure = _evaluation_failure("an idle node", error)
+    try:
         if not trigger.evaluate(_stalled_node(config)):
             message = (
-                f"The trigger does not fire even on {scenario}, so the OOM handler might not free "
-                "memory on such a node."
+                "The trigger does not fire even on a completely stalled node, so the OOM handler "
+                "might not free memory on such a node."
             )
             yield _trigger_warning(rules.NEVER_FIRES, message)
     except EvaluationError as error:
-        yield _trigger_warning(
-            rules.TRIGGER_FAILS,
-            f"The trigger cannot be evaluated on {scenario}, so it will not fire there. "
-            f"The expression fails with: {error}.",
-        )
+        failure = _evaluation_failure("a completely stalled node", error)  # This one matters more.
+    if failure:
+        yield failure
+
+
+def _evaluation_failure(scenario: str, error: EvaluationError) -> Finding:
+    return Finding(
+        rule=rules.TRIGGER_FAILS,
+        setting=TRIGGER_FIELD,
+        summary=f"the OOM trigger cannot be evaluated on {scenario}",
+        message=f"The trigger cannot be evaluated on {scenario}, so it will not fire there. "
+        f"The expression fails with: {error}.",
+    )
 
 
 def _stalled_node(config: OOMConfig) -> Variables:

@@ -40,7 +40,10 @@ def test_default_config_has_no_warnings() -> None:
         (f"{COOL} && d_qos_memory_full_total[System] >= 0.0", {"true-on-zero"}),
         ("true", {"trigger-constant"}),
         ("1 > 2", {"trigger-constant"}),
-        (f"1 / int(d_qos_memory_full_total[System]) > 0 && {COOL}", {"trigger-fails"}),
+        (
+            f"1 / int(d_qos_memory_full_total[System]) > 0 && {COOL}",
+            {"trigger-fails", "never-fires"},
+        ),
         (
             f"100 / (100 - int(memory_full_avg10)) > 5 && {PRESSURE_RISES} && {COOL}",
             {"trigger-fails"},
