@@ -37,7 +37,6 @@ from memqos_cli.options.common import (
     verbosity_options,
 )
 from memqos_cli.options.report import ReportCommand
-from memqos_cli.output.memory_manager.tolerance import NO_TOLERANCE
 from memqos_cli.output.terminal import note
 
 
@@ -53,7 +52,7 @@ class CheckpointCommand(ReportCommand):
             return super().invoke(ctx)
         except UnknownVerdictError as error:
             if error.reason is UnknownReason.KERNEL_IMAGE:
-                note(NO_TOLERANCE)
+                note("to set the drift tolerance yourself, pass --drift-tolerance")
             raise
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from attrs import frozen
 
-from memqos.core.iomem import ImageStatus, KernelImage, why_size_is_unknown
+from memqos.core.iomem import KernelImage, why_size_is_unknown
 from memqos.findings import Finding, Note, Report
 from memqos.rules import memory_manager as rules
 from memqos.serialize import document, pick
@@ -28,21 +28,11 @@ class ToleranceReport:
     @property
     def report(self) -> Report:
         """An error if the size of the kernel image is unknown."""
-        image = self.image
-        problem = why_size_is_unknown(image) or image.warning  # The finding gives the advice.
-        notes = [Note(f"{self.source}: {problem}")] if problem else []
-        if image.size_bytes is not None:
-            return Report(notes=notes)
-        if image.is_incomplete:
-            message = f"{self.source} is not a complete copy of /proc/iomem."
-        elif image.status is ImageStatus.HIDDEN:
-            message = f"The addresses of the kernel image are hidden in {self.source}."
-        else:
-            message = (
-                f"{self.source} has no entry for the kernel image, so no drift can be tolerated."
-            )
-        finding = Finding(rule=rules.TOLERANCE_UNAVAILABLE, message=message)
-        return Report(findings=[finding], notes=notes)
+        if problem := why_size_is_unknown(self.image):
+            message = f"{self.source}: {problem}."
+            return Report(findings=[Finding(rule=rules.TOLERANCE_UNAVAILABLE, message=message)])
+        warning = self.image.warning
+        return Report(notes=[Note(f"{self.source}: {warning}")] if warning else [])
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ``DriftTolerance`` document. See `Report.failures` for `fail_on`."""

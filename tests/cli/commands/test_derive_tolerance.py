@@ -40,7 +40,7 @@ def test_hidden_addresses_exit_1_and_suggest_root() -> None:
     assert "as root" in result.json["findings"][0]["advice"]["explanation"]
     assert "as root" not in result.err
     text = memqos(COMMAND, "--iomem", iomem).out
-    assert "addresses of the kernel image are hidden" in text
+    assert "addresses are hidden" in " ".join(text.split())
     assert "exactly" not in text
 
 
@@ -77,18 +77,16 @@ def test_missing_iomem_or_root_exits_3(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("lines", "message", "is_exact"),
+    ("lines", "message"),
     [
-        (3, "truncated within the kernel image", False),  # code
-        (4, "truncated within the kernel image", False),  # and rodata
-        (5, "truncated within the kernel image", False),  # and data, where x86 has bss as well
-        (2, "no entry for the kernel image", True),
-        (0, "the file is empty", False),
+        (3, "truncated within the kernel image"),  # code
+        (4, "truncated within the kernel image"),  # and rodata
+        (5, "truncated within the kernel image"),  # and data, where x86 has bss as well
+        (2, "no entry for the kernel image"),
+        (0, "the file is empty"),
     ],
 )
-def test_truncated_iomem_gives_no_tolerance(
-    lines: int, message: str, is_exact: bool, tmp_path: Path
-) -> None:
+def test_truncated_iomem_gives_no_tolerance(lines: int, message: str, tmp_path: Path) -> None:
     text = (
         "00001000-0009ffff : System RAM\n00100000-3fffffff : System RAM\n"
         "  01000000-025fffff : Kernel code\n  02600000-037fffff : Kernel rodata\n"
@@ -99,8 +97,8 @@ def test_truncated_iomem_gives_no_tolerance(
     result = memqos(COMMAND, "--iomem", tmp_path / "iomem", "-o", "json")
 
     assert (result.code, result.json["toleranceBytes"]) == (1, None)
-    assert message in result.err
-    assert ("tolerated" in memqos(COMMAND, "--iomem", tmp_path / "iomem").out) == is_exact
+    assert message in result.json["findings"][0]["message"]
+    assert result.err == ""
 
 
 def test_iomem_from_two_machines_exits_3(tmp_path: Path) -> None:

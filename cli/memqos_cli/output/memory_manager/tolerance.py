@@ -18,7 +18,7 @@ from memqos_cli.output.screen import paragraph, sections, sentence
 from memqos_cli.output.terminal import table
 
 
-NO_TOLERANCE = (
+_NO_TOLERANCE = (
     "memqos needs the size of the kernel image to calculate how much drift a reboot can cause. To "
     "set that limit yourself, pass --drift-tolerance, which corresponds to the "
     "memory-drift-tolerance option that KEP-6232 proposes for kubelet."
@@ -32,7 +32,7 @@ def tolerance_text(result: ValidationResult, inputs: ValidationInput | None) -> 
     image = inputs.kernel_image
     has_drifted = result.reason is Reason.TOTAL_DIFFERS and result.largest_drift_bytes
     is_known = image is not None and image.tolerance_bytes is not None
-    return paragraph(sentence(NO_TOLERANCE)) if has_drifted and not is_known else ""
+    return paragraph(sentence(_NO_TOLERANCE)) if has_drifted and not is_known else ""
 
 
 def image_hints(image: KernelImage | None) -> Mapping[MissingInput, str]:
