@@ -142,10 +142,6 @@ _PLATFORM_FIELDS: Final = (
     "mergeDefaultEvictionSettings",
     "failSwapOn",
 )
-_FIXED_KUBE_RESERVED: Final = (
-    "Set kubeReserved explicitly, even if it stays the same. Its default depends on the instance "
-    "type, and kubelet will not start on a node with another total."
-)
 
 #: A node that is not recognized.
 UPSTREAM: Final = Distribution(key="upstream", name="Kubernetes")
@@ -196,8 +192,7 @@ BOTTLEROCKET: Final = Distribution(
     hints={
         # The API merges the new entries with the old ones.
         "reservedMemory": "reservedMemory is called memory-manager-reserved-memory there. Each "
-        "of these entries needs 'enabled = true', and any other entry needs 'enabled = false'. "
-        f"{_FIXED_KUBE_RESERVED}"
+        "of these entries needs 'enabled = true', and any other entry needs 'enabled = false'."
     },
     rollout=Rollout.RESTART,
     rollout_caution="New nodes will get the change only if it is also in their user data.",
@@ -212,7 +207,6 @@ EKS: Final = Distribution(
     fields_key="spec.kubelet.config",
     flags_key="spec.kubelet.flags",
     sized_reservation="kubeReserved",
-    hints={"reservedMemory": _FIXED_KUBE_RESERVED},
     rollout=Rollout.NEW_NODES,
     rollout_caution="Only the nodes that start with the new user data will get this change.",
 )

@@ -31,9 +31,8 @@ INSTALLER_CAUTION = (
     "installer too. For kubeadm, use the kubelet-config ConfigMap or patches."
 )
 _RANCHER_FILE = re.compile(r"(?<![^/ ])50-rancher\.yaml$")
-_RANCHER_CAUTION = (
-    "Rancher will rewrite 50-rancher.yaml, so make the change in the cluster's configuration in "
-    "Rancher. Each node that gets the change will need the same steps."
+_RANCHER_PLACE = (
+    "kubelet-arg of the cluster's configuration in Rancher, which rewrites 50-rancher.yaml"
 )
 _FLAGS = "kubelet's flags"
 _RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHard")
@@ -157,8 +156,10 @@ def place_fix(
 ) -> Advice:
     """Like `place_advice`, but also cover the fix for an undecodable file, which has no edit."""
     advice = finding.advice
-    if finding.rule is FLAG_INVALID and finding.location:  # Its fix has no edit either.
-        advice = _with_rancher_caution(advice, [finding.location.file])
+    file = finding.location.file if finding.location else ""
+    if finding.rule is FLAG_INVALID and _RANCHER_FILE.search(file):  # Its fix has no edit either.
+        explanation = f"{advice.explanation} The flag comes from {_RANCHER_PLACE}."
+        advice = evolve(advice, explanation=explanation)
     distribution = _distribution_of(config, distribution)
     if finding.rule not in DECODING_ERRORS or not _is_generated(config, distribution):
         return place_advice(advice, config, distribution, file_steps)
@@ -195,6 +196,9 @@ def place_advice(
     distribution = _distribution_of(config, distribution)
     if _is_generated(config, distribution):
         advice = _pin_reservation(advice, config, distribution.sized_reservation)
+    if distribution.sized_reservation == "kubeReserved":
+        is_set = "kubeReserved" in fields or config is None or bool(config.kube_reserved)
+        distribution = _with_kube_reserved_hint(distribution, is_set=is_set)
     is_elsewhere = fields.keys() & {*distribution.other_places, *distribution.unavailable}
     steps: list[Step] = []
     for step in advice.steps:
@@ -212,15 +216,35 @@ def place_advice(
     advice = evolve(advice, explanation=explanation, steps=tuple(steps))
     if distribution == UPSTREAM and config and fields.keys() & config.source.main_file_fields:
         advice = evolve(advice, side_effects=(*advice.side_effects, INSTALLER_CAUTION))
-    advice = _with_rancher_caution(advice, [edit.target for edit in advice.edits])
+    advice = _place_in_rancher(advice)
     is_possible = any(map(distribution.can_change, fields))
     return with_rollout_caution(advice, distribution) if is_possible else advice
 
 
-def _with_rancher_caution(advice: Advice, files: Collection[str]) -> Advice:
-    if not any(map(_RANCHER_FILE.search, files)):
+def _place_in_rancher(advice: Advice) -> Advice:
+    """Aim an edit of the file that Rancher generates at the cluster's configuration instead."""
+    steps = tuple(
+        Step(f"Set in {_RANCHER_PLACE}:", edit=evolve(step.edit, target=_RANCHER_PLACE))
+        if step.edit and _RANCHER_FILE.search(step.edit.target)
+        else step
+        for step in advice.steps
+    )
+    if steps == advice.steps:
         return advice
-    return evolve(advice, side_effects=(*advice.side_effects, _RANCHER_CAUTION))
+    caution = "Each node that gets the change from Rancher will need the same steps."
+    return evolve(advice, steps=steps, side_effects=(*advice.side_effects, caution))
+
+
+def _with_kube_reserved_hint(distribution: Distribution, *, is_set: bool) -> Distribution:
+    """Add to the hint for ``reservedMemory`` that its total needs a fixed ``kubeReserved``."""
+    action = "Set kubeReserved explicitly, even if it stays the same."
+    if not is_set:
+        action = "The total assumes no kubeReserved, so check that the nodes get none."
+    hint = (
+        f"{distribution.hints.get('reservedMemory', '')} {action} Its default depends on the "
+        "instance type, and kubelet will not start on a node with another total."
+    )
+    return evolve(distribution, hints={**distribution.hints, "reservedMemory": hint.lstrip()})
 
 
 def _distribution_of(config: KubeletConfig | None, of_node: Distribution) -> Distribution:
