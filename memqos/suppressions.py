@@ -158,7 +158,9 @@ def suppress_for_pods(
         checked_codes: If the report covers everything that the suppressions are meant for, the
             codes that it can contain. Suppressions that match nothing then get a note.
     """
-    if suppressions.reads_annotations and any(pod.ignore for pod in pods):
+    if not suppressions.reads_annotations:
+        report = report.with_advice(lambda finding: evolve(finding.advice, annotation=None))
+    elif any(pod.ignore for pod in pods):
         annotations, problems = parse_ignore_annotations(pods, codes)
         suppressions = evolve(suppressions, annotations=annotations)
         report += problems

@@ -36,11 +36,14 @@ class KubeletSetup:
     config: KubeletConfig | None = None
 
     def where_to_set(self, setting: str) -> str:
-        """Like `Distribution.where_to_set`, but name the flag if that overrides the field."""
+        """Like `Distribution.where_to_set`, but name the flag if that is what to change."""
         distribution = self.distribution
         if distribution.generates_config and setting in fields_to_set_as_flags(self.config):
             place = distribution.place_of(setting, as_flag=True)
             return f"On {distribution.name}, change the --{flag_name(setting)} flag in {place}."
+        if distribution.flags_file:  # kubelet would reject the name of a field in that list.
+            flag = flag_name(setting)
+            return distribution.where_to_set(flag) if flag else ""
         return distribution.where_to_set(setting)
 
 

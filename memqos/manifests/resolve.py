@@ -29,6 +29,11 @@ from memqos.wording import counted, format_names
 ANY_NODE = NodeFacts()
 #: The note about manifests that define no workload at all.
 NO_WORKLOADS = Note("there are no pods or workloads in the manifests")
+#: The note about totals that no real node has.
+NODES_COMBINED = Note(
+    "the pods run on several nodes, but the values of kubepods are calculated as if they were all "
+    "on the same node"
+)
 #: The fix for a CPU or memory request that is above its limit.
 REQUEST_WITHIN_LIMIT = fix(
     "Lower the request or raise the limit, so that the request does not exceed the limit."
@@ -106,7 +111,7 @@ def admit(
         notes=(
             *_input_notes(manifests),
             *_left_out_notes(left_out, manifests.superseded),
-            *(_total_notes(pod_nodes) if has_totals and name is None else ()),
+            *([NODES_COMBINED] if has_totals and name is None and len(pod_nodes) > 1 else []),
             *map(Note, _admission_notes(manifests, runtime_classes)),
         ),
         unchecked=() if has_content else [_no_pods(pod_nodes, name)],
@@ -283,7 +288,8 @@ def _skipped_checks(manifests: ManifestSet, node: str | None) -> Iterator[Skippe
 
 def _no_pods(pod_nodes: Collection[str], node: str | None) -> Note:
     if pod_nodes and node not in (None, *pod_nodes):
-        return Note(f"the manifests define no pods on node {node}", MissingInput.NODE_NAME)
+        message = f"the manifests define no pods on node {node}, only on {format_names(pod_nodes)}"
+        return Note(message, MissingInput.NODE_NAME)
     return Note("the manifests define no pods to check", MissingInput.MANIFESTS_WITH_PODS)
 
 
@@ -335,14 +341,6 @@ def _left_out_notes(reasons: Mapping[str, str], superseded: Sequence[str]) -> It
             f"skipped {counted(len(paths), 'object')} that {verb} {reason} ({format_names(paths)})"
         )
         yield Note(message, is_essential=True, skipped=(len(paths), "object"))
-
-
-def _total_notes(nodes: Collection[str]) -> Iterator[Note]:
-    if len(nodes) > 1:
-        yield Note(
-            f"the pods run on {len(nodes)} nodes, but the values of kubepods are calculated as "
-            "if they were all on the same node; select one node"
-        )
 
 
 def _admission_notes(manifests: ManifestSet, runtime_classes: set[str]) -> Iterator[str]:

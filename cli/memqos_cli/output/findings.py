@@ -10,6 +10,7 @@ from memqos.advice import KUBELET_CONFIGURATION, Advice, Step, fix
 from memqos.cgroup.paths import find_pod
 from memqos.findings import Finding
 from memqos.kubelet.edits import INSTALLER_CAUTION
+from memqos.rules.manifests import INVALID_WORKLOAD
 from memqos.wording import counted
 from memqos_cli.output.advice import advice_text, brief_advice, steps_text
 from memqos_cli.output.model import Describe, Output, Screen
@@ -63,6 +64,8 @@ class FindingFormatter:
                         item.severity,
                         self._output.is_brief(item),
                         item.advice.side_effects,
+                        # This rule covers unrelated mistakes.
+                        item.advice.explanation if item.rule is INVALID_WORKLOAD else None,
                     ),
                 )
                 blocks += (self._group_text(items) for items in sets)
@@ -182,9 +185,14 @@ def _without_repeated_fixes(findings: Sequence[Finding]) -> Iterable[Finding]:
             yield finding
             continue
         advice = fix("The steps above also correct this error.")
-        if finding.advice.alternative != first.advice.alternative:
+        if not _alternative_fields(finding) <= _alternative_fields(first):
             advice = evolve(advice, alternative=finding.advice.alternative)
         yield evolve(finding, advice=advice)
+
+
+def _alternative_fields(finding: Finding) -> set[str]:
+    step = finding.advice.alternative
+    return set(step.edit.fields) if step and step.edit else set()
 
 
 def _main_fix(finding: Finding) -> Advice:

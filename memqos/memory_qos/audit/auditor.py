@@ -565,7 +565,7 @@ def _audit(
     if survey.has_foreign_list:
         report += Report(unchecked=[_OTHER_PODS])
     if not (cgroups or report.findings):
-        report += Report(unchecked=[_NO_CGROUPS])
+        report = evolve(report, skipped=()) + Report(unchecked=[_NO_CGROUPS])
     return Audit(
         config=config,
         report=report,
@@ -603,7 +603,7 @@ def _rollback(survey: _Survey, config: MemoryQOSConfig, *, is_preview: bool) -> 
         notes=_rollback_notes(config, has_config=survey.has_config, is_preview=is_preview),
     )
     if not (survey.kubepods or report.findings):
-        report += Report(unchecked=[_NO_CGROUPS])
+        report = evolve(report, skipped=()) + Report(unchecked=[_NO_CGROUPS])
     elif report.skipped:
         report += Report(unchecked=[Note("a rollback can be verified only if every check runs")])
     return Audit(
@@ -631,14 +631,12 @@ def _report(
             evolve(item, needs=needs) if item.needs is MissingInput.KUBELET_CONFIG else item
             for item in skipped
         ]
-    notes = [*survey.notes, *notes]
     if not survey.kubepods:
-        notes.append(Note("there is no kubepods cgroup, so this tree contains no Kubernetes pods"))
         skipped.append(SkippedCheck("pod-cgroups", MissingInput.POD_CGROUPS))
     return Report(
         findings=(*plan.report.findings, *map(survey.names.add_subject, findings)),
         skipped=skipped,
-        notes=(*notes, *tree_notes(survey.tree)),
+        notes=(*survey.notes, *notes, *tree_notes(survey.tree)),
         unchecked=plan.report.unchecked,
     )
 
@@ -679,7 +677,8 @@ def _skipped_checks(
         yield SkippedCheck("protection-totals", MissingInput.FINISHED_RESIZE)
         yield SkippedCheck("resizing-pod-values", MissingInput.FINISHED_RESIZE)
     yield from skipped_for_allocatable(node.plan)
-    if node.plan.node.kernel_version is None:
+    has_high = any(cgroup.sizes["memory.high"] < MAX for cgroup in node.cgroups)
+    if (node.plan.config.throttles or has_high) and node.plan.node.kernel_version is None:
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
     if not any(cgroup.files.get("memory.pressure") for cgroup in node.tree.cgroups):
         yield SkippedCheck("stalls", MissingInput.PRESSURE)
@@ -739,14 +738,16 @@ def _rollback_findings(
         message = finding.message
         if is_preview:
             message = f"This problem would remain after a rollback: {message}"
+        if not is_value:
+            action = "After the rollback, clear" if is_preview else "Clear"
+            advice = fix(f"{action} the old memory.min of the containers, or restart them.")
+        elif is_preview:
             advice = fix(
                 "Change nothing yet. After the rollback, audit the node again to list the "
                 "commands that clear the old values."
             )
-        elif is_value:
-            advice = reset_advice(finding, node)
         else:
-            advice = fix("Clear the old memory.min of the containers, or restart them.")
+            advice = reset_advice(finding, node)
         yield evolve(
             finding,
             severity=Severity.ERROR if finding.rule in rules.ACTIVE_STALE else finding.severity,

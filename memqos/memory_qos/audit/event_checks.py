@@ -12,6 +12,7 @@ from memqos.cgroup.paths import find_pod, is_below, parent_of
 from memqos.cgroup.values import MAX
 from memqos.findings import Finding, Rule, Severity, merge_findings
 from memqos.kubelet.distribution_table import UPSTREAM, Distribution
+from memqos.kubelet.reservation_advice import KubeletSetup
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup, with_reset
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
@@ -460,7 +461,7 @@ def raise_memory_high(
     if not distribution.can_change("memoryThrottlingFactor"):
         return edit_memory(manifest, f"Raise resources.limits.memory{size}.")
     start = f"Raise resources.limits.memory{size}{', or raise' if limit else ' or'}"
-    place = distribution.where_to_set("memoryThrottlingFactor")
+    place = KubeletSetup(distribution).where_to_set("memoryThrottlingFactor")
     return edit_memory(manifest, f"{start} kubelet's memoryThrottlingFactor. {place}".rstrip())
 
 

@@ -260,7 +260,7 @@ def _burstable_effects(node: AuditedNode) -> Iterator[str]:
         )
         return
     yield from guaranteed_losses(node.plan.config.kubelet)
-    if node.plan.config.throttles:
+    if node.plan.config.throttles and node.plan.config.factor != 1:
         yield "The kernel will throttle a container if its usage exceeds memory.high."
 
 

@@ -410,7 +410,8 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         for finding in misspellings(old.kubelet)
         if finding.setting not in new.kubelet.source.misspelled_fields
     )
-    report = Report(notes=(*current.report.notes, *replaced), unchecked=gates) + proposed.report
+    notes = (note for note in current.report.notes if note != HIGH_ESTIMATED)
+    report = Report(notes=(*notes, *replaced), unchecked=gates) + proposed.report
     if not old.is_modeled:
         report += Report(unchecked=current.report.unchecked)
     if not current.has_values:

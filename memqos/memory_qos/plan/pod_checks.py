@@ -11,6 +11,7 @@ from memqos._util import parse_int
 from memqos.advice import Advice, Command, Edit, Step, fix, no_action
 from memqos.findings import Evidence, Finding, Rule, Severity
 from memqos.kubelet.feature_gates import effective_gates
+from memqos.kubelet.reservation_advice import KubeletSetup
 from memqos.kubelet.validation.features import POLICY_GATE
 from memqos.manifests.affinity import selects_pool
 from memqos.manifests.amounts import HUGE_LIMIT_BYTES, RUNTIME_MINIMUM_BYTES
@@ -101,7 +102,7 @@ def node_wide_fix(config: MemoryQOSConfig) -> Step | None:
         change = "turn off the MemoryQoS feature gate"
         loss = "No pod's request will then be protected from reclaim, and throttling will end."
     start = f"As an alternative for the whole node, {change}. {loss}"
-    start = " ".join((start, *map(distribution.where_to_set, settings))).rstrip()
+    start = " ".join((start, *map(KubeletSetup(distribution).where_to_set, settings))).rstrip()
     if distribution.rollout_resets_checkpoints:  # No container survives such a rollout.
         check = Command(("memqos", "audit-cgroups"))
         return Step(f"{start} {distribution.rollout_caution} Afterward, check a node:", check)
@@ -318,7 +319,7 @@ def below_page(side: str, size: int) -> tuple[Rule, str]:
     if side == "requests":
         return (
             rules.REQUEST_BELOW_PAGE,
-            f"A memory request of {problem}, so it is too small to protect.",
+            f"A memory request of {problem}, so the scheduler reserves almost no memory for it.",
         )
     return rules.LIMIT_BELOW_PAGE, f"A memory limit of {problem}, so the container cannot start."
 

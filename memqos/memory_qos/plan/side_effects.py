@@ -84,7 +84,8 @@ def _side_effects(plan: Plan, pod: Pod, edited: Pod) -> Iterator[str]:
         if old_class is QOSClass.GUARANTEED:
             yield from guaranteed_losses(plan.config.kubelet)
     before, after = _plan_alone(plan, pod), _plan_alone(plan, edited)
-    if _roles_with(after, "memory.high", "max") - _roles_with(before, "memory.high", "max"):
+    new_high = _roles_with(after, "memory.high", "max") - _roles_with(before, "memory.high", "max")
+    if new_high and plan.config.factor != 1:  # With a factor of 1, memory.high is the limit.
         yield "The kernel will throttle a container if its usage exceeds memory.high."
     if _roles_with(after, "memory.swap.max", "0") - _roles_with(before, "memory.swap.max", "0"):
         yield "The kernel will be able to swap out the pod's memory."

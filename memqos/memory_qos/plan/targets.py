@@ -295,7 +295,8 @@ def _node_findings(
 def _input_report(reports: Sequence[Report], *, allow_empty: bool) -> Report:
     """Combine the reports of `admit`. Among several targets, one without pods is normal."""
     report = sum(reports, Report())
-    if len(reports) > 1:
-        report = evolve(report, notes=(note for note in report.notes if note != NO_WORKLOADS))
     has_content = any(item.is_conclusive for item in reports)
-    return evolve(report, unchecked=() if allow_empty or has_content else report.unchecked[:1])
+    unchecked = () if allow_empty or has_content else report.unchecked[:1]
+    if unchecked or len(reports) > 1:
+        report = evolve(report, notes=(note for note in report.notes if note != NO_WORKLOADS))
+    return evolve(report, unchecked=unchecked)

@@ -158,7 +158,7 @@ def _reserve(incident: Incident, setting: str, explanation: str, *steps: Step) -
 def kill_single_process(incident: Incident) -> Advice:
     """Return how to keep the kernel from killing a whole container."""
     distribution = _setup(incident).distribution
-    place = distribution.where_to_set("singleProcessOOMKill")
+    place = KubeletSetup(distribution).where_to_set("singleProcessOOMKill")
     then = "" if distribution.generates_config else ", restart kubelet"
     if not distribution.rollout_resets_checkpoints:
         then += ", and recreate the pod"

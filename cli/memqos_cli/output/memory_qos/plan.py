@@ -15,6 +15,7 @@ from memqos.advice import MissingInput
 from memqos.findings import Finding, Note, Severity, Status
 from memqos.manifests.pod import workloads_by_pod
 from memqos.manifests.rendering import Cause, target_kind
+from memqos.manifests.resolve import NODES_COMBINED
 from memqos.manifests.scan_record import ScanRecord
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, Plan, PlanChange, PlannedCgroup
 from memqos.memory_qos.plan.planner import (
@@ -67,10 +68,6 @@ PLAN_HINTS = HINTS | {
 
 _MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")
 _WHAT_IF_OPTIONS = "--memory-throttling-factor or --memory-reservation-policy"
-_CHECKED_SIZES = (
-    "In a pod spec, memqos checks requests and limits, but not other sizes, such as the sizeLimit "
-    "of an emptyDir."
-)
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 
@@ -244,6 +241,7 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         name_subject=_name_subject,
         groups_findings=True,
         workloads=workloads_by_pod(plan.pods),
+        shown_notes=[NODES_COMBINED],  # It matters only beside the values of kubepods.
     )
     if not plan.has_values:
         return screen
@@ -255,6 +253,9 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
     overview = sections(_summary_text(plan, screen.workloads), _usage(plan, wide=output.is_wide))
     if not _lists_values(plan, output):
         return evolve(screen, body=overview)
+    node_table = _node_table(plan)
+    if node_table or output.is_wide or output.format == "tree":
+        screen = evolve(screen, shown_notes=())
     if output.is_wide:
         values = _exact_table(plan, with_paths=True)
         if any(UNKNOWN in cgroup.path for cgroup in plan.cgroups):
@@ -264,7 +265,7 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
     else:
         values = sections(
             _workload_table(plan, _MAIN_FILES, screen.workloads, verbose=output.verbose),
-            _node_table(plan),
+            node_table,
         )
     if any("memory.high" in cgroup.unknown_files for cgroup in plan.cgroups):
         needs = next(skipped_for_allocatable(plan)).needs
@@ -297,17 +298,16 @@ def _sets_only_limits(plan: Plan) -> bool:
 
 def _defaults_screen(screen: Screen, plan: Plan, output: Output) -> Screen:
     """Lay out a plan for kubelet's defaults, which leave every Memory QoS value unset."""
-    report = plan.report
-    passes = (report + output.added).status(output.fail_on) is Status.OK
+    assumptions = [item for item in plan.report.notes if item.needs is MissingInput.KUBELET_CONFIG]
     version = version_sentence(plan.config, assumed=plan.version_assumed)
     return evolve(
         screen,
         assumed="",
         header=paragraph(f"{version} Memory QoS is inactive by default."),
-        closing=(paragraph(_CHECKED_SIZES) if passes else "") + _preview_hint(plan, output),
+        closing=_preview_hint(plan, output),
         body=_workload_table(plan, ["memory.max"], screen.workloads, verbose=output.verbose),
         scope=_footer_scope(plan),
-        shown_notes=[item for item in report.notes if item.needs is MissingInput.KUBELET_CONFIG],
+        shown_notes=(*screen.shown_notes, *assumptions),
     )
 
 

@@ -182,7 +182,6 @@ def test_ok_does_not_vouch_for_the_size_of_a_volume() -> None:
 
     assert result.code == 0
     assert "valid" not in result.out
-    assert "but not other sizes" in " ".join(result.out.split())
 
 
 def repeated(value: str) -> str:

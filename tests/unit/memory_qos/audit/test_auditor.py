@@ -263,10 +263,10 @@ def test_rejected_configuration_is_the_only_finding() -> None:
     assert summarize(audit) == [("factor-range", "error", None)]
 
 
-def test_tree_without_kubepods_gets_a_note() -> None:
+def test_tree_without_kubepods_skips_the_cgroups_of_pods() -> None:
     for path, expected in (("/kubepods.slice", False), ("/system.slice", True)):
-        notes = audit_cgroups(tree({path: {}})).report.notes
-        assert any("there is no kubepods cgroup" in note.message for note in notes) is expected
+        skipped = audit_cgroups(tree({path: {}})).report.skipped
+        assert any(item.check == "pod-cgroups" for item in skipped) is expected
 
 
 @pytest.mark.parametrize("path", ["/burstable", "/kubelet-kubepods-besteffort.slice"])
