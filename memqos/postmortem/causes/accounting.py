@@ -124,10 +124,11 @@ def account_memory(event: OOMEvent) -> MemoryAccount:
         mapped = sizes.get("mapped", 0)
         is_complete = sizes.keys() >= _REQUIRED_COUNTERS
     breakdown = {kind: size for kind, size in breakdown.items() if size > 0}
-    if 0 < total < (counted := sum(breakdown.values())):  # The kernel updates counters lazily.
+    counted = sum(breakdown.values())
+    if 0 < total < counted:  # The kernel updates counters lazily.
         breakdown = {kind: size * total // counted for kind, size in breakdown.items()}
     if total > 0 and is_complete:
-        breakdown[MemoryKind.UNEXPLAINED] = total - sum(breakdown.values())
+        breakdown[MemoryKind.UNEXPLAINED] = max(total - counted, 0)
     consumers, victim = _group_tasks(event, page_size)
     if (swap := event.swap_bytes) is None:
         swap = max((item.swap_bytes for item in consumers), default=0)

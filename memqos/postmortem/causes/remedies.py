@@ -27,6 +27,7 @@ from memqos.postmortem.causes.incident import Incident
 from memqos.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
 from memqos.qos import ADVISED_RATIO, QOSClass
 from memqos.quantity import format_bytes
+from memqos.rules.memory_qos import EVICTS_PODS
 
 
 _NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)
@@ -103,7 +104,7 @@ _MOVE_CHECKPOINT = Step(
 )
 HUGEPAGES = fix(
     "Shrink the hugepage pool to what the pods request.",
-    Step("Drain the node."),
+    Step(f"Drain the node. {EVICTS_PODS}", caution=EVICTS_PODS),
     Step("Lower vm.nr_hugepages, or hugepages= on the kernel command line."),
     _MOVE_CHECKPOINT,
     Step("Reboot the node or restart kubelet to update the node's reported capacity."),
@@ -320,8 +321,9 @@ def free_numa_nodes(incident: Incident) -> Advice:
         )
     elif CONTAINER_ID.search(incident.event.cpuset or ""):  # kubelet owns a container's cpuset.
         remedy = (
-            f" for {incident.pinned}. Workloads that are not pinned can fill any NUMA node, so "
-            "limit their memory or run them on another node"
+            f" for {incident.pinned}. Pinned pods that share a NUMA node can fill it, and so can "
+            "workloads that are not pinned. Limit the largest of them, or run them on another "
+            "node. 'memqos doctor' reports any incorrect pinning"
         )
     else:
         remedy = f", or widen the cpuset of {incident.pinned}"

@@ -52,6 +52,7 @@ _LISTED_NAMES = 3
 _LISTED_BURSTS = 10
 _MIN_SHOWN_SHARE = 0.01
 _NODE_KINDS = (
+    MemoryKind.ANON,
     MemoryKind.SLAB,
     MemoryKind.HUGEPAGES,
     MemoryKind.SHMEM,
@@ -423,7 +424,7 @@ def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
         if is_wide or memory.share(size) >= _MIN_SHOWN_SHARE
     }
     if item.cause is KillCause.NODE and MemoryKind.UNEXPLAINED in memory.breakdown:
-        sizes.update({kind: memory.size_of(kind) for kind in _NODE_KINDS})
+        sizes.update({kind: size for kind in _NODE_KINDS if (size := memory.size_of(kind))})
     text = ""
     if sizes:
         by_size = sorted(sizes, key=memory.size_of, reverse=True)
