@@ -193,6 +193,7 @@ class Step:
         command: The command to run, if any.
         edit: The fields to change, if any.
         always: Whether to run the command even if an earlier one failed.
+        script: The lines of shell code that end `description`, which a screen must not wrap.
         caution: The harm that `description` warns of, for output that leaves the step out.
         on_talos: The step to take instead on Talos, which has no shell and no systemd.
     """
@@ -201,8 +202,14 @@ class Step:
     command: Command | None = None
     edit: Edit | None = None
     always: bool = False
+    script: tuple[str, ...] = field(default=(), kw_only=True, eq=False, repr=False)
     caution: str = field(default="", kw_only=True, eq=False, repr=False)
     on_talos: Step | None = field(default=None, kw_only=True, eq=False, repr=False)
+
+    @property
+    def introduction(self) -> str:
+        """The description without its `script`."""
+        return self.description.removesuffix(" ".join(self.script)).rstrip()
 
     def to_dict(self) -> dict[str, Any]:
         """Convert the step to JSON."""

@@ -35,7 +35,7 @@ from memqos.doctor.areas import (
     with_process_age,
 )
 from memqos.doctor.diagnosis import NodeDiagnosis
-from memqos.doctor.kills import NO_KERNEL_LOG, KillRecords, analyze_kills, oom_area
+from memqos.doctor.kills import NO_KERNEL_LOG, KillRecords, analyze_kills, oom_area, was_log_read
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.findings import Note, Report
 from memqos.kubelet.config import require_settings
@@ -116,7 +116,7 @@ def diagnose_node(
         hidden_pods=hidden_pods,
     )
     if audit is not None:
-        cgroups = cgroups_area(audit, analysis, startup)
+        cgroups = cgroups_area(audit, analysis, startup, has_log=was_log_read(gaps))
     # Like the log's clock, the monotonic one stops during a suspend.
     uptime = time.monotonic() if kernel_log is None else read_uptime(host)
     now = read_capture_time(host) if analysis else None

@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING
 from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum
-from memqos.advice import Command, MissingInput, Step
+from memqos.advice import Advice, Command, MissingInput, Step
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.doctor.fixes import urgency
 from memqos.findings import Finding, Note, Report, Rule, Severity, Status, expand_findings
 from memqos.kubelet.distribution_table import Distribution
 from memqos.memory_manager.remediation.steps import service_limit
 from memqos.memory_manager.remediation.tolerances import repair_tolerance
+from memqos.memory_qos.audit.event_checks import read_kernel_log
 from memqos.memory_qos.audit.headroom import NodeMemory
 from memqos.quantity import format_bytes
 from memqos.rules import memory_qos as rules
@@ -191,13 +192,16 @@ def reboot_area(
     return Area(name, f"{measure} {caution}")
 
 
-def cgroups_area(audit: Audit, analysis: OOMAnalysis | None, startup: Area) -> Area:
+def cgroups_area(
+    audit: Audit, analysis: OOMAnalysis | None, startup: Area, *, has_log: bool = False
+) -> Area:
     """Summarize an audit. Only what happens to the node remains an error.
 
     Args:
         audit: The audit of the node's cgroups.
         analysis: The node's kills. The OOM kill counters that they account for are left out.
         startup: The result for kubelet's startup. If it fails, missing cgroups are left out.
+        has_log: Whether the kernel log was read.
     """
     kills = analysis.events if analysis else ()
     counters = {item.path: item.evidence["count"] for item in findings_of(audit, rules.OOM_KILL)}
@@ -221,6 +225,11 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None, startup: Area) -> A
     report = audit.report.select(
         lambda item: item.rule != rules.OOM_KILL or not is_accounted_for(item)
     )
+    # The audit also finds rejected settings, but only the startup checks know the whole fix.
+    rejected = {item.code for item in startup.report.findings}
+    report = report.select(lambda item: item.code not in rejected)
+    if has_log:
+        report = report.with_advice(_ask_for_older_log)
     is_down = startup.report.status() is Status.FAIL
     findings = _lower_differences(report, is_kubelet_down=is_down)
     report = evolve(report, findings=map(_raise_thrashing, findings))
@@ -234,6 +243,16 @@ def cgroups_area(audit: Audit, analysis: OOMAnalysis | None, startup: Area) -> A
     else:
         summary = " ".join(_describe_healthy(audit.memory, report))
     return Area(AreaName.CGROUPS, summary, report)
+
+
+def _ask_for_older_log(finding: Finding) -> Advice:
+    if finding.advice.explanation != read_kernel_log().explanation:
+        return finding.advice
+    return evolve(
+        finding.advice,
+        explanation="The kernel log that memqos read does not account for these kills. Look in a "
+        "log that may go back further, such as the journal.",
+    )
 
 
 def _describe_healthy(memory: NodeMemory, report: Report) -> Iterator[str]:

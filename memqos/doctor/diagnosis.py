@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from attrs import evolve, frozen
@@ -13,6 +13,7 @@ from memqos.doctor.fixes import reconcile_fixes, urgency
 from memqos.findings import Finding, Report, Severity, expand_findings
 from memqos.memory_qos.audit.headroom import NodeMemory
 from memqos.quantity import format_bytes
+from memqos.rules.memory_qos import MIN_EQUALS_MAX
 from memqos.serialize import document, pick
 from memqos.wording import counted, format_names
 
@@ -46,16 +47,12 @@ class NodeDiagnosis:
         if not self.is_running:  # Then its startup may be what is failing now.
             order.sort(key=lambda name: name is not AreaName.STARTUP)
         reports = {area.name: area.report for area in self.areas}
-        # The audit also finds rejected settings, but only the startup checks know the whole fix.
-        rejected = {item.code for item in reports[AreaName.STARTUP].findings}
-        reports[AreaName.CGROUPS] = reports[AreaName.CGROUPS].select(
-            lambda item: item.code not in rejected
-        )
         report = sum((reports[name] for name in order), Report())
         findings = sorted(report.findings, key=urgency, reverse=True)
         memory = self.audit.memory if self.audit else NodeMemory()
         kills = [kill for area in self.areas for kill in area.recent_kills]
-        return evolve(report, findings=reconcile_fixes(findings, memory, kills, self.pods))
+        findings = list(reconcile_fixes(findings, memory, kills, self.pods))
+        return evolve(report, findings=_merge_risks_into_kills(findings))
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ``NodeDiagnosis`` document. See `Report.failures` for `fail_on`."""
@@ -67,6 +64,17 @@ class NodeDiagnosis:
             "memory": self.audit and self.audit.memory.to_dict(),
         }
         return document("NodeDiagnosis", self.report.to_dict(fail_on), fields)
+
+
+def _merge_risks_into_kills(findings: Sequence[Finding]) -> Iterator[Finding]:
+    """Make the warning that memory.min can kill a pod a symptom of the kill that has its fix."""
+    kills = {item.pod: item for item in findings if item.code == "protected-page-cache"}
+    for finding in findings:
+        kill = kills.get(finding.pod) if finding.rule is MIN_EQUALS_MAX else None
+        if kill and kill.advice == finding.advice:
+            yield evolve(finding, cause=kill.cause)
+        else:
+            yield finding
 
 
 def summarize_deleted_pods(diagnosis: NodeDiagnosis) -> NodeDiagnosis:

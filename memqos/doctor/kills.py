@@ -190,10 +190,7 @@ def oom_area(
         ignored = [it for it in suppressions.rules if it.code == rules.NO_EVICTION_THRESHOLD.code]
         if ignored:
             report = suppress(report, Suppressions(rules=tuple(ignored)))
-    sources = {
-        "kernel log": gaps.is_conclusive and NO_KERNEL_LOG not in gaps.skipped,
-        "pod list": has_pods,
-    }
+    sources = {"kernel log": was_log_read(gaps), "pod list": has_pods}
     read = " or the ".join(name for name, is_read in sources.items() if is_read)
     # A missing log is listed as a skipped check, so the summary does not repeat that.
     lacks_log = NO_KERNEL_LOG in gaps.skipped
@@ -202,7 +199,8 @@ def oom_area(
     if analysis and report.findings:
         events = analysis.count_events()
         found = f"the pod list shows {events}" if lacks_log else f"memqos found {events}"
-        parts.append(sentence(found if events else report.findings[0].summary))
+        other = f"no kill is listed, but {report.findings[0].summary}"
+        parts.append(sentence(found if events else other))
         parts += _raised_limits(report)
     elif is_skipped and has_pods:
         parts.append("The pod list alone cannot rule out OOM kills.")
@@ -219,6 +217,11 @@ def oom_area(
     kills = analysis.events if analysis else ()
     recent = tuple(kill for kill in kills if _is_recent(_kill_age(kill, now, uptime)))
     return Area(AreaName.OOM_KILLS, " ".join(parts), report, omission, recent)
+
+
+def was_log_read(gaps: Report) -> bool:
+    """Return whether the kernel log was read, given the ``gaps`` of `oom_area`."""
+    return gaps.is_conclusive and NO_KERNEL_LOG not in gaps.skipped
 
 
 def _raised_limits(report: Report) -> Iterator[str]:

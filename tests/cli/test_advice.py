@@ -152,7 +152,7 @@ def check_cautions(advice: Any, *, may_be_static: bool, controlled: set[str]) ->
     if "daemon-reload" in text:
         assert "memory.oom.group" in cautions, text
     if re.search(r"systemctl (enable|add-wants)", text):
-        assert re.search(r"--no-reload.*next boot.*manual repair", text), text
+        assert re.search(r"next boot.*--no-reload", text), text
         kinds.add("boot-service")
     return kinds
 

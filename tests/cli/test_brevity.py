@@ -65,7 +65,7 @@ def test_findings_share_a_fix_only_if_the_caution_is_the_same() -> None:
 
     text = report_text(Report(findings=findings), TEXT, Screen())
 
-    counts = {"[min-equals-max]": 3, "Remedy.": 2, "Evicts.": 1, "Throttles.": 1, "Drain.": 0}
+    counts = {"[min-equals-max]": 2, "Remedy.": 2, "Evicts.": 1, "Throttles.": 1, "Drain.": 0}
     assert {word: text.count(word) for word in counts} == counts
     assert text.count("see the steps") == 2
 
@@ -182,7 +182,7 @@ def test_victims_share_their_cause_and_fix() -> None:
         ("plan-cgroups ci/pods.yaml --memory-throttling-factor 0.9", "--capacity"),
         (f"{PLAN} ci/kubelet.yaml --diff ci/kubelet-next.yaml", "resources.requests.memory"),
         (f"{PLAN} ci/kubelet-next.yaml", "StatefulSet/shop/db"),
-        ("doctor worker-1/rolled-back.tar.gz", "memqos-rebaseline.service"),
+        ("doctor worker-1/rolled-back.tar.gz", "systemd service"),
     ],
 )
 def test_screen_names_what_to_change_once(command: str, name: str) -> None:

@@ -94,7 +94,7 @@ def test_replicas_on_a_node_share_a_finding(command: str, tmp_path: Path) -> Non
 
     text = memqos(command, root, "-f", "-", stdin=stream(*pods)).out
 
-    assert re.findall(r"\[value-differs\] (.*)", text) == [
+    assert re.findall(r"(?:\[value-differs\]|same problem affects:)\s+(.*)", text) == [
         "default/p0, container c0 and 5 more replicas",
         "default/p6, container c0",
     ]

@@ -3,6 +3,8 @@
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.support.examples import EXAMPLES
 from tests.support.oom_commands import config_file, unwrap
 from tests.support.program import memqos
@@ -71,3 +73,31 @@ def test_pod_whose_ranking_fails_is_not_called_killable(tmp_path: Path) -> None:
     result = memqos("list-killable", PODS, "--config", config, "--fail-on", "warning")
 
     assert "might be OOM-killed" in result.out.splitlines()[0]
+
+
+def test_different_mistakes_in_a_values_file_are_not_the_same_problem(tmp_path: Path) -> None:
+    (tmp_path / "values.yaml").write_text(
+        "api:\n  resources: {limits: {memory: 5GB}}\n"
+        "db:\n  resources: {requests: {memory: 2Gi}, limits: {memory: 1Gi}}\n"
+    )
+
+    result = memqos("plan-cgroups", tmp_path)
+
+    assert result.out.count("error[invalid-workload]") == 2
+    assert "same problem" not in result.out
+
+
+@pytest.mark.usefixtures("workstation")
+@pytest.mark.parametrize("command", ["doctor", "validate-checkpoint"])
+def test_workstation_is_told_once_that_no_kubelet_has_run(command: str) -> None:
+    result = memqos(command)
+
+    text = unwrap(result.out + result.err)
+    assert (result.code, text.count("kubelet has run")) == (3, 1)
+    assert "no such directory" not in text
+
+
+def test_drain_for_hugepages_warns_about_emptydir_data() -> None:
+    log = Path(__file__).parents[1] / "data/oom-logs/hugepages.log"
+
+    assert unwrap(memqos("explain-oom", "-v", log).out).count("emptyDir data") == 1

@@ -202,7 +202,7 @@ def brief_advice(advice: Advice) -> Advice:
     commands that needs no caution.
     """
     brief = evolve(advice, alternative=None, annotation=None)
-    if not advice.side_effects and all(step.command for step in advice.steps):
+    if not advice.side_effects and all(step.command or step.script for step in advice.steps):
         return brief
     if _is_numbered(advice) and sum(step.edit is None for step in advice.steps) > 1:
         cautions = dict.fromkeys(step.caution for step in advice.steps if step.caution)
@@ -280,7 +280,7 @@ def _paragraph(text: str, indent: int, hanging: int = 2) -> str:
 
 
 def _step_lines(step: Step, marker: str, indent: int) -> list[str]:
-    description = step.description
+    description = step.introduction
     literals = []
     if step.edit and (literals := edit_lines(step.edit)) and step.edit.target:
         description = description or f"Set in {step.edit.target}:"
@@ -290,4 +290,4 @@ def _step_lines(step: Step, marker: str, indent: int) -> list[str]:
     if description:
         lines.append(_paragraph(marker + description, indent, len(marker)))
         indent += len(marker) + 2
-    return lines + [" " * indent + escape(literal) for literal in literals]
+    return lines + [" " * indent + escape(literal) for literal in (*literals, *step.script)]

@@ -26,6 +26,7 @@ from memqos_cli.output.terminal import table
 
 
 _SUMMARY_WIDTH = 45  # What the other columns leave of a line.
+_DAEMONS_FIX_ABOVE = "Start with the fix above for the memory outside the pods."
 DOCTOR_HINTS = HINTS | {
     MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration with --kubelet-config.",
@@ -46,6 +47,7 @@ def diagnosis_screen(
     rows = [row for area in diagnosis.areas for row in _rows(area, output)]
     describe = partial(_describe, names=display_names(names) if names else {}, output=output)
     is_unknown = diagnosis.report.status(output.fail_on) is Status.UNKNOWN
+    daemons_fix = diagnosis.audit.memory.daemons_fix if diagnosis.audit else None
     return Screen(
         headline="memqos cannot tell whether this node has a memory problem."
         if is_unknown
@@ -55,6 +57,7 @@ def diagnosis_screen(
         body=table(("AREA", "STATUS", "SUMMARY"), rows),
         findings=[_with_installation(finding) for finding in diagnosis.report.findings],
         shared_cautions=[CLEARS_OOM_GROUP],
+        shared_fixes={daemons_fix: _DAEMONS_FIX_ABOVE} if daemons_fix else {},
         describe=describe,
         has_node_fixes=True,
         workloads=workloads_by_pod(pods),
@@ -67,7 +70,8 @@ def _with_installation(finding: Finding) -> Finding:
     if finding.rule is not STAYS_DOWN or finding.setting or advice.edits or not advice.steps:
         return finding
     (step,) = advice.steps
-    return evolve(finding, advice=evolve(advice, explanation=step.description, steps=()))
+    steps = (evolve(step, description=""),) if step.script else ()
+    return evolve(finding, advice=evolve(advice, explanation=step.introduction, steps=steps))
 
 
 def _rows(area: Area, output: Output) -> Iterator[tuple[str, str, str]]:

@@ -130,12 +130,22 @@ class FindingFormatter:
             advice = evolve(
                 fix("The advice for the first finding also applies here."), type=advice.type
             )
-        problems = sections(*(_problem_text(finding, self._describe) for finding in findings))
-        if len(findings) > 1:
+        groups = list(_partition(findings, _problem_key))
+        problems = sections(*map(self._same_problem_text, groups))
+        if len(groups) > 1:
             problems += "\n" + paragraph(f"For the {len(findings)} findings above:")
         return problems + advice_text(
             advice, indent=2, is_brief=self._output.is_brief(findings[0])
         )
+
+    def _same_problem_text(self, findings: Sequence[Finding]) -> str:
+        """Format the problem of the first finding, and only the subjects of the others."""
+        first, *others = findings
+        text = _problem_text(first, self._describe)
+        if others:
+            text += paragraph("The same problem affects:", indent=2)
+        subjects = (self._describe(finding)[0] for finding in others)
+        return text + "".join(paragraph(subject, indent=4, hanging=2) for subject in subjects)
 
     def _verbose_text(self, finding: Finding) -> str:
         """Format a finding with all of its advice, and the other findings with the same cause."""
@@ -161,6 +171,11 @@ class FindingFormatter:
             if alternative.description in self._said:
                 advice = evolve(advice, alternative=None)
             self._said.add(alternative.description)
+        for text, reference in self._screen.shared_fixes.items():
+            if text in self._said:
+                advice = evolve(advice, explanation=advice.explanation.replace(text, reference))
+            elif text in advice.explanation:
+                self._said.add(text)
         effects = tuple(effect for effect in advice.side_effects if effect not in self._said)
         shared = (INSTALLER_CAUTION, *self._screen.shared_cautions)
         self._said.update(effect for effect in effects if effect in shared)
@@ -226,6 +241,13 @@ def _without_target(advice: Advice, finding: Finding) -> Advice:
     if not is_named:
         return advice
     return evolve(advice, steps=(evolve(advice.steps[0], edit=evolve(edit, target="")),))
+
+
+def _problem_key(finding: Finding) -> Hashable:
+    """Return a key that is equal for findings that say the same about different pods."""
+    if finding.pod is None or finding.location:
+        return id(finding)
+    return finding.severity, finding.message, finding.evidence.get("diagnosis")
 
 
 def _problem_text(finding: Finding, describe: Describe) -> str:

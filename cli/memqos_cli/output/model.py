@@ -104,6 +104,7 @@ class Screen:
         body: Tables and other sections, above the findings.
         findings: The findings to list, if `body` shows the others. By default, all.
         always_shown: The codes of informational findings that are listed without -v.
+        shared_fixes: Sentences of a fix that are shown once, and what replaces them afterward.
         shared_cautions: The side effects that describe all commands of a kind. Each is shown only
             with the first advice that has it.
         describe: Returns the subject and the message of a finding.
@@ -130,6 +131,7 @@ class Screen:
     body: str = ""
     findings: Sequence[Finding] | None = None
     always_shown: Collection[str] = ()
+    shared_fixes: Mapping[str, str] = Factory(dict)
     shared_cautions: Collection[str] = ()
     describe: Describe = describe
     groups_findings: bool = False

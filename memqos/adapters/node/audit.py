@@ -19,7 +19,12 @@ from memqos.adapters.node.cgroup.tree import (
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.flags import find_root_dir
-from memqos.adapters.node.memory import is_live_node, locate_checkpoint, read_checkpoint
+from memqos.adapters.node.memory import (
+    NOT_A_NODE,
+    is_live_node,
+    locate_checkpoint,
+    read_checkpoint,
+)
 from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.advice import MissingInput, MissingInputError
 from memqos.arguments import require_booleans
@@ -134,7 +139,7 @@ def require_node(host: Host, inputs: AuditInput) -> None:
         return
     root_dir = find_root_dir(host, inputs.config.root_dir if inputs.config else None)
     if not host.exists(root_dir.lstrip("/")):
-        raise MissingInputError(MissingInput.NODE_ROOT, "no kubelet has run on this machine")
+        raise MissingInputError(MissingInput.NODE_ROOT, NOT_A_NODE)
 
 
 def _add_checkpoint(host: Host, inputs: AuditInput) -> AuditInput:

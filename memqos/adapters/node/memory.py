@@ -12,7 +12,7 @@ from memqos.adapters.fs.files import read_file, read_input
 from memqos.adapters.fs.host import Host, explain_placeholder
 from memqos.adapters.fs.roots import ARCHIVES, MAX_STREAM_BYTES, open_host, open_piped
 from memqos.adapters.node.records import NOT_COLLECTED_RECORD
-from memqos.advice import MissingFileError, MissingInput
+from memqos.advice import MissingFileError, MissingInput, MissingInputError
 from memqos.core import KernelImage, parse_iomem
 from memqos.core.iomem import strip_line_prefixes
 from memqos.errors import FileKind, HostIOError, InputError, WrongFileError
@@ -30,6 +30,7 @@ CHECKPOINT = "var/lib/kubelet/memory_manager_state"
 _OTHER_ROOT_DIRS = ("var/lib/k0s/kubelet", "var/snap/microk8s/common/var/lib/kubelet")
 KUBELET_CONFIG = "var/lib/kubelet/config.yaml"
 IOMEM = "proc/iomem"
+NOT_A_NODE = "no kubelet has run on this machine"
 _NODES = "sys/devices/system/node"
 _IOMEM_RANGE = rb"[0-9a-fA-F]-[0-9a-fA-F]{1,16} : "
 _NODE = re.compile(r"node(0|[1-9][0-9]{0,8})")
@@ -74,6 +75,7 @@ def read_checkpoint(
 
     Raises:
         HostIOError: The file cannot be read, or a required directory does not exist.
+        MissingInputError: The directory is required, and no kubelet has run on this machine.
     """
     try:
         if path is None:
@@ -101,12 +103,13 @@ def read_checkpoint(
         if directory_required and not has_directory:
             if path is not None:
                 raise HostIOError(directory, "no such directory") from None
-            message = f"no such directory: {_suggest_location(host)}"
-            raise HostIOError(host.display(directory), message) from None
+            if hint := _suggest_location(host):
+                raise HostIOError(host.display(directory), f"no such directory: {hint}") from None
+            raise MissingInputError(MissingInput.NODE_ROOT, NOT_A_NODE) from None
         return None
 
 
-def _suggest_location(host: Host) -> str:
+def _suggest_location(host: Host) -> str | None:
     """Suggest where to find the checkpoint if the default directory does not exist."""
     directory, name = os.path.split(CHECKPOINT)
     if other := next(filter(host.exists, _OTHER_ROOT_DIRS), None):
@@ -116,7 +119,7 @@ def _suggest_location(host: Host) -> str:
             if host.exists(f"{inner}/{directory}"):
                 return f"the node's files are below {inner}/; pass that directory"
     if host.is_local:
-        return "check that kubelet has run on this node"
+        return None
     return "check that kubelet has run on the node; use 'memqos snapshot' to copy the node's files"
 
 

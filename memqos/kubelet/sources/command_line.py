@@ -22,12 +22,14 @@ from memqos.kubelet.sources.flags import (
     CONFIG_ONLY_FIELDS,
     FLAGS,
     PATH_FLAGS,
+    FlagError,
     Flags,
     group_flags,
     has_flag,
     has_joined_flags,
     may_be_vendor_flag,
     parse_flag,
+    similar_flag,
 )
 from memqos.kubelet.sources.systemd import Unit
 from memqos.serialize import pick
@@ -85,7 +87,8 @@ class CommandLine(NamedTuple):
 def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagFault, ...]]:
     """Return the flags without a vendor's and what kubelet rejects, and the reasons why it does.
 
-    A removed flag is a fault whatever the version is; see `for_version`.
+    A removed flag is a fault whatever the version is; see `for_version`. A misspelled flag
+    raises FlagError, because it could also be a vendor's.
     """
     removed = (name for name in kubelet_flags(command) if name in REMOVED_FLAGS)
     faults = [_fault(FlagProblem.REMOVED, name, "", command) for name in removed]
@@ -107,6 +110,10 @@ def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagF
             faults.append(_fault(FlagProblem.JOINED, name, text, command))
         elif may_be_vendor_flag(name):
             del usable[name]
+        elif name not in FLAGS and re.fullmatch(r"[\w-]+", name) and (meant := similar_flag(name)):
+            file, line = locate_flag(name, "", command.texts)
+            problem = f"kubelet has no flag --{name}, so its next start will probably fail"
+            raise FlagError(f"{problem}. Did you mean --{meant}?", source=file or None, line=line)
         elif (
             name in FLAGS
             and command.can_expand(name)

@@ -357,10 +357,11 @@ def has_flag(flags: Mapping[str, object]) -> bool:
 def may_be_vendor_flag(name: str) -> bool:
     """Return whether a name is written like a flag, but is neither known nor a misspelling."""
     is_well_formed = is_field_name(name) and name.islower() and not is_template(name)
-    return is_well_formed and not has_flag({name: ""}) and not _similar_flag(name)
+    return is_well_formed and not has_flag({name: ""}) and not similar_flag(name)
 
 
-def _similar_flag(name: str) -> str | None:
+def similar_flag(name: str) -> str | None:
+    """Return the flag of which a name is probably a misspelling, or None."""
     return nearest(name, FLAGS, 0.85)  # no other real flag is this similar
 
 
@@ -383,7 +384,7 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
                 "in its configuration file"
             )
         if name not in FLAGS:
-            similar = _similar_flag(name)
+            similar = similar_flag(name)
             if similar or not has_flag(flags):
                 hint = f". Did you mean --{similar}?" if similar else ""
                 raise FlagError(f"kubelet has no flag --{name}{hint}")

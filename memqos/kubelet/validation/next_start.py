@@ -18,7 +18,7 @@ from memqos.rules.memory_manager import FLAG_EDITED
 from memqos.wording import join_words
 
 
-_RELOAD = "an edited unit or drop-in needs 'systemctl daemon-reload' before the restart"
+_RELOAD = "if you edited the unit or a drop-in, run 'systemctl daemon-reload' before the restart"
 _SECOND_COMMAND = Finding(
     rule=FLAG_EDITED,
     message="kubelet's unit and its drop-ins have more than one ExecStart command, so systemd "
@@ -131,8 +131,7 @@ def explain_failures(report: Report, config: KubeletConfig | None) -> Report:
 
 def question_deletion(advice: Advice, config: KubeletConfig | None) -> Advice:
     """Make advice conditional if a flag seems deleted, as it does if its source is not visible."""
-    edits = _checked_edits(config)
-    flags = [f"--{edit.flag}" for edit in edits if edit.is_deleted and edit.flag in READ_FLAGS]
+    flags = [f"--{flag}" for flag in deleted_flags(config)]
     if flags:
         condition = (
             f"First restore {join_words(flags)} to match the running kubelet, or check "
@@ -147,6 +146,12 @@ def question_deletion(advice: Advice, config: KubeletConfig | None) -> Advice:
     else:
         return advice
     return evolve(advice, explanation=f"{condition} {advice.explanation}", condition=condition)
+
+
+def deleted_flags(config: KubeletConfig | None) -> list[str]:
+    """Return the names of the running kubelet's flags that its next start lacks."""
+    edits = _checked_edits(config)
+    return [edit.flag for edit in edits if edit.is_deleted and edit.flag in READ_FLAGS]
 
 
 def _checked_edits(config: KubeletConfig | None) -> tuple[EditedFlag, ...]:

@@ -13,6 +13,7 @@ from memqos.arguments import require_type
 from memqos.core.iomem import ImageStatus, KernelImage
 from memqos.findings import Finding
 from memqos.kubelet.edits import edited_fields
+from memqos.kubelet.validation.next_start import deleted_flags
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
@@ -198,6 +199,8 @@ def _with_undo(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     total = recorded_total(inputs)
     if inputs.config is None or not total:
         return remedy
+    if {"system-reserved", "kube-reserved", "eviction-hard"} & set(deleted_flags(inputs.config)):
+        return remedy  # `question_deletion` already says to restore the flag.
     # The real kubelet must start, and it does not have a simulated tolerance.
     restored = evolve(inputs, config=with_total(inputs.config, total), drift_tolerance=None)
     if evaluate(restored).starts:
@@ -617,7 +620,8 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
         # The exact comparison stops at the drift, before it finds that a pod no longer fits.
         later = _with_tolerance(inputs, "auto").cause
         if isinstance(later, AssignmentFailure):
-            return _reset(inputs, _lost_assignment(later))
+            reason = _lost_assignment(later)
+            return _reset(inputs, f"updating the sizes is not enough, because {reason}")
     return _reset(inputs, _describe_difference(inputs, cause, too_large))
 
 
@@ -657,7 +661,7 @@ def _lost_assignment(cause: object) -> str:
     holder = f"container {cause.container} of pod {cause.pod}" if cause.container else cause.pod
     if cause.missing_bytes is not None:
         shortfall = format_bytes(cause.missing_bytes)
-        return f"{holder} holds {shortfall} more of {cause.resource} than its NUMA nodes have left"
+        return f"{holder} holds {shortfall} more {cause.resource} than its NUMA nodes have left"
     if cause.resource is None:
         return f"{holder} holds memory on NUMA node {cause.node}, which this machine does not have"
     return (

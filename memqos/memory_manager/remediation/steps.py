@@ -236,6 +236,8 @@ def reboot_advice(node: NodeAccess) -> Advice:
 
 def _offer_undo(remedy: Remedy, node: NodeAccess, advice: Advice) -> Advice:
     repair = remedy.repair_after_undo
+    if remedy.state_files and not (remedy.needs_drain or node.distribution.generates_config):
+        return advice  # The fix itself needs no drain.
     if remedy.earlier_total_bytes is None or (repair and node.is_talos):
         return advice
     undo = (
@@ -441,20 +443,25 @@ def _install_unit(node: NodeAccess) -> Step:
             f"survive a reboot on this {node.distribution.name} node. '{command}' prints the unit."
             f"{limit}"
         )
-    # The step has no command of its own, because printing the unit does not install it.
-    # With runc 1.1.5, a reload of systemd resets memory.oom.group in every running container.
     text = (
-        "To update the checkpoint at every boot, install a systemd service. As root on the node, "
-        f"save the output of '{command}' as /etc/systemd/system/memqos-rebaseline.service, and "
-        "run 'systemctl enable --no-reload memqos-rebaseline'. The service will take effect at "
-        f"the next boot, so a kubelet that is already down needs the manual repair.{limit}"
+        "To update the checkpoint at every boot, install a systemd service. The service will take "
+        f"effect at the next boot.{limit}"
     )
     if node.distribution.rollout_resets_checkpoints:
         text += (
             " A node that replaces this one will not have the service, so also install memqos "
             "and the service wherever you set up new nodes, such as in their user data."
         )
-    return Step(text)
+    unit = "memqos-rebaseline.service"
+    script = (
+        # A failed command leaves an empty file, which systemd would take for a masked unit.
+        f"{command} > {unit} &&",
+        f"install -m 644 {unit} /etc/systemd/system &&",
+        # With runc 1.1.5, a reload of systemd resets memory.oom.group in every running container.
+        f"systemctl enable --no-reload {unit}",
+    )
+    # The step has no `command`, so that a scripted repair does not install a service.
+    return Step(f"{text} As root on the node, run: {' '.join(script)}", script=script)
 
 
 def _state_path(name: str, node: NodeAccess) -> str:

@@ -305,6 +305,8 @@ def _describe_shortage(memory: NodeMemory, node: AuditedNode, names: CgroupNames
         advice = _lower_reservation(memory, node) or _MOVE_PODS
         return _Shortage("the pods are at their combined limit", details, pods, advice)
     advice = _free_memory(memory, node)
+    if advice == _shrink_daemons(memory):
+        details = ""  # The pods are not the cause.
     return _Shortage("the node is short of memory", details, pods, advice)
 
 

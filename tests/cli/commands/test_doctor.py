@@ -795,7 +795,7 @@ def test_warnings_with_the_same_fix_show_it_once() -> None:
 
     text = memqos("doctor", case / "before.tar.gz", "--kernel-log", case / "dmesg.txt").out
 
-    assert text.count("warning[min-equals-max]") == 3
+    assert text.count("warning[min-equals-max]") == text.count("The same problem affects") == 1
     screen = " ".join(text.split())
     assert screen.count("request below its limit") == screen.count("make it Burstable") == 1
 

@@ -23,7 +23,7 @@ from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_manager.state import memory_map
 from memqos.quantity import format_bytes, format_change, format_size
 from memqos.wording import counted
-from memqos_cli.output.advice import advice_text
+from memqos_cli.output.advice import advice_text, steps_text
 from memqos_cli.output.headline import problem_headlines
 from memqos_cli.output.memory_manager.allocation import allocation_text
 from memqos_cli.output.memory_manager.formatting import (
@@ -151,8 +151,7 @@ def _settled_text(validation: CheckpointValidation, cautions: Sequence[Note]) ->
     if caution:
         return text + caution
     if risk := validation.reboot_risk:
-        steps = " ".join(step.description for step in risk.advice.steps)
-        prevention = paragraph(steps or risk.advice.explanation)
+        prevention = steps_text(risk.advice, indent=0) or paragraph(risk.advice.explanation)
         if risk.advice.edits:
             prevention = advice_text(risk.advice)
         return sections(text + paragraph(explanation), paragraph(risk.message) + prevention)
