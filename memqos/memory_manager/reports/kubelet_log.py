@@ -17,9 +17,10 @@ from memqos._util import parse_int
 from memqos.advice import MissingInput, MissingInputError, SkippedCheck
 from memqos.arguments import require_type
 from memqos.core.iomem import KernelImage
-from memqos.errors import InputError
+from memqos.errors import InputError, redact_urls
 from memqos.formats.log_envelope import blank_quoted_objects, is_in_json_string
 from memqos.formats.long_logs import numbered_lines
+from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS
 from memqos.memory_manager.log_lines import (
     BOOT_MARKERS,
     LAUNCHERS,
@@ -42,7 +43,7 @@ from memqos.memory_manager.startup.drift_cause import (
 )
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import format_bytes, format_change
-from memqos.versions import Feature, first_kubelet
+from memqos.versions import REMOVED_FLAGS, Feature, first_kubelet
 
 
 _HEADER = re.compile(
@@ -63,9 +64,25 @@ _FALLBACK = re.compile(r"V\d checkpoint (?:for memory manager )?is corrupt, fall
 # Each match of the three patterns above has one of these words.
 _NOTICE_WORDS = ("[memorymanager]", "AdmissionError", "AffinityError", "is corrupt, falling back")
 _FATAL_ERROR = re.compile(
-    r'(?:command failed|ailed to run kubelet|start ContainerManager)" err="(.{1,300})"\s*$'
+    r'(?:command failed|ailed to run kubelet|start ContainerManager)" err="(.{1,2000})"\s*$'
     # k3s and RKE2; kubelet before 1.20
-    r'|(?:kubelet exited:|failed to run Kubelet:|start ContainerManager) (.{1,300}?)"*$'
+    r'|(?:kubelet exited:|failed to run Kubelet:|start ContainerManager) (.{1,2000}?)"*$'
+)
+# kubelet passes on Go's errors about an eviction setting without its name.
+_UNNAMED_VALUE = (
+    r"(?:failed to \w+ [Kk]ubelet: )*"
+    r"(?:quantities must|unable to parse (?:quantity|numeric)|strconv\.ParseFloat|time: )"
+)
+# The subjects that memqos checks. No single word counts, because it could name a host or a file.
+_CHECKED_SETTING = (
+    rf'(?i)^{_UNNAMED_VALUE}|(?<![^ "(])--(?:{"|".join((*FLAGS, *CONFIG_ONLY_FIELDS))})'
+    r'|(?:unknown flag: |for ")--[\w-]{0,40}(?:reserv|evict|memory|manager|enforce|swap|gate)'
+    rf"|unknown flag: --(?!network|cni|container-runtime)(?:{'|'.join(REMOVED_FLAGS)})$"
+    r"|unknown command \W?(?:memory|cpu|\w+fs\.)"
+    r"|eviction (?:signal|threshold|percentage|grace|minimum)|reserved (?:memory|cpu|cgroup)"
+    r"|(?:^|: )reserved-cpus: \d|node allocatable|(?:cpu|topology) manager|\[cpumanager\]"
+    r"|unknown (?:policy|scope):|policy (?:error:|option)|value for option"
+    r"|feature gate|with swap on|(?:using|on) cgroup v1|merge kubelet configs"
 )
 _MIN_HUGEPAGE_BYTES = 64 * 1024  # on arm64
 _MAX_EMAIL_WIDTH = 78  # columns; RFC 5322
@@ -256,7 +273,8 @@ def is_kubelet_log(data: bytes) -> bool:
     if '"machineState"' in text:
         return False
     if any(pattern.search(text) for pattern in (_HEADER, _REJECTIONS, _FALLBACK)) or any(
-        phrase in text for phrase in (*_TABLES, *_UNEXPLAINED, "[memorymanager]")
+        phrase in text
+        for phrase in (*_TABLES, *_UNEXPLAINED, "[memorymanager]", "kubelet exited: ")
     ):
         return True
     return _parse_error(text) is not None
@@ -297,6 +315,8 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         retry = _find_failure(unwrapped, skipped_steps)
         failure = retry._replace(line=failure.line) if retry.cause else failure
     cause, drifts, host, messages, earlier_cause, line = failure
+    if cause is None:
+        cause, line = _find_rejected_setting(text, messages)
     if cause is None:
         problem = f"the kubelet log {_describe_unrelated_log(text, messages)}"
         if earlier_cause is not None:
@@ -364,6 +384,23 @@ def _find_failure(text: str, skipped_steps: int) -> _LoggedFailure:
         cause = None  # the last start got further than the one that logged it
     number = max((number for number, line in lines if line == cause_text), default=None)
     return _LoggedFailure(cause, drifts, host, messages, line=number)
+
+
+def _find_rejected_setting(
+    text: str, messages: Sequence[str]
+) -> tuple[ConfigRejection | None, int | None]:
+    """Return the last start's fatal error and its line, if it is about a checked setting."""
+    fatal = _last_match(_FATAL_ERROR, _last_start(messages))
+    if not fatal or not re.search(_CHECKED_SETTING, error := redact_urls(fatal[1] or fatal[2])):
+        return None, None
+    numbers = (number for number, line in startup_lines(text) if line == fatal.string)
+    return ConfigRejection(Reason.CONFIG_INVALID, error), max(numbers)
+
+
+def _last_match(pattern: re.Pattern[str], messages: Sequence[str]) -> re.Match[str] | None:
+    """Search kubelet's lines from the end. A journal has the lines of other programs, too."""
+    kubelet_lines = [*filter(_HOST.search, messages)] or messages
+    return next(filter(None, map(pattern.search, reversed(kubelet_lines))), None)
 
 
 def _last_start(messages: Sequence[str]) -> Sequence[str]:
@@ -461,12 +498,9 @@ def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
             "reports a machine state mismatch without details; include the preceding "
             "lines, or run memqos validate-checkpoint on the node"
         )
-    kubelet_lines = [
-        *filter(_HOST.search, messages)
-    ] or messages  # a journal has other programs, too
-    if other := next(filter(None, map(_OTHER_FILE.search, reversed(kubelet_lines))), None):
+    if other := _last_match(_OTHER_FILE, messages):
         return f"ends with an error about another file: {other[1]}"
-    if last := next(filter(None, map(_FATAL_ERROR.search, reversed(kubelet_lines))), None):
+    if last := _last_match(_FATAL_ERROR, messages):
         return f"ends with an unrelated error: {last[1] or last[2]}"
     if rejected := _REJECTED_POD.search(text):
         problem = f"shows a running kubelet whose Memory Manager rejects a pod: {rejected[1]}"
@@ -599,6 +633,10 @@ _CAUSES = {
         "the machine has more NUMA nodes than max-allowable-numa-nodes allows",
         "You probably need to raise that option in topologyManagerPolicyOptions.",
     ),
+    _UNNAMED_VALUE: _Recommendation(
+        "kubelet cannot parse a value, and does not name its setting",
+        "You probably need to correct an eviction threshold, grace period or minimum reclaim.",
+    ),
     _FRACTION: _Recommendation(
         "reservedMemory has a quantity that is not written as a whole number, such as 1.5Gi",
         "You probably need to write it in a smaller unit, such as 1536Mi.",
@@ -705,7 +743,7 @@ def _config_advice(cause: ConfigRejection, node: str) -> _Recommendation:
             f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}",
             "You probably need to restore the old policy, which will keep the pinned memory.",
         )
-    if "no such file or directory" in cause.message:
+    if "no such file or directory" in cause.message and "merge kubelet" not in cause.message:
         return _Recommendation(
             f"there is no kubelet configuration on {node}",
             "kubelet will keep restarting until 'kubeadm init' or 'kubeadm join' creates it.",

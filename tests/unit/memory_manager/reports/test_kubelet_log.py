@@ -294,11 +294,12 @@ def test_log_without_a_specific_error_raises() -> None:
             "unknown flag: --network-plugin",
         ),
         (
-            '"Failed to run kubelet" err="failed to run Kubelet: running with swap on is not ok"',
-            "running with swap on is not ok",
+            '"Failed to run kubelet" err="lookup reserved-pool: no such host"',
+            "no such host",
         ),
         ('level=fatal msg="kubelet exited: no swap"', "no swap"),
-        ("failed to run Kubelet: [cpumanager] no reserved CPU", "no reserved CPU"),
+        ("failed to run Kubelet: no certificate for eviction-hard", "eviction-hard"),
+        ('kubelet exited: invalid argument "kube-reserved" for "--node-ip" flag', "flag"),
     ],
 )
 def test_fatal_error_of_another_component_is_quoted(line: str, words: str) -> None:
@@ -363,8 +364,18 @@ def test_unknown_policy_is_attributed_by_its_name() -> None:
     line = '"command failed" err="failed to run Kubelet: unknown policy: \\"{}\\""'
     result = explain_log(HEAD + line.format("static"), None)
     assert "memoryManagerPolicy to Static" in result.instruction
-    with pytest.raises(InputError, match="unrelated error"):
-        explain_log(HEAD + line.format("single"), None)
+    assert explain_log(HEAD + line.format("single")).decision.reason == "config-invalid"
+
+
+@pytest.mark.parametrize(
+    "later", ['"Starting Kubelet Plugin Manager"', '"command failed" err="no runtime"']
+)
+def test_rejected_setting_is_quoted_without_credentials_until_a_later_start(later: str) -> None:
+    log = f'{HEAD}"command failed" err="--kube-reserved value: https://me:secret@example.com"\n'
+
+    assert explain_log(log).decision.detail == "--kube-reserved value: https://***@example.com"
+    with pytest.raises(InputError):
+        explain_log(f"{log}{HEAD}{later}\n")
 
 
 def test_missing_configuration_file_points_to_kubeadm() -> None:
