@@ -78,8 +78,11 @@ def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str
         if not value:
             return {}
         name = str(param.name).replace("_", "-")
+        values = value if repeatable else [value]
+        if name == "eviction-hard":  # Unlike kubelet's "<", "=" needs no quotes in a shell.
+            values = [text.replace("=", "<") for text in values]
         try:
-            fields = parse_flag(name, value if repeatable else [value])
+            fields = parse_flag(name, values)
         except InputError as error:
             raise click.BadParameter(error.message) from None
         policy = fields.get("memoryManagerPolicy")

@@ -150,9 +150,6 @@ def is_valid(name: str, text: str) -> bool:
     """Return whether kubelet may accept a value of one of `FLAGS`."""
     if fields.is_template(text):  # `parse_flags` says that the value is unknown.
         return True
-    # memqos' own options also accept SIGNAL=THRESHOLD, which needs no quotes in a shell.
-    if name in ("eviction-hard", "eviction-soft") and "=" in text:
-        return False
     try:
         parse_flag(name, [text])
     except InputError:

@@ -59,10 +59,10 @@ def _list(text: str) -> list[str]:
     return text.split(",") if text else []
 
 
-def _pairs(text: str, form: str) -> dict[str, str]:
+def _pairs(text: str, form: str, separator: str = "=") -> dict[str, str]:
     pairs: dict[str, str] = {}
     for item in filter(None, text.split(",")):  # kubelet skips empty items
-        name, has_separator, value = item.partition("=")
+        name, has_separator, value = item.partition(separator)
         if not has_separator or not name.strip():
             raise InputError(f"an item is not of the form {form}")
         pairs[name.strip()] = value.strip()
@@ -88,8 +88,7 @@ def _resources(text: str) -> dict[str, str]:
 
 
 def _thresholds(text: str) -> dict[str, str]:
-    """Parse eviction thresholds written as ``SIGNAL<THRESHOLD`` or ``SIGNAL=THRESHOLD``."""
-    thresholds = _pairs(text.replace("<", "="), "SIGNAL<THRESHOLD")
+    thresholds = _pairs(text, "SIGNAL<THRESHOLD", "<")
     eviction_threshold_bytes(thresholds.get("memory.available"), 0)
     return thresholds
 
@@ -377,7 +376,13 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
     for name, values in flags.items():
         require_literal(name)
         if name and not is_field_name(name):
-            raise FlagError("a flag has an invalid name. Write each flag as NAME=VALUE")
+            start = re.split(r"[^\w-]", name.strip(" -"))[0]  # The rest can be a secret.
+            problem = (
+                f"--{start} is malformed"
+                if has_flag({start: ""})
+                else "a flag has an invalid name"
+            )
+            raise FlagError(f"{problem}. Write each flag as NAME=VALUE")
         if name in CONFIG_ONLY_FIELDS:
             raise FlagError(
                 f"kubelet has no flag --{name}. Set {CONFIG_ONLY_FIELDS[name]} "

@@ -144,7 +144,8 @@ def parse_fragment(
     except RecursionError:
         raise InputError("the file is nested too deeply", source=source) from None
     except InputError as error:
-        if not isinstance(error, (UnknownFieldError, TalosPatchError)):  # These say what to do.
+        says_what_to_do = isinstance(error, (FlagError, UnknownFieldError, TalosPatchError))
+        if not says_what_to_do:
             separator = " " if error.message.endswith("?") else ". "
             error.message += f"{separator}{_what_to_pass(error, data)}"
         raise error.locate(source=source) from None
@@ -159,7 +160,7 @@ def _what_to_pass(error: InputError, data: bytes) -> str:
     if isinstance(error, RefusedSettingError):
         return SETTINGS_HINT
     is_own_format = re.findall(_TOP_LEVEL_KIND, data) == [KIND.encode()]
-    if isinstance(error, FlagError) or (is_own_format and error.line):
+    if is_own_format and error.line:
         return CONFIGZ_HINT
     place = first_setting(data)
     if place is None:
