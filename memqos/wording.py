@@ -54,6 +54,25 @@ def nearest(word: str, words: Iterable[str], cutoff: float = 0.6) -> str | None:
     return next(iter(get_close_matches(word, list(words), 1, cutoff)), None)
 
 
+def intended_name(word: str, names: Iterable[str]) -> str | None:
+    """Return the name that a word evidently stands for, or None if `nearest` would be a guess.
+
+    >>> intended_name("Mem", ["memory"]), intended_name("disk.available", ["pid.available"])
+    ('memory', None)
+    """
+    known = {name.lower(): name for name in names}
+    word = "none" if word.lower() in ("off", "disabled") else word.lower()
+    if word in known:
+        return known[word]
+    match = nearest(word, known)
+    if match is None or "," in word:
+        return None
+    parts = zip(word.split("."), match.split(".")) if "." in word else [(word, match)]
+    # Another first letter usually makes another word, as in gpu and cpu.
+    is_typo = all(nearest(old, [new], 0.6 if old[:1] == new[:1] else 0.8) for old, new in parts)
+    return known[match] if is_typo else None
+
+
 def did_you_mean(word: str, words: Iterable[str]) -> str:
     """Return a "did you mean ...?" hint for a misspelled word, or "" if nothing is close."""
     known = list(dict.fromkeys(map(str, words)))

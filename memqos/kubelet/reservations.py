@@ -29,7 +29,7 @@ from memqos.quantity import (
     parse_quantity,
 )
 from memqos.versions import Feature, first_kubelet, kubelet_has
-from memqos.wording import nearest
+from memqos.wording import intended_name
 
 
 #: What Talos reserves while ``systemReserved`` has no entries, besides memory.
@@ -46,7 +46,7 @@ def reservation_error(resource: str, amount: str, minor_version: int) -> str | N
         first = first_kubelet(Feature.RESERVED_HUGEPAGES)
         return f'kubelet cannot reserve "{resource}" resource before version 1.{first}'
     if not is_hugepages(resource) and resource not in RESERVABLE:
-        similar = nearest(resource, RESERVABLE)
+        similar = intended_name(resource, RESERVABLE)
         hint = f". Did you mean {similar}?" if similar else ""
         return f'kubelet cannot reserve "{resource}" resource{hint}'
     try:
@@ -79,7 +79,7 @@ def needs_binary_units(config: KubeletConfig) -> bool:
 
 
 def _intended_amount(
-    resource: str | None, text: str, minor_version: int, *, prefer_binary: bool
+    resource: str, text: str, minor_version: int, *, prefer_binary: bool
 ) -> str | None:
     """Return a quantity as it was probably meant, or None if that is unknown."""
     if reservation_error("memory", text, minor_version) is None:
@@ -93,27 +93,25 @@ def _intended_amount(
 
 def repair_reservation(
     amounts: Mapping[str, str], minor_version: int, *, prefer_binary: bool = False
-) -> dict[str, str]:
-    """Return a corrected ``systemReserved`` or ``kubeReserved``.
+) -> tuple[dict[str, str], list[str]]:
+    """Return a corrected ``systemReserved`` or ``kubeReserved``, and the unclear entries it lacks.
 
-    Misspellings are corrected, hugepage quantities are rounded down to whole pages, and invalid
-    entries are dropped. See `nearest_quantity` for `prefer_binary`.
+    Hugepages are removed if the version cannot reserve them, and so is an empty entry other than
+    memory. See `nearest_quantity` for `prefer_binary`.
     """
-    repaired = {}
+    repaired: dict[str, str] = {}
+    unclear = []
     for name, text in amounts.items():
-        if reservation_error(name, text, minor_version) is None:
-            repaired[name] = text
+        if is_hugepages(name) and not kubelet_has(minor_version, Feature.RESERVED_HUGEPAGES):
             continue
-        resource = name if is_hugepages(name) else nearest(name, RESERVABLE)
+        resource = intended_name(name, RESERVABLE) or name
         amount = _intended_amount(resource, text, minor_version, prefer_binary=prefer_binary)
-        if not resource or not amount:
-            continue
-        if page_size := _page_size(resource):
-            pages = parse_quantity(amount).value // page_size
-            amount = str(bytes_quantity(pages * page_size))
-        if reservation_error(resource, amount, minor_version) is None:
-            repaired.setdefault(resource, amount)
-    return repaired
+        is_conflict = amounts.get(resource, repaired.get(resource, text)) != text
+        if amount and not is_conflict and not reservation_error(resource, amount, minor_version):
+            repaired[resource] = amount
+        elif text or resource == "memory":
+            unclear.append(name)
+    return repaired, unclear
 
 
 def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:

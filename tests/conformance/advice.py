@@ -14,6 +14,7 @@ from typing import Any
 from memqos.advice import KUBELET_CONFIGURATION, NODE
 from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config
+from memqos.kubelet.validation.rejections import stand_ins
 from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
@@ -102,7 +103,10 @@ def memory_manager_advice(rng: Random, minor: int) -> Iterator[Query]:
         config=parse_kubelet_config(config),
         kubelet_version=minor,
     )
-    config = _edit(config, advise(start, evaluate(start)).fields)
+    remedy = advise(start, evaluate(start))
+    if remedy.instructions:  # Only the operator knows the intended value.
+        return
+    config = _edit(config, remedy.fields)
     yield from _startup_queries(config)
     parsed = parse_kubelet_config(config)
     reservation = reserve_memory(parsed, _MACHINE, minor_version=minor)
@@ -112,6 +116,8 @@ def memory_manager_advice(rng: Random, minor: int) -> Iterator[Query]:
 
 def _suggestions(plan: Plan) -> Iterator[Config]:
     for finding in plan.report.findings:
+        if chosen := stand_ins(finding):  # Without an edit, the operator chooses a valid value.
+            yield dict(chosen)
         advice = finding.advice
         steps = advice.steps
         # An oracle has one version, so it can check only the alternative to an upgrade.

@@ -14,6 +14,7 @@ from memqos.findings import Finding, Report
 from memqos.kubelet.distribution_table import UPSTREAM, Distribution, first_recognized
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation.next_start import explain_failures
+from memqos.kubelet.validation.rejections import stand_ins
 
 
 def complete_fixes(
@@ -29,7 +30,7 @@ def complete_fixes(
     startup_fixes = cache(lambda: _startup_fixes(host, kubelet, distribution))
 
     def complete(finding: Finding) -> Advice:
-        if finding.prevents_startup and edited_fields(finding.advice):
+        if finding.prevents_startup and (edited_fields(finding.advice) or stand_ins(finding)):
             return startup_fixes().get(finding.code) or files.place_fix(finding)
         return files.place_fix(finding)
 

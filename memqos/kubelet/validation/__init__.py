@@ -20,7 +20,7 @@ from memqos.kubelet.validation.allocatable import (
     reservation_errors,
 )
 from memqos.kubelet.validation.choices import new_values
-from memqos.kubelet.validation.cpu_manager import cpu_manager_errors
+from memqos.kubelet.validation.cpu_manager import cpu_manager_errors, cpu_option_errors
 from memqos.kubelet.validation.decoding import decode_errors
 from memqos.kubelet.validation.eviction import eviction_errors
 from memqos.kubelet.validation.features import gate_errors, gated_field_errors, swap_errors
@@ -32,6 +32,7 @@ from memqos.kubelet.validation.talos import talos_warnings
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
 from memqos.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
 from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET
+from memqos.wording import intended_name
 
 
 __all__ = [
@@ -159,7 +160,7 @@ def manager_errors(
     """
     errors = list(memory_manager_errors(config, capacity_bytes, hugepages))
     policy = config.memory_manager_policy
-    if policy != "Static" and policy.lower() == "static":
+    if policy != "Static" and intended_name(policy, ["Static"]):
         config = with_corrections(config, errors)
         errors += memory_manager_errors(config, capacity_bytes, hugepages)
     if kep_6232 and config.memory_manager_policy in ("None", "Static"):
@@ -175,4 +176,5 @@ def cpu_and_topology_errors(config: KubeletConfig, minor_version: int) -> Report
     is_static = config.memory_manager_policy == "Static"
     node_count = len({item.numa_node for item in config.reserved_memory}) if is_static else 1
     numa_error = numa_limit_error(config, minor_version, node_count)
-    return decide(config, filter(None, (numa_error, *cpu_manager_errors(config))), minor_version)
+    errors = (numa_error, *cpu_manager_errors(config), *cpu_option_errors(config, minor_version))
+    return decide(config, filter(None, errors), minor_version)

@@ -6,13 +6,16 @@ import re
 from collections.abc import Iterator
 
 from memqos.findings import Finding, Rule
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import RESERVABLE, KubeletConfig
 from memqos.kubelet.reservations import needs_binary_units, repair_reservation, reservation_error
 from memqos.kubelet.validation.choices import ENFORCE_KEYS
-from memqos.kubelet.validation.rejections import decide, reject
+from memqos.kubelet.validation.rejections import decide, describe_entries, reject
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has
-from memqos.wording import nearest, sentence
+from memqos.wording import intended_name, sentence
+
+
+_RESERVATION_FORM = 'cpu: 500m, memory: 1Gi, ephemeral-storage: 10Gi or pid: "1000"'
 
 
 def enforce_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
@@ -54,8 +57,12 @@ def _enforce_problems(config: KubeletConfig, minor_version: int) -> Iterator[Fin
 
     keys = config.enforce_node_allocatable
     for key in sorted(set(keys) - set(ENFORCE_KEYS)):
-        yield problem(
-            rules.ENFORCE_UNKNOWN, f'enforceNodeAllocatable has the unknown option "{key}"'
+        instruction = f'Replace "{key}" with one of: {", ".join(ENFORCE_KEYS)}.'
+        yield reject(
+            rules.ENFORCE_UNKNOWN,
+            f'enforceNodeAllocatable has the unknown option "{key}"',
+            {"enforceNodeAllocatable": enforceable_keys(config)},
+            instruction=instruction if key and not intended_name(key, ENFORCE_KEYS) else None,
         )
     if kubelet_has(minor_version, Feature.UNIQUE_ENFORCEMENT):
         for key in sorted({key for key in keys if keys.count(key) > 1}):
@@ -98,7 +105,7 @@ def enforceable_keys(config: KubeletConfig) -> list[str]:
     """Return ``enforceNodeAllocatable`` with typos corrected and invalid values removed."""
     keys: list[str] = []
     for key in config.enforce_node_allocatable if config.cgroups_per_qos else ():
-        similar = nearest(key, ENFORCE_KEYS)
+        similar = intended_name(key, ENFORCE_KEYS)
         if similar and similar not in ("none", *keys):
             keys.append(similar)
     for name, cgroup, amounts in (
@@ -123,8 +130,13 @@ def reservation_errors(config: KubeletConfig, minor_version: int) -> Iterator[Fi
         )
         if message := " ".join(sentence(error) for error in errors if error):
             is_binary = needs_binary_units(config)
-            fields = {name: repair_reservation(amounts, minor_version, prefer_binary=is_binary)}
-            yield reject(rules.RESERVATION_INVALID, f"{name} is invalid. {message}", fields)
+            repaired, unclear = repair_reservation(amounts, minor_version, prefer_binary=is_binary)
+            yield reject(
+                rules.RESERVATION_INVALID,
+                f"{name} is invalid. {message}",
+                {name: repaired},
+                instruction=describe_entries(name, unclear, _RESERVATION_FORM),
+            )
 
 
 def qos_reserved_errors(config: KubeletConfig) -> Iterator[Finding]:
@@ -136,4 +148,11 @@ def qos_reserved_errors(config: KubeletConfig) -> Iterator[Finding]:
     }
     if valid != config.qos_reserved:
         message = "qosReserved accepts only memory, as an integer percentage from 0% to 100%"
-        yield reject(rules.RESERVATION_INVALID, message, {"qosReserved": valid or None})
+        unsupported = set(RESERVABLE) - {"memory"}
+        unclear = sorted(config.qos_reserved.keys() - valid.keys() - unsupported)
+        yield reject(
+            rules.RESERVATION_INVALID,
+            message,
+            {"qosReserved": valid or None},
+            instruction=describe_entries("qosReserved", unclear, "memory: 50%"),
+        )

@@ -7,11 +7,29 @@ from collections.abc import Iterator
 from memqos.errors import InputError
 from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
-from memqos.kubelet.config import KubeletConfig, with_source
+from memqos.kubelet.config import RESERVABLE, KubeletConfig, with_source
 from memqos.kubelet.validation.choices import CPU_POLICIES
-from memqos.kubelet.validation.rejections import RESERVED_CPU, reject
+from memqos.kubelet.validation.rejections import (
+    RESERVED_CPU,
+    reject,
+    reject_choice,
+)
 from memqos.quantity import Quantity, parse_quantity
 from memqos.rules import kubelet as rules
+from memqos.versions import NEWEST_KUBELET
+from memqos.wording import intended_name, nearest
+
+
+#: Source: ``policy_options.go`` in kubelet's CPU Manager.
+_OPTIONS = (
+    "align-by-socket",
+    "distribute-cpus-across-cores",
+    "distribute-cpus-across-numa",
+    "full-pcpus-only",
+    "prefer-align-cpus-by-uncorecache",
+    "strict-cpu-reservation",
+)
+_LIST_CPUS = 'Set reservedSystemCPUs to a list of online CPUs, in a form such as "0-1,4".'
 
 
 def cpu_manager_errors(
@@ -20,11 +38,8 @@ def cpu_manager_errors(
     """Yield the errors in the CPU Manager's settings."""
     policy = config.cpu_manager_policy
     if policy not in CPU_POLICIES:
-        yield reject(
-            rules.MANAGER_POLICY_INVALID,
-            'cpuManagerPolicy must be "none" or "static"',
-            {"cpuManagerPolicy": _intended_policy(config)},
-        )
+        message = 'cpuManagerPolicy must be "none" or "static"'
+        yield reject_choice("cpuManagerPolicy", policy, CPU_POLICIES, message)
     if _intended_policy(config) == "none" and config.cpu_manager_policy_options:
         yield reject(
             rules.MANAGER_POLICY_INVALID,
@@ -35,10 +50,12 @@ def cpu_manager_errors(
     try:
         reserved = parse_cpu_list(config.reserved_system_cpus)
     except InputError as error:
+        intended = _intended_cpu_list(config.reserved_system_cpus)
         yield reject(
             rules.RESERVATION_INVALID,
             f"reservedSystemCPUs is invalid: {error.message}",
-            {"reservedSystemCPUs": _nearest_cpu_list(config.reserved_system_cpus)},
+            {"reservedSystemCPUs": intended},
+            instruction=None if intended else _LIST_CPUS,
         )
         return
     if online_cpus and not reserved <= online_cpus:
@@ -46,8 +63,50 @@ def cpu_manager_errors(
             rules.RESERVATION_INVALID,
             f"reservedSystemCPUs includes {format_cpu_list(reserved - online_cpus)}, but only "
             f"CPUs {format_cpu_list(online_cpus)} are online",
-            {"reservedSystemCPUs": format_cpu_list(reserved & online_cpus or [min(online_cpus)])},
+            {"reservedSystemCPUs": format_cpu_list(reserved & online_cpus)},
+            instruction=None if reserved & online_cpus else _LIST_CPUS,
         )
+    if (
+        online_cpus
+        and not reserved
+        and (count := reserved_cpu_count(config) or 0) > len(online_cpus)
+    ):
+        reservations = {
+            "systemReserved": config.system_reserved,
+            "kubeReserved": config.kube_reserved,
+        }
+        names = [name for name, amounts in reservations.items() if "cpu" in amounts]
+        settings = " and ".join(names)
+        yield reject(
+            rules.RESERVATION_EXCEEDS_CAPACITY,
+            f"the reservation in {settings} needs {count} CPUs, but the node has "
+            f"{len(online_cpus)}",
+            dict.fromkeys(names),
+            unless=("reservedSystemCPUs",),
+            instruction=f"Lower cpu in {settings}. For example, 500m is half of a CPU.",
+        )
+
+
+def cpu_option_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
+    """Yield an error for each name in ``cpuManagerPolicyOptions`` that misspells a known one."""
+    if _intended_policy(config) != "static" or minor_version > NEWEST_KUBELET:
+        return
+    options = config.cpu_manager_policy_options
+    known = {
+        name: nearest(name.lower().replace("_", "-"), _OPTIONS, 0.8) or name for name in options
+    }
+    renamed = {known[name]: value for name, value in options.items()}
+    for name, similar in known.items():
+        if name != similar:
+            is_evident = len(renamed) == len(options) and nearest(name.lower(), [similar], 0.9)
+            yield reject(
+                rules.MANAGER_POLICY_INVALID,
+                f'cpuManagerPolicyOptions has the unknown option "{name}"',
+                {"cpuManagerPolicyOptions": renamed},
+                instruction=None
+                if is_evident
+                else f'Replace "{name}" with an option such as {similar}.',
+            )
 
 
 def unreserved_cpu_errors(config: KubeletConfig) -> Iterator[Finding]:
@@ -57,10 +116,7 @@ def unreserved_cpu_errors(config: KubeletConfig) -> Iterator[Finding]:
     """
     if _intended_policy(config) != "static" or config.reserved_system_cpus:
         return
-    try:
-        if reserved_cpu_count(config):
-            return
-    except InputError:  # another check reports the amount
+    if reserved_cpu_count(config) != 0:
         return
     yield reject(
         rules.RESERVATION_INVALID,
@@ -83,9 +139,9 @@ def infer_reserved_cpu(config: KubeletConfig, recorded_policy: str | None) -> Ku
     return config
 
 
-def _intended_policy(config: KubeletConfig) -> str:
-    """Return ``cpuManagerPolicy``, with any misspelling corrected."""
-    return "static" if config.cpu_manager_policy.lower().startswith("s") else "none"
+def _intended_policy(config: KubeletConfig) -> str | None:
+    """Return ``cpuManagerPolicy`` with any misspelling corrected, or None if it is unclear."""
+    return intended_name(config.cpu_manager_policy, CPU_POLICIES)
 
 
 def has_cpu_option(config: KubeletConfig, name: str) -> bool:
@@ -93,21 +149,22 @@ def has_cpu_option(config: KubeletConfig, name: str) -> bool:
     return config.cpu_manager_policy_options.get(name, "").lower() in ("1", "t", "true")
 
 
-def reserved_cpu_count(config: KubeletConfig) -> int:
+def reserved_cpu_count(config: KubeletConfig) -> int | None:
     """Return the CPUs in ``systemReserved`` and ``kubeReserved``, rounded up as kubelet does.
 
-    Raises:
-        InputError: A reservation is not a quantity.
+    Return None if a quantity is malformed. A misspelled ``cpu`` counts. Other checks report both.
     """
-    reservations = (config.system_reserved, config.kube_reserved)
-    nanos = sum(parse_quantity(amounts.get("cpu", "0")).nanos for amounts in reservations)
-    return Quantity(nanos).value
-
-
-def _nearest_cpu_list(text: str) -> str:
-    """Suggest a correction for a malformed CPU list, falling back to the first CPU."""
-    cpu_list = ",".join(text.replace(",", " ").split())
+    entries = (*config.system_reserved.items(), *config.kube_reserved.items())
+    amounts = (text for name, text in entries if intended_name(name, RESERVABLE) == "cpu")
     try:
-        return format_cpu_list(parse_cpu_list(cpu_list) or [0])
+        return Quantity(sum(parse_quantity(text).nanos for text in amounts)).value
     except InputError:
-        return "0"
+        return None
+
+
+def _intended_cpu_list(text: str) -> str | None:
+    """Correct the separators of a malformed CPU list, or return None if that is not enough."""
+    try:
+        return format_cpu_list(parse_cpu_list(",".join(text.replace(",", " ").split())))
+    except InputError:
+        return None

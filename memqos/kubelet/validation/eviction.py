@@ -9,21 +9,23 @@ from memqos.errors import InputError
 from memqos.findings import Finding
 from memqos.kubelet.config import (
     EVICTION_SIGNALS,
-    MEMORY_AVAILABLE,
     KubeletConfig,
     eviction_threshold_bytes,
     parse_percentage,
 )
 from memqos.kubelet.reservations import needs_binary_units
-from memqos.kubelet.validation.rejections import REPORTS, reject
+from memqos.kubelet.validation.rejections import REPORTS, describe_entries, reject
 from memqos.quantity import nearest_quantity
 from memqos.rules import kubelet as rules
-from memqos.wording import nearest, sentence
+from memqos.wording import intended_name, sentence
 
 
-_DEFAULT_THRESHOLD = "100Mi"
+_AMOUNT_FORM = "memory.available: 500Mi or nodefs.available: 10%"
+_PERIOD_FORM = "memory.available: 1m30s"
 _ADVISED_GRACE_PERIOD = "1m30s"
 _DISABLED = ("0%", "100%")
+#: A threshold accepts zero only as a percentage, and a minimum reclaim only as a quantity.
+_ZEROS = {"0": "0%", "0%": "0"}
 
 
 def eviction_errors(config: KubeletConfig) -> Iterator[Finding]:
@@ -38,13 +40,13 @@ def eviction_errors(config: KubeletConfig) -> Iterator[Finding]:
             "evictionHard",
             config.eviction_hard or {},
             _check_threshold,
-            _DEFAULT_THRESHOLD,
+            _AMOUNT_FORM,
             prefer_binary=needs_binary_units(config),
         ),
-        *_field_errors("evictionSoft", config.eviction_soft, _check_threshold, _DEFAULT_THRESHOLD),
-        *_field_errors("evictionSoftGracePeriod", periods, _check_period, _ADVISED_GRACE_PERIOD),
+        *_field_errors("evictionSoft", config.eviction_soft, _check_threshold, _AMOUNT_FORM),
+        *_field_errors("evictionSoftGracePeriod", periods, _check_period, _PERIOD_FORM),
         *_field_errors(
-            "evictionMinimumReclaim", config.eviction_minimum_reclaim, _check_reclaim, "0"
+            "evictionMinimumReclaim", config.eviction_minimum_reclaim, _check_reclaim, _AMOUNT_FORM
         ),
     ]
     yield from errors
@@ -72,35 +74,38 @@ def _field_errors(
     field: str,
     values: Mapping[str, str],
     check: Callable[[str], None],
-    fallback: str,
+    form: str,
     *,
     prefer_binary: bool = False,
 ) -> Iterator[Finding]:
-    """Validate one eviction field, such as ``evictionHard``.
-
-    If an invalid memory value cannot be corrected, the suggested fix uses `fallback` instead.
-    """
-    problems = []
-    repaired = {}
+    """Validate one eviction field, such as ``evictionHard``. `form` shows valid entries."""
+    problems, unclear = [], []
+    repaired: dict[str, str] = {}
     for name, text in values.items():
-        signal = name if name in EVICTION_SIGNALS else nearest(name, EVICTION_SIGNALS)
+        signal = intended_name(name, EVICTION_SIGNALS)
         if signal != name:
             hint = f". Did you mean {signal}?" if signal else ""
             problems.append(f"{REPORTS}unsupported eviction signal {name}{hint}")
         if problem := _problem(check, text):
             problems.append(problem)
+        bare = text.lstrip("<= ").replace(" %", "%")
         valid = [
             value
-            for value in (text, nearest_quantity(text, prefer_binary=prefer_binary))
+            for value in (
+                bare,
+                nearest_quantity(bare, prefer_binary=prefer_binary),
+                _ZEROS.get(bare),
+            )
             if value and not _problem(check, value)
         ]
-        if signal and valid and (signal == name or signal not in values):
+        if signal and valid and values.get(signal, repaired.get(signal, text)) == text:
             repaired[signal] = valid[0]
-    if MEMORY_AVAILABLE in values:
-        repaired.setdefault(MEMORY_AVAILABLE, fallback)
+        else:
+            unclear.append(name)
     if problems:
         message = f"{field} is invalid. {' '.join(map(sentence, problems))}"
-        yield reject(rules.EVICTION_INVALID, message, {field: repaired})
+        instruction = describe_entries(field, unclear, form)
+        yield reject(rules.EVICTION_INVALID, message, {field: repaired}, instruction=instruction)
 
 
 def _problem(check: Callable[[str], None], text: str) -> str | None:

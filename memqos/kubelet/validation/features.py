@@ -88,12 +88,15 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
         return
     if not 0 < factor <= 1:
         # The value may be meant as a percentage, but 1.5 must not become 0.015.
-        usable = factor / 100 if 50 <= factor <= 100 else ALPHA_FACTOR
+        is_percentage, is_unusable = 50 <= factor <= 100, beta and not enabled
+        usable = factor / 100 if is_percentage else ALPHA_FACTOR
+        instruction = f"Set memoryThrottlingFactor to a fraction such as {ALPHA_FACTOR}."
         yield reject(
             rules.FACTOR_RANGE,
             f"{_INVALID}memoryThrottlingFactor {number_text(factor)} must be greater than 0 and "
             "less than or equal to 1.0",
-            {"memoryThrottlingFactor": None if beta and not enabled else usable},
+            {"memoryThrottlingFactor": None if is_unusable else usable},
+            instruction=None if is_percentage or is_unusable or factor == 0 else instruction,
         )
     elif beta and not enabled and factor != ALPHA_FACTOR:
         # 0.9 is accepted, so that files written for 1.36 still start.
@@ -148,10 +151,15 @@ def _unknown_policy(policy: str, gates: Collection[str], minor_version: int) -> 
     )
     if policy in GATED_POLICIES:
         message += f". {policy} requires kubelet 1.{first_kubelet(Feature.HARD_AND_SOFT)}"
-    names = {name.lower(): name for name in valid}
-    similar = nearest(policy.lower(), names, 0.5)
-    replacement = names[similar] if similar and QOS_GATE in gates else ReservationPolicy.NONE
-    return reject(rules.POLICY_UNKNOWN, message, {"memoryReservationPolicy": str(replacement)})
+    names = {name.lower(): name for name in valid} | {"disabled": ReservationPolicy.NONE}
+    similar = nearest(policy.lower(), names, 0.5) if QOS_GATE in gates else "none"
+    instruction = f"Set memoryReservationPolicy to {_alternatives(valid)}."
+    return reject(
+        rules.POLICY_UNKNOWN,
+        message,
+        {"memoryReservationPolicy": str(names[similar or "none"])},
+        instruction=None if similar or policy in GATED_POLICIES else instruction,
+    )
 
 
 def _alternatives(values: Iterable[str]) -> str:
@@ -191,5 +199,6 @@ def swap_errors(
         rules.SWAP_BEHAVIOR_UNKNOWN,
         f"{subject} must be one of: {_alternatives(valid)}",
         {"memorySwap": {"swapBehavior": names[similar] if similar else "NoSwap"}},
+        instruction=None if similar else f"Set {_SWAP_BEHAVIOR} to {_alternatives(usable[1:])}.",
         setting=_SWAP_BEHAVIOR,
     )

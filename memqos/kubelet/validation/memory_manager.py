@@ -9,6 +9,7 @@ from memqos.errors import redact
 from memqos.findings import Finding, Location
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
+    RESERVABLE,
     KubeletConfig,
     MemoryReservation,
     eviction_threshold_bytes,
@@ -25,12 +26,14 @@ from memqos.kubelet.validation.rejections import (
     POOL_ASSUMPTION,
     REPORTS,
     ManagerError,
+    describe_entries,
     reject,
+    reject_choice,
     state_caution,
 )
 from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
 from memqos.rules import kubelet as rules
-from memqos.wording import join_words, sentence
+from memqos.wording import intended_name, join_words, sentence
 
 
 _MEMORY = "memory"
@@ -45,6 +48,15 @@ def policy_error(policy: str) -> str | None:
     if policy == "BestEffort":
         return 'policy "BestEffort" is not available on this platform'
     return None if policy in MEMORY_POLICIES else f'unknown policy: "{redact(policy)}"'
+
+
+def unknown_policy_errors(policy: str) -> Iterator[Finding]:
+    """Yield the `policy_error` as a finding."""
+    if error := policy_error(policy):
+        message = f"memoryManagerPolicy is invalid. {REPORTS}{error}"
+        yield reject_choice(
+            "memoryManagerPolicy", policy, MEMORY_POLICIES, message, [_INVALIDATES_CHECKPOINT]
+        )
 
 
 def static_policy_error(
@@ -173,13 +185,7 @@ def memory_manager_errors(
         hugepages: The node's hugepage resource names, or None if they are unknown.
     """
     policy = config.memory_manager_policy
-    if message := policy_error(policy):
-        yield reject(
-            rules.MANAGER_POLICY_INVALID,
-            f"memoryManagerPolicy is invalid. {REPORTS}{message}",
-            {"memoryManagerPolicy": _nearest_policy(config)},
-            side_effects=(_INVALIDATES_CHECKPOINT,),
-        )
+    yield from unknown_policy_errors(policy)
     is_relative = config.has_relative_threshold
     if policy != "Static" or static_policy_uncertainty(config, capacity_bytes, hugepages):
         return
@@ -236,13 +242,17 @@ def reserved_memory_errors(config: KubeletConfig) -> Iterator[Finding]:
 
     kubelet runs these checks regardless of the Memory Manager policy.
     """
-    problems = []
+    problems, unclear = [], []
     valid: dict[int, dict[str, str]] = {}
     for item in config.reserved_memory:
         for resource, quantity in item.limits.items():
             entry = f"the reservedMemory entry for {resource!r} on NUMA node {item.numa_node}"
             if not _is_memory(resource):
                 problems.append(f"{entry} is invalid. Only memory and hugepages-* can be reserved")
+                if intended_name(resource, [_MEMORY]) and _MEMORY not in item.limits:
+                    valid.setdefault(item.numa_node, {})[_MEMORY] = str(quantity)
+                elif resource not in RESERVABLE:
+                    unclear.append(resource)
             elif quantity.nanos == 0:
                 problems.append(f"{entry} is zero, which kubelet does not allow")
             elif resource in valid.get(item.numa_node, {}):
@@ -256,14 +266,8 @@ def reserved_memory_errors(config: KubeletConfig) -> Iterator[Finding]:
             rules.RESERVED_MEMORY_INVALID,
             " ".join(map(sentence, problems)),
             {"reservedMemory": _entries(valid)},
+            instruction=describe_entries("reservedMemory", unclear, "memory: 1Gi"),
         )
-
-
-def _nearest_policy(config: KubeletConfig) -> str:
-    policy = config.memory_manager_policy.capitalize()
-    if policy_error(policy) is None:
-        return policy
-    return "Static" if config.reserved_memory else "None"
 
 
 def _is_memory(resource: str) -> bool:

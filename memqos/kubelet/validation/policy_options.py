@@ -10,11 +10,11 @@ from memqos.errors import QuantityError
 from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
-from memqos.kubelet.validation.rejections import ManagerError, reject
+from memqos.kubelet.validation.rejections import ManagerError, describe_entries, reject
 from memqos.quantity import parse_quantity
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, kubelet_has
-from memqos.wording import nearest
+from memqos.wording import intended_name, nearest
 
 
 OPTIONS_FIELD = "memoryManagerPolicyOptions"
@@ -51,12 +51,18 @@ def policy_option_errors(
     """Yield the first error in ``memoryManagerPolicyOptions``, with the corrected options."""
     options = config.memory_manager_policy_options
     if error := option_error(config.memory_manager_policy, options, gate=gate):
+        unclear = (
+            name
+            for name, value in options.items()
+            if not (nearest(DRIFT_TOLERANCE, [name]) and _intended_tolerance(value))
+        )
         yield reject(
             rules.MANAGER_POLICY_INVALID,
             f"memoryManagerPolicyOptions is invalid: {error.message}",
             repair_options(config, minor_version),
             setting=OPTIONS_FIELD,
             unless=_cures(config, gate=gate),
+            instruction=describe_entries(OPTIONS_FIELD, unclear, f"{DRIFT_TOLERANCE}: 128Mi"),
         )
 
 
@@ -77,8 +83,7 @@ def repair_options(config: KubeletConfig, minor_version: int) -> dict[str, objec
     can_enable = kubelet_has(minor_version, Feature.DRIFT_TOLERANCE)
     if not name or not (is_enabled or can_enable) or config.memory_manager_policy != "Static":
         return {OPTIONS_FIELD: None}
-    value = options[name]
-    valid = {DRIFT_TOLERANCE: _nearest_tolerance(value) if _tolerance_error(value) else value}
+    valid = {DRIFT_TOLERANCE: _intended_tolerance(options[name]) or "auto"}
     fields: dict[str, object] = {} if valid == options else {OPTIONS_FIELD: valid}
     if not is_enabled:
         fields["featureGates"] = {**gates, DRIFT_TOLERANCE_GATE: True}
@@ -102,10 +107,14 @@ def _tolerance_error(text: str) -> ManagerError | None:
     return None
 
 
-def _nearest_tolerance(value: str) -> str:
-    """Correct an invalid tolerance. Zero becomes ``off``, and unknown text becomes ``auto``."""
+def _intended_tolerance(value: str) -> str | None:
+    """Return a tolerance as it was evidently meant, or None. Zero means ``off``."""
+    if not _tolerance_error(value):
+        return value
     text = value.strip().lower()
     size = re.fullmatch(r"(\d+)\s*([kmgt])i?b?", text)
     if size and parse_int(size[1]):
         return f"{size[1]}{size[2].upper()}i"
-    return "off" if text == "off" or not text.strip("+-.0kmgtib ") else "auto"
+    return (
+        "off" if text == "off" or not text.strip("+-.0kmgtib ") else intended_name(text, ["auto"])
+    )

@@ -2,18 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
-from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
+from memqos.advice import (
+    KUBELET_CONFIGURATION,
+    Advice,
+    Edit,
+    MissingInput,
+    SkippedCheck,
+    Step,
+    fix,
+)
 from memqos.findings import Finding, Note, Report, Rule
 from memqos.kubelet.config import ConfigSource, KubeletConfig
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation.choices import new_values
+from memqos.rules.kubelet import MANAGER_POLICY_INVALID
 from memqos.versions import DEFAULT_KUBELET
-from memqos.wording import join_words, sentence
+from memqos.wording import intended_name, join_words, sentence
 
 
 CPU_CHECKPOINT = "cpu_manager_state"
@@ -52,8 +61,9 @@ class ManagerError(NamedTuple):
 
 @frozen(kw_only=True)
 class _Rejection(Finding):
-    """A rejected setting, with the `unless` of `reject`."""
+    """A rejected setting, with the arguments of `reject`."""
 
+    fields: Mapping[str, object] = field(eq=False)
     unless: tuple[str, ...]
 
 
@@ -67,6 +77,7 @@ def reject(
     setting: str | None = None,
     unless: Iterable[str] = (),
     alternative: Step | None = None,
+    instruction: str | None = None,
 ) -> Finding:
     """Build the finding for a setting that kubelet rejects.
 
@@ -79,6 +90,8 @@ def reject(
         setting: The rejected field, if it is not the first of `fields`.
         unless: Each ``FIELD`` or ``FIELD.KEY`` that could cure the rejection; see `decide`.
         alternative: Another correction, which keeps the rejected setting.
+        instruction: A sentence with the entry and its accepted form, if the intended value is not
+            evident. It replaces the edit, and `fields` are then only the `stand_ins`.
     """
     step = Step(edit=Edit(KUBELET_CONFIGURATION, fields))
     explanation = explanation or _describe_edit(fields)
@@ -86,10 +99,68 @@ def reject(
     return _Rejection(
         rule=rule,
         message=sentence(message),
-        advice=evolve(advice, alternative=alternative),
+        advice=fix(instruction) if instruction else evolve(advice, alternative=alternative),
+        fields=fields,
         setting=setting or next(iter(fields), None),
         unless=tuple(unless),
     )
+
+
+def reject_choice(
+    setting: str,
+    value: str,
+    choices: Sequence[str],
+    message: str,
+    side_effects: Iterable[str] = (),
+) -> Finding:
+    """Reject an unknown policy or scope of a manager, with an edit only if it is misspelled."""
+    intended = intended_name(value, choices)
+    return reject(
+        MANAGER_POLICY_INVALID,
+        message,
+        {setting: intended or choices[0]},
+        side_effects=side_effects,
+        instruction=None if intended else f"Set {setting} to {' or '.join(choices)}.",
+    )
+
+
+def describe_entries(setting: str, names: Iterable[str], form: str) -> str | None:
+    """Return the instruction of `reject` for these entries of a map, or None if there are none."""
+    quoted = [f'"{name}"' for name in names]
+    return (
+        f"Rewrite {join_words(quoted)} in {setting}, in a form such as {form}." if quoted else None
+    )
+
+
+def stand_ins(error: Finding) -> Mapping[str, object]:
+    """Return fields that end a rejection without an edit. Never advise these guesses."""
+    return error.fields if isinstance(error, _Rejection) and not error.advice.edits else {}
+
+
+def combine_edits(errors: Sequence[Finding]) -> dict[str, object]:
+    """Return the last advised value of each field, unless it has a mistake without an edit."""
+    unclear = {name for error in errors for name in stand_ins(error)}
+    edits = (edited_fields(error.advice) for error in errors)
+    return {name: edit[name] for edit in edits if unclear.isdisjoint(edit) for name in edit}
+
+
+def combine_stages(*stages: Report) -> Report:
+    """Add up reports, so that each edit corrects every mistake in its fields.
+
+    Each stage must have checked the configuration with the edits of the earlier ones.
+    """
+    final = combine_edits([error for stage in stages for error in stage.findings])
+
+    def combine(error: Finding) -> Advice:
+        names = edited_fields(error.advice).keys()
+        if not names:
+            return error.advice
+        if unclear := sorted(names - final.keys()):
+            return fix(f"Correct each mistake in {join_words(unclear)}, and run memqos again.")
+        edit = Edit(KUBELET_CONFIGURATION, {name: final[name] for name in names})
+        return evolve(error.advice, steps=(Step(edit=edit),))
+
+    return sum(stages, Report()).with_advice(combine)
 
 
 def _describe_edit(fields: Mapping[str, object]) -> str:
@@ -158,9 +229,8 @@ def uncertain_refusal(
 
 def with_corrections(config: KubeletConfig, errors: Iterable[Finding]) -> KubeletConfig:
     """Return the configuration after the edits that the errors advise."""
-    for error in errors:
-        config = config.with_fields(edited_fields(error.advice))
-    return config
+    fields = combine_edits(list(errors))
+    return config.with_fields(fields) if fields else config
 
 
 def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:

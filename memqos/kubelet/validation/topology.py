@@ -10,10 +10,10 @@ from memqos.errors import redact
 from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES, TOPOLOGY_SCOPES
-from memqos.kubelet.validation.rejections import reject
+from memqos.kubelet.validation.rejections import describe_entries, reject, reject_choice
 from memqos.rules import kubelet as rules
 from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
-from memqos.wording import nearest, sentence
+from memqos.wording import sentence
 
 
 DEFAULT_NUMA_LIMIT = 8
@@ -25,6 +25,7 @@ _CLOSEST_OPTION = "prefer-closest-numa-nodes"
 _LIMIT_OPTION = "max-allowable-numa-nodes"
 _STRATEGY_OPTION = "numa-allocation-strategy"
 _WEIGHTS_OPTION = "numa-score-weights"
+_OPTION_FORM = f'{_CLOSEST_OPTION}: "true" or {_LIMIT_OPTION}: "16"'
 _GO_BOOLEAN = "[01tTfF]|true|True|TRUE|false|False|FALSE"
 _EXTENDED_RESOURCE = r"(?!requests\.|.*kubernetes\.io/)[a-z0-9][a-z0-9.-]*/[A-Za-z0-9][\w.-]*"
 _SCORED_RESOURCE = f"cpu|memory|hugepages-.*|{_EXTENDED_RESOURCE}"
@@ -44,11 +45,7 @@ def topology_errors(
     ):
         if value not in choices:
             message = f'{field} is "{redact(value)}", but must be one of: {", ".join(choices)}'
-            yield reject(
-                rules.MANAGER_POLICY_INVALID,
-                message,
-                {field: nearest(value.lower(), choices) or choices[0]},
-            )
+            yield reject_choice(field, value, choices, message)
     options = config.topology_manager_policy_options
     if options and config.feature_gates.get(_OPTIONS_GATE) is False:
         message = f"topologyManagerPolicyOptions requires the feature gate {_OPTIONS_GATE}"
@@ -71,12 +68,19 @@ def topology_errors(
             _option_problem(name, value, [_ALPHA_GATE], minor_version)
             for name, value in options.items()
         )
+        # A well-formed option that this version or its gates do not offer is itself the problem.
+        unclear = (
+            redact(name)
+            for name, value in options.items()
+            if name not in valid and _option_problem(name, value, [_ALPHA_GATE], NEWEST_KUBELET)
+        )
         message = f"topologyManagerPolicyOptions is invalid. {' '.join(map(sentence, problems))}"
         yield reject(
             rules.MANAGER_POLICY_INVALID,
             message,
             {"topologyManagerPolicyOptions": valid or None},
             unless=(f"featureGates.{_ALPHA_GATE}",) if needs_only_gate else (),
+            instruction=describe_entries("topologyManagerPolicyOptions", unclear, _OPTION_FORM),
         )
 
 
@@ -89,7 +93,8 @@ def numa_limit_error(
     is_configurable = kubelet_has(minor_version, Feature.NUMA_LIMIT_OPTION)
     options = config.topology_manager_policy_options if is_configurable else {}
     limit = options.get(_LIMIT_OPTION, str(DEFAULT_NUMA_LIMIT))
-    if not re.fullmatch(r"\+?[0-9]{1,18}", limit) or parse_int(limit) < DEFAULT_NUMA_LIMIT:
+    is_number = re.fullmatch(r"\+?[0-9]{1,18}", limit)
+    if not is_number or parse_int(limit) < DEFAULT_NUMA_LIMIT:
         rule = rules.MANAGER_POLICY_INVALID
         message = f"{_LIMIT_OPTION} must be an integer of at least {DEFAULT_NUMA_LIMIT}"
     elif node_count > parse_int(limit):
@@ -108,7 +113,10 @@ def numa_limit_error(
         side_effects = ("With more than 8 NUMA nodes, pod admission might become slow.",)
     fields = {"topologyManagerPolicyOptions": raised}
     unless = (f"topologyManagerPolicyOptions.{_LIMIT_OPTION}",)
-    return reject(rule, message, fields, side_effects=side_effects, unless=unless)
+    instruction = None if is_number else f'Set {_LIMIT_OPTION} to an integer such as "16".'
+    return reject(
+        rule, message, fields, side_effects=side_effects, unless=unless, instruction=instruction
+    )
 
 
 def _option_problem(

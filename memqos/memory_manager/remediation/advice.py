@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import Factory, evolve, field, frozen
 
@@ -19,7 +19,9 @@ from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
     MEMORY_CHECKPOINT,
     UNPINNED,
+    combine_edits,
     describe_changes,
+    stand_ins,
 )
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.policy.assignments import AssignmentFailure
@@ -44,9 +46,14 @@ from memqos.memory_manager.remediation.config_fixes import (
     loses_pinning,
     recorded_total,
     repair_config,
+    setting_errors,
     with_total,
 )
-from memqos.memory_manager.remediation.rebaseline import try_rebaseline, unknown_field_refusal
+from memqos.memory_manager.remediation.rebaseline import (
+    for_repair,
+    try_rebaseline,
+    unknown_field_refusal,
+)
 from memqos.memory_manager.remediation.tolerances import repair_tolerance
 from memqos.memory_manager.startup.drift_cause import explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.startup.prediction import (
@@ -62,7 +69,7 @@ from memqos.quantity import (
     format_change,
     is_hugepages,
 )
-from memqos.rules.kubelet import FLAG_INVALID
+from memqos.rules.memory_manager import CPU_MANAGER_STATE
 from memqos.wording import join_words, sentence
 
 
@@ -139,6 +146,7 @@ class Remedy:
         needs_recheck: Whether the user should repeat the check as root on the node.
         earlier_total_bytes: The total reservation to restore instead, if that avoids a drain.
         repair_after_undo: The update that the checkpoint then needs, if the node also drifted.
+        instructions: How to correct each setting whose intended value only the operator knows.
     """
 
     action: Action
@@ -153,6 +161,7 @@ class Remedy:
     needs_recheck: bool = False
     earlier_total_bytes: int | None = None
     repair_after_undo: Remedy | None = None
+    instructions: tuple[str, ...] = ()
 
 
 def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
@@ -187,7 +196,11 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     remedy = _choose_remedy(inputs, decision)
     if remedy.action is Action.NONE and decision.other_failures:
         remedy = advise_failure(inputs, decision.other_failures[0])
-    elif remedy.fields or decision.other_failures:
+    elif (
+        remedy.fields
+        or decision.other_failures
+        or (decision.rejects_config and remedy.action is Action.INVESTIGATE)
+    ):
         remedy = complete_remedy(inputs, remedy)
     if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and "reservedMemory" in remedy.fields:
         remedy = _with_undo(inputs, remedy)
@@ -237,6 +250,9 @@ def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     A corrected setting can expose another error, or a mismatch with a state file. A restart with
     only part of the fix would stop a kubelet that is still running.
     """
+    errors = setting_errors(inputs)
+    if any(map(stand_ins, errors)):
+        return _ask_operator(inputs, errors, remedy.explanation)
     if remedy.action in (Action.NONE, Action.INVESTIGATE):
         return remedy
     fields, effects = dict(remedy.fields), list(remedy.side_effects)
@@ -271,6 +287,24 @@ def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     )
 
 
+def _ask_operator(inputs: ValidationInput, errors: Sequence[Finding], explanation: str) -> Remedy:
+    """Return the remedy for `setting_errors` of which some have no edit.
+
+    It repairs a drift if they cannot affect the checkpoint. Any reset waits for the real values.
+    """
+    fields = combine_edits(errors)
+    corrected = for_repair(_with_fields(inputs, fields))
+    repair = _choose_remedy(corrected, evaluate(corrected))
+    return Remedy(
+        action=repair.action if repair.action is Action.REBASELINE else Action.CONFIGURE,
+        explanation=explanation,
+        fields=fields,
+        side_effects=describe_changes(fields),
+        tolerance=repair.tolerance,
+        instructions=tuple(error.advice.explanation for error in errors if stand_ins(error)),
+    )
+
+
 def later_failures(
     inputs: ValidationInput, result: ValidationResult, remedy: Remedy
 ) -> Iterator[tuple[ValidationResult, Remedy]]:
@@ -282,6 +316,13 @@ def later_failures(
     Yields:
         Each failed result, and a copy of `remedy` that explains the cause of that failure.
     """
+    if remedy.instructions and result.reason in _CONFIG_ERRORS:
+        inputs = for_repair(_with_fields(inputs, remedy.fields))
+        result = evaluate(inputs)
+        # Another rejected setting could come from the stand-ins.
+        if not (result.memory_checks_pass or result.reason in _CONFIG_ERRORS or result.excess):
+            yield result, evolve(remedy, explanation=_choose_remedy(inputs, result).explanation)
+        return
     applied: dict[str, object] = {}
     for _ in range(_MAX_CORRECTIONS):
         if inputs.config is None or result.reason not in _CONFIG_ERRORS:
@@ -362,7 +403,7 @@ def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
 
 def _resolve_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
     fields, effects = edited_fields(failure.advice), failure.advice.side_effects
-    if not fields and failure.rule is not FLAG_INVALID and not inputs.coverage.missing_inputs:
+    if not fields and failure.rule is CPU_MANAGER_STATE and not inputs.coverage.missing_inputs:
         return Remedy(
             action=Action.RESET,
             explanation=failure.message,

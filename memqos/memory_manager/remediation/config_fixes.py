@@ -7,6 +7,7 @@ from typing import Any
 
 from attrs import evolve
 
+from memqos.findings import Finding
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
@@ -21,9 +22,18 @@ from memqos.kubelet.reservations import (
     without_reservation,
 )
 from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
-from memqos.kubelet.validation.memory_manager import memory_manager_errors, whole_reservations
-from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD, repair_options
-from memqos.kubelet.validation.rejections import VALIDATION_STAGES
+from memqos.kubelet.validation.memory_manager import (
+    memory_manager_errors,
+    unknown_policy_errors,
+    whole_reservations,
+)
+from memqos.kubelet.validation.policy_options import (
+    DRIFT_TOLERANCE,
+    OPTIONS_FIELD,
+    policy_option_errors,
+    repair_options,
+)
+from memqos.kubelet.validation.rejections import VALIDATION_STAGES, stand_ins, with_corrections
 from memqos.memory_manager.policy.config import (
     excess_reservation,
     node_reservation,
@@ -35,6 +45,7 @@ from memqos.memory_manager.policy.machine import Machine, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
 from memqos.memory_manager.remediation.tolerances import usual_tolerance
+from memqos.memory_manager.startup.other_managers import check_cpu_settings, check_numa_limit
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate, uses_kep_6232
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import bytes_quantity
@@ -50,10 +61,23 @@ def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
     return inputs.resolved.content.policy_name == "Static" and policy != "Static"
 
 
+def setting_errors(inputs: ValidationInput) -> list[Finding]:
+    """Return the errors of each check that can reject a setting without an edit."""
+    config, version = inputs.resolved.config, inputs.minor_version
+    errors = list(validate_config(config, version, kep_6232=uses_kep_6232(inputs)).findings)
+    errors += unknown_policy_errors(config.memory_manager_policy)
+    config = with_corrections(config, errors)
+    if uses_kep_6232(inputs) and config.memory_manager_policy == "Static":
+        errors += policy_option_errors(config, version, gate=True)
+    errors += check_numa_limit(config, len(inputs.machine.nodes), version).findings
+    errors += check_cpu_settings(config, inputs.online_cpus, version).findings
+    return errors
+
+
 def repair_config(inputs: ValidationInput) -> dict[str, object]:
     """Return the corrected fields by name, or an empty dict if no valid correction is found."""
     config = inputs.config
-    if config is None:
+    if config is None or any(map(stand_ins, setting_errors(inputs))):
         return {}
     recorded = recorded_reservations(inputs.resolved.loaded).values()
     has_hugepages = any(size for node in recorded for name, size in node.items() if name != MEMORY)
@@ -75,7 +99,8 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
         for error in cpu_and_topology_errors(fixed, inputs.minor_version).findings:
             corrections.update(edited_fields(error.advice))
         return corrections
-    fixed = _fix_options(inputs, _fix_policy(inputs, fixed))
+    fixed = with_corrections(fixed, unknown_policy_errors(fixed.memory_manager_policy))
+    fixed = _fix_options(inputs, fixed)
     # If another setting was the only error, the reservations must stay as they are.
     is_corrected = _is_rejected(
         inputs, evolve(config, feature_gates=inputs.gates)
@@ -109,18 +134,6 @@ def _fields(config: KubeletConfig) -> dict[str, object]:
         "evictionHard": dict(config.eviction_hard or {}),
         "reservedMemory": [item.document() for item in config.reserved_memory],
     }
-
-
-def _fix_policy(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Correct the capitalization of ``memoryManagerPolicy``.
-
-    Replace an unknown policy name with the one in the checkpoint. If that name is also unknown,
-    use the policy named ``None``.
-    """
-    names = {"static": "Static", "none": "None"}
-    recorded = names.get(inputs.resolved.content.policy_name.lower(), "None")
-    policy = names.get(config.memory_manager_policy.lower(), recorded)
-    return evolve(config, memory_manager_policy=policy)
 
 
 def _fix_options(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:

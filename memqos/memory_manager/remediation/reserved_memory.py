@@ -117,7 +117,7 @@ class Reservation:
         change = Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
         # The steps stop kubelet, so they must also fix whatever else keeps it from starting.
         remedy = complete_remedy(evolve(inputs, checkpoint=None), change)
-        if remedy.action is Action.INVESTIGATE:
+        if remedy.action is Action.INVESTIGATE or remedy.instructions:
             return remedy
         reset = evolve(
             remedy,

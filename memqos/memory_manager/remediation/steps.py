@@ -47,6 +47,7 @@ _SET_TOLERANCE = (
     "Before the next reboot, set kubelet's own drift tolerance as follows. It will take effect "
     "when kubelet next starts."
 )
+_CHECK_AGAIN = "Run memqos again before you restart kubelet."
 _TOLERANCE_OPTION = "--drift-tolerance"
 _REBASELINE = "rebaseline-checkpoint"
 #: The fields whose kubelet flag is replaced by the same option of ``validate-checkpoint``.
@@ -175,22 +176,28 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         remedy = evolve(remedy, needs_recheck=False, side_effects=cautions + remedy.side_effects)
         node = evolve(node, unit=None)
     effects = remedy.side_effects
-    if remedy.action is Action.INVESTIGATE:
+    is_rolled_out = (
+        remedy.fields or node.is_draft
+    ) and node.distribution.rollout_resets_checkpoints
+    if remedy.instructions and (
+        remedy.action is Action.CONFIGURE or is_rolled_out or node.is_talos
+    ):
+        summary = " ".join((*remedy.instructions, _CHECK_AGAIN))
+        steps = [_edit(remedy)] if remedy.fields else []
+    elif remedy.action is Action.INVESTIGATE:
         summary = "Confirm the cause before you change the node."
         command = Command((*node.program, "validate-checkpoint", *node.arguments), needs_root=True)
         recheck = Step("Run the check on the node as root.", command)
         steps = [recheck] if remedy.needs_recheck and node.recheck_helps else []
         if remedy.fields:
             steps.append(_edit(remedy))
-    elif remedy.action is Action.CONFIGURE or (
-        (remedy.fields or node.is_draft) and node.distribution.rollout_resets_checkpoints
-    ):
+    elif remedy.action is Action.CONFIGURE or is_rolled_out:
         return _offer_undo(remedy, node, _configure(remedy, node))
     elif node.is_talos and node.talos.method(remedy) is Method.RESTORE:
         return Advice(AdviceType.WORKAROUND, _TALOS_RESTORE)
     else:
         summary = _state_summary(remedy)
-        steps = list(_state_steps(remedy, node))
+        steps = [*map(Step, remedy.instructions), *_state_steps(remedy, node)]
         if remedy.needs_drain:
             effects += _drain_effects(node)
         if node.is_draft and node.distribution == UPSTREAM:  # The draft replaces the main file.
@@ -290,7 +297,9 @@ def _configure(remedy: Remedy, node: NodeAccess) -> Advice:
 
 
 def _state_summary(remedy: Remedy) -> str:
-    sentences = ["Correct the kubelet configuration."] if remedy.fields else []
+    sentences = (
+        ["Correct the kubelet configuration."] if remedy.fields or remedy.instructions else []
+    )
     if remedy.action is Action.REBASELINE:
         sentences.append("Update the checkpoint's sizes.")
         if not remedy.needs_drain:

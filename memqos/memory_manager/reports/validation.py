@@ -349,13 +349,13 @@ def _other_findings(
 ) -> Iterator[Finding]:
     """Yield the `ValidationResult.other_failures`, each with the steps of its remedy."""
     # All rejected feature gates have the same advice, so they need only one remedy.
-    for advice, group in groupby(result.other_failures, lambda failure: failure.advice):
+    for _, group in groupby(result.other_failures, lambda failure: failure.advice):
         failures = list(group)
         if failures[0].rule is FLAG_INVALID:  # It has its own location and fix.
             yield from failures
             continue
         remedy = _cover_unseen_state(inputs, advise_failure(inputs, failures[0]))
-        location = None if advice.edits else node.state_location(CPU_CHECKPOINT)
+        location = None if failures[0].setting else node.state_location(CPU_CHECKPOINT)
         for failure in failures:
             finding = evolve(failure, message=sentence(failure.message), location=location)
             yield node.with_remedy(finding, remedy, explains=False)  # it quotes the failure

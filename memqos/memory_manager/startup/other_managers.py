@@ -18,6 +18,7 @@ from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_errors,
+    cpu_option_errors,
     has_cpu_option,
     reserved_cpu_count,
     unreserved_cpu_errors,
@@ -33,6 +34,7 @@ from memqos.kubelet.validation.rejections import (
     decide,
     describe_changes,
     reject,
+    stand_ins,
     uncertain_refusal,
 )
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
@@ -127,7 +129,11 @@ def check_cpu_settings(
     """Check the CPU Manager's settings, as kubelet does before it reads the state file."""
     if config is None:
         return Report()
-    errors = (*cpu_manager_errors(config, online_cpus), *unreserved_cpu_errors(config))
+    errors = (
+        *cpu_manager_errors(config, online_cpus),
+        *cpu_option_errors(config, minor_version),
+        *unreserved_cpu_errors(config),
+    )
     return decide(config, errors, minor_version)
 
 
@@ -152,6 +158,8 @@ def check_cpu_state(
         state = evolve(state, assigned=state.assigned | (state.pod_assigned - state.shared))
     if config is None or (config.source.is_partial and config.cpu_manager_policy == "none"):
         outcome = _check_without_config(state, config, online_cpus)
+    elif any(map(stand_ins, check_cpu_settings(config, online_cpus, minor_version).findings)):
+        outcome = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.VALID_KUBELET_CONFIG)
     else:
         outcome = _check_with_config(state, config, online_cpus)
     if isinstance(outcome, Finding):
@@ -237,9 +245,8 @@ def _compare_cpu_count(
     topology.
     """
     recorded = state.shared | state.assigned
-    try:
-        count = reserved_cpu_count(config)
-    except InputError:
+    count = reserved_cpu_count(config)
+    if count is None:
         return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.VALID_KUBELET_CONFIG)
     if has_cpu_option(config, "strict-cpu-reservation"):
         # The static policy needs a reservation, so a count of 0 means that it was not seen.

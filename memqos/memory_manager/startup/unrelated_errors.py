@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from itertools import groupby
 from typing import NamedTuple
 
@@ -10,10 +11,12 @@ from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, effective_gates, resolve_gates
 from memqos.kubelet.validation import validate_config
-from memqos.kubelet.validation.rejections import VALIDATION_STAGES
+from memqos.kubelet.validation.rejections import VALIDATION_STAGES, stand_ins
 from memqos.memory_manager.policy.config import POD_LEVEL_GATE
-from memqos.memory_manager.state import MEMORY
-from memqos.quantity import is_hugepages
+
+
+#: The name of an entry that is about memory, or may be meant to be.
+_MEMORY_ENTRY = re.compile("mem|ram|huge", re.IGNORECASE)
 
 
 class Correction(NamedTuple):
@@ -26,7 +29,7 @@ class Correction(NamedTuple):
 def correct_unrelated(config: KubeletConfig, minor_version: int, *, kep_6232: bool) -> Correction:
     """Apply the fix of each error, unless it changes a setting that the checkpoint depends on.
 
-    The arguments are those of `validate_config`.
+    An error without an edit gets its `stand_ins`. The arguments are those of `validate_config`.
     """
 
     def errors_of(candidate: KubeletConfig) -> tuple[Finding, ...]:
@@ -41,7 +44,7 @@ def correct_unrelated(config: KubeletConfig, minor_version: int, *, kep_6232: bo
     for _ in range(VALIDATION_STAGES):
         # All rejected feature gates have the same fix.
         for fields, _errors in groupby(
-            errors_of(config), lambda error: edited_fields(error.advice)
+            errors_of(config), lambda error: edited_fields(error.advice) or stand_ins(error)
         ):
             corrected = config.with_fields(fields)
             if _checkpoint_settings(corrected, minor_version) == settings:
@@ -58,8 +61,8 @@ def _checkpoint_settings(config: KubeletConfig, minor_version: int) -> tuple[obj
         configured.get(name, name in enabled) for name in (POD_LEVEL_GATE, DRIFT_TOLERANCE_GATE)
     ]
     reservations = [
-        {name: size for name, size in reserved.items() if name == MEMORY or is_hugepages(name)}
-        for reserved in (config.system_reserved, config.kube_reserved)
+        {name: size for name, size in reserved.items() if _MEMORY_ENTRY.match(name)}
+        for reserved in (config.system_reserved, config.kube_reserved, config.eviction_hard or {})
     ]
     return (
         config.memory_manager_policy,

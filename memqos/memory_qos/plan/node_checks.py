@@ -10,6 +10,7 @@ from attrs import evolve
 from memqos._util import parse_int
 from memqos.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix, no_action
 from memqos.findings import Finding, Report, Rule, Severity
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation import cpu_and_topology_errors, manager_errors, validate_config
 from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
@@ -20,7 +21,12 @@ from memqos.kubelet.validation.node import (
     requires_cgroup_v2,
     systemd_driver_errors,
 )
-from memqos.kubelet.validation.rejections import VALIDATION_STAGES, decide, with_corrections
+from memqos.kubelet.validation.rejections import (
+    VALIDATION_STAGES,
+    combine_stages,
+    decide,
+    with_corrections,
+)
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod, node_terms, object_path, pod_request, to_bytes
@@ -72,7 +78,7 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Report:
     if config.is_undecodable:
         return config.validation
     # kubelet stops at its first error. Correct those settings to find the errors behind them.
-    corrected, errors, report = config.kubelet, config.errors, config.validation
+    corrected, errors, stages = config.kubelet, config.errors, [config.validation]
     for _ in range(VALIDATION_STAGES):
         if not errors:
             break
@@ -80,9 +86,9 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Report:
         errors = validate_config(
             corrected, config.minor_version, kep_6232=config.version_assumed
         ).findings
-        report += Report(findings=errors)
+        stages.append(Report(findings=errors))
     if errors:
-        managers = cpu_and_topology_errors(config.kubelet, config.minor_version)
+        managers = cpu_and_topology_errors(corrected, config.minor_version)
     else:
         managers = manager_errors(
             corrected,
@@ -91,16 +97,17 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Report:
             hugepages=dict(node.hugepages_by_size or ()) or None,
             kep_6232=config.may_have_kep_6232 and not is_running,
         )
+    corrected = with_corrections(corrected, managers.findings)
     others = decide(
-        config.kubelet, _other_errors(plan, is_running=is_running), config.minor_version
+        config.kubelet, _other_errors(plan, corrected, is_running=is_running), config.minor_version
     )
-    return report + managers + others
+    return combine_stages(*stages, managers, others)
 
 
-def _other_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
+def _other_errors(plan: Plan, corrected: KubeletConfig, *, is_running: bool) -> Iterator[Finding]:
     config, node = plan.config, plan.node
     if not is_running:
-        yield from unreserved_cpu_errors(config.kubelet)
+        yield from unreserved_cpu_errors(corrected)
     if node.cgroup_version == 1 and requires_cgroup_v2(config.kubelet, config.minor_version):
         yield _finding(
             kubelet_rules.CGROUP_V1_REFUSED,
@@ -110,7 +117,7 @@ def _other_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
             enable_cgroup_v2(node.name),
         )
     elif node.cgroup_version == 1:
-        yield from cgroup_v1_errors(config.kubelet, config.minor_version)
+        yield from cgroup_v1_errors(corrected, config.minor_version)
     if plan.driver is Driver.SYSTEMD:
         yield from systemd_driver_errors(config.kubelet)
 

@@ -28,19 +28,21 @@ TALOS_DEFAULT = {"systemReserved": {**TALOS_RESERVED, "memory": "384Mi"}}
 )
 def test_corrected_cpu_reservation_has_no_memory_unit(cpu: str, expected: str | None) -> None:
     """The first value is from kubernetes/kubernetes#82386."""
-    assert repair_reservation({"cpu": cpu}, 34).get("cpu") == expected
+    assert repair_reservation({"cpu": cpu}, 34)[0].get("cpu") == expected
 
 
 @pytest.mark.parametrize(
     ("amounts", "expected"),
     [
-        ({"cpu": "1", "memory": "1GB"}, {"cpu": "1", "memory": "1G"}),
-        ({"xyz": "1", "memroy": "1Gi"}, {"memory": "1Gi"}),
-        ({PAGES: "5Mi"}, {PAGES: "4Mi"}),
-        ({"hugepages-0": "4Mi"}, {}),
+        ({"cpu": "1", "memory": "1GB"}, ({"cpu": "1", "memory": "1G"}, [])),
+        ({"gpu": "1", "memroy": "1Gi"}, ({"memory": "1Gi"}, ["gpu"])),
+        ({"memory": "1Gi", "mem": "2Gi"}, ({"memory": "1Gi"}, ["mem"])),
+        ({"cpu": "", "memory": ""}, ({}, ["memory"])),
+        ({PAGES: "5Mi"}, ({}, [PAGES])),
+        ({"hugepages-0": "4Mi"}, ({}, ["hugepages-0"])),
     ],
 )
-def test_each_entry_is_kept_corrected_or_dropped(amounts: Any, expected: Any) -> None:
+def test_each_entry_is_kept_corrected_or_unclear(amounts: Any, expected: Any) -> None:
     assert repair_reservation(amounts, 38) == expected
 
 

@@ -52,7 +52,9 @@ def configurations() -> Iterator[KubeletConfig]:
     documents: list[Any] = [*(settings for settings, _ in REFUSED), *TOO_LARGE]
     documents.append(SYSTEM | {"cgroupDriver": "systemd", "systemReservedCgroup": "/a.service"})
     options = [{"memory-drift-tolerance": value} for value in ("bad", "auto", "0", "-1", "1Mi")]
-    for policy, gates, option in product((STATIC, {}), (DRIFT_GATE, {}), [*options, {"x": "1"}]):
+    for policy, gates, option in product(
+        (STATIC, {}), (DRIFT_GATE, {}), [*options, {"drift-tolerance": "1Mi"}, {"x": "1"}]
+    ):
         documents.append({**policy, **gates, "memoryManagerPolicyOptions": option})
     rng = Random(1)
     documents += [random_settings(rng) for _ in range(150)]
@@ -87,6 +89,8 @@ def apply_fixes(inputs: ValidationInput) -> set[str]:
     while not result.starts:
         remedy = advise(inputs, result)
         assert inputs.config
+        if remedy.instructions:  # Only the operator knows the value.
+            break
         assert remedy.fields, result.message
         inputs = evolve(inputs, config=inputs.config.with_fields(remedy.fields))
         after = predict_startup(inputs)
@@ -142,13 +146,7 @@ def test_checkpoint_does_not_hide_the_code_of_a_rejected_configuration(stride: i
             inputs = evolve(first_start(config, None, MACHINE), checkpoint=checkpoint)
             report = report_validation(inputs, predict_startup(inputs)).report
             validated = {item.code for item in report.failures()}
-            expected = set(planned)
-            is_unknown = config.memory_manager_policy.lower() not in ("none", "static")
-            if is_unknown and b'"Static"' in (checkpoint or b""):
-                # The fix restores the checkpoint's policy, which has its own requirements.
-                static = plan_cgroups(evolve(config, memory_manager_policy="Static"), node)
-                expected |= {item.code for item in static.report.findings if item.prevents_startup}
-            assert validated - checkpoint_codes == expected, config
+            assert validated - checkpoint_codes == planned, config
             if "reservation-exceeds-capacity" in planned:
                 seen |= validated
     assert seen > checkpoint_codes
@@ -216,7 +214,8 @@ def test_every_configuration_reason_has_an_applied_fix() -> None:
         first_start(KubeletConfig(topology_manager_policy="restricted"), None, large)
     )
     reasons = list(Reason)
-    expected = {*reasons[reasons.index(Reason.UNKNOWN_POLICY) :]} - {Reason.KUBELET_WOULD_PANIC}
+    without_edit = {Reason.KUBELET_WOULD_PANIC, Reason.OPTION_NEGATIVE, Reason.POLICY_UNAVAILABLE}
+    expected = {*reasons[reasons.index(Reason.UNKNOWN_POLICY) :]} - without_edit
     checks = {
         "manager-policy-invalid",
         "reservation-invalid",

@@ -176,10 +176,17 @@ def test_reserved_cpus_are_added_before_they_are_rounded_up(
 
 @pytest.mark.parametrize(
     ("factor", "is_enabled", "corrected"),
-    [(49, True, 0.9), (50, True, 0.5), (100, True, 1.0), (101, True, 0.9), (50, False, None)],
+    [
+        (0, True, [0.9]),
+        (49, True, []),
+        (50, True, [0.5]),
+        (100, True, [1.0]),
+        (101, True, []),
+        (50, False, [None]),
+    ],
 )
 def test_factor_from_50_to_100_is_corrected_as_a_percentage(
-    factor: int, is_enabled: bool, corrected: float | None
+    factor: int, is_enabled: bool, corrected: list[float | None]
 ) -> None:
     config = parse_kubelet_config(
         {"memoryThrottlingFactor": factor, "featureGates": {"MemoryQoS": is_enabled}}
@@ -187,7 +194,7 @@ def test_factor_from_50_to_100_is_corrected_as_a_percentage(
 
     (error,) = validate_config(config, 37).findings
 
-    assert error.advice.edits[0].fields == {"memoryThrottlingFactor": corrected}
+    assert [edit.fields["memoryThrottlingFactor"] for edit in error.advice.edits] == corrected
 
 
 @pytest.mark.parametrize(

@@ -61,6 +61,8 @@ def repair(command: list[str | Path], config: Path) -> str:
     if fix["action"] == "look":
         # There is no safe fix for an unrelated file or an unknown kernel image.
         assert document["reason"].startswith("checkpoint-") or not document["kernelImageBytes"]
+    elif not fix["steps"]:  # Only the operator knows the intended value.
+        assert "Run memqos again" in document["findings"][0]["advice"]["explanation"]
     else:
         follow(fix, config, Path(command[1]))
         assert memqos(*command, "--kubelet-config", config).code == 0, document

@@ -123,7 +123,7 @@ def test_gate_panic_in_a_log_names_the_gate(tmp_path: Path, error: str, gate: st
     assert f"{gate} from featureGates" in output
 
 
-@pytest.mark.parametrize("amount", ["0", "2Mi", "3Mi", "64Gi"])
+@pytest.mark.parametrize("amount", ["0", "2Mi", "2MiB", "64Gi"])
 def test_fix_for_wrong_hugepages_keeps_the_checkpoint(tmp_path: Path, amount: str) -> None:
     root = shutil.copytree(
         CASES / "validate-checkpoint/k138-hugepages-reserved" / "node", tmp_path / "node"

@@ -398,12 +398,14 @@ def test_banner_before_the_checkpoint_is_ignored_only_in_a_copy(
     assert validate(root).code == code
 
 
-@pytest.mark.parametrize(("factor", "advised"), [(1.5, 0.9), (9, 0.9), (80, 0.8)])
+@pytest.mark.parametrize(
+    ("factor", "advised"), [(1.5, None), (9, None), (80, {"memoryThrottlingFactor": 0.8})]
+)
 def test_throttling_factor_is_read_as_a_percentage_only_if_plausible(
-    factor: float, advised: float, tmp_path: Path
+    factor: float, advised: object, tmp_path: Path
 ) -> None:
     root = copy_node("admission", tmp_path, memoryThrottlingFactor=factor)
-    assert first_fix(validate(root).json)["fields"] == {"memoryThrottlingFactor": advised}
+    assert first_fix(validate(root).json)["fields"] == advised
 
 
 def test_wide_output_names_the_holder_if_its_log_directory_exists(tmp_path: Path) -> None:

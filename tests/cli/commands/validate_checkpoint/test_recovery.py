@@ -177,7 +177,7 @@ def test_small_tolerance_is_enough_for_one_numa_node(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("iomem", "tolerance", "advised"),
-    [(None, None, "auto"), (NO_KERNEL, None, "64Mi"), (NO_KERNEL, "yes", "64Mi")],
+    [(None, None, "auto"), (NO_KERNEL, None, "64Mi"), (NO_KERNEL, "Auto", "64Mi")],
 )
 def test_fix_for_a_drifted_node_sets_the_option_of_kubelet(
     iomem: str | None, tolerance: str | None, advised: str, tmp_path: Path

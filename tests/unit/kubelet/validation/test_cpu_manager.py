@@ -4,6 +4,7 @@ import pytest
 
 from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_errors,
+    cpu_option_errors,
     has_cpu_option,
     infer_reserved_cpu,
     reserved_cpu_count,
@@ -12,14 +13,12 @@ from tests.support.rejections import config_of, corrections
 
 
 @pytest.mark.parametrize(
-    ("cpus", "corrected"), [("2-5", "2-3"), ("8", "0"), ("1, 3", "1,3"), (",", "0"), ("all", "0")]
+    ("cpus", "corrected"), [("2-5", "2-3"), ("8", ""), ("1, 3", "1,3"), ("0..1", ""), ("all", "")]
 )
-def test_correction_keeps_the_online_cpus_or_else_reserves_the_first(
-    cpus: str, corrected: str
-) -> None:
+def test_correction_keeps_the_online_cpus_and_invents_none(cpus: str, corrected: str) -> None:
     errors = cpu_manager_errors(config_of({"reservedSystemCPUs": cpus}), frozenset(range(4)))
 
-    assert corrections(errors) == [{"reservedSystemCPUs": corrected}]
+    assert corrections(errors) == [{"reservedSystemCPUs": corrected} if corrected else {}]
 
 
 @pytest.mark.parametrize(
@@ -48,3 +47,40 @@ def test_sum_of_the_reservations_is_rounded_up_to_whole_cpus(amount: str, count:
     config = config_of({"systemReserved": {"cpu": "500m"}, "kubeReserved": {"cpu": amount}})
 
     assert reserved_cpu_count(config) == count
+
+
+@pytest.mark.parametrize(
+    ("amount", "cpus", "fits"), [("3", "", True), ("3001m", "", False), ("500", "0", True)]
+)
+def test_reservations_must_fit_the_cpus_unless_a_list_overrides_them(
+    amount: str, cpus: str, fits: bool
+) -> None:
+    config = config_of(
+        {
+            "systemReserved": {"cpu": "1"},
+            "kubeReserved": {"cpu": amount},
+            "reservedSystemCPUs": cpus,
+        }
+    )
+
+    codes = [error.code for error in cpu_manager_errors(config, frozenset(range(4)))]
+
+    assert codes == ([] if fits else ["reservation-exceeds-capacity"])
+
+
+@pytest.mark.parametrize(
+    ("name", "minor_version", "expected"),
+    [
+        ("full-pcpu-only", 34, [{"cpuManagerPolicyOptions": {"full-pcpus-only": "true"}}]),
+        ("distribute-cpus-across", 34, [{}]),
+        ("distribute-cpus-across", 99, []),
+        ("distribute-cpus-across-cores", 34, []),
+        ("scale-delay-time", 34, []),
+    ],
+)
+def test_only_an_option_that_resembles_a_known_one_is_rejected(
+    name: str, minor_version: int, expected: list[object]
+) -> None:
+    config = config_of({"cpuManagerPolicy": "static", "cpuManagerPolicyOptions": {name: "true"}})
+
+    assert corrections(cpu_option_errors(config, minor_version)) == expected

@@ -14,13 +14,18 @@ MEMORY, MISSPELLED, DISK = "memory.available", "memory.avaliable", "nodefs.avail
     ("thresholds", "corrected"),
     [
         ({MISSPELLED: "1Gi"}, {MEMORY: "1Gi"}),
-        ({MEMORY: "2Gi", MISSPELLED: "1Gi"}, {MEMORY: "2Gi"}),
-        ({DISK: "10%", "xyz": "1Gi"}, {DISK: "10%"}),
+        ({MEMORY: "2Gi", MISSPELLED: "1Gi"}, None),
+        ({DISK: "10%", "disk.available": "1Gi"}, None),
         ({MEMORY: "1GB"}, {MEMORY: "1G"}),
-        ({MEMORY: "some"}, {MEMORY: "100Mi"}),  # kubelet's default
+        ({MEMORY: "some"}, None),
+        ({"memory": "500Mi"}, None),
+        ({"nodefs.free": "5%"}, None),
+        ({"mem.available": "<500Mi"}, {MEMORY: "500Mi"}),
     ],
 )
-def test_correction_keeps_valid_thresholds_and_repairs_or_drops_the_others(
-    field: str, thresholds: dict[str, str], corrected: dict[str, str]
+def test_correction_is_given_only_if_every_entry_is_evident(
+    field: str, thresholds: dict[str, str], corrected: dict[str, str] | None
 ) -> None:
-    assert corrections(eviction_errors(config_of({field: thresholds}))) == [{field: corrected}]
+    assert corrections(eviction_errors(config_of({field: thresholds}))) == [
+        {field: corrected} if corrected else {}
+    ]

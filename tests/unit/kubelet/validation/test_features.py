@@ -29,7 +29,7 @@ LIMITED_SWAP = {"memorySwap": {"swapBehavior": "LimitedSwap"}}
             "swap-behavior-unknown",
             {"featureGates": {"WorkloadControlledSwap": True}},
         ),
-        (WORKLOAD_SWAP, 37, "swap-behavior-unknown", {"memorySwap": {"swapBehavior": "NoSwap"}}),
+        (WORKLOAD_SWAP, 37, "swap-behavior-unknown", {}),
         ({"memorySwap": {"swapBehavior": "limited"}}, 37, "swap-behavior-unknown", LIMITED_SWAP),
         (
             {"featureGates": {"MemoryManagerDriftTolerance": True}},

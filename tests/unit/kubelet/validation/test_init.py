@@ -42,3 +42,18 @@ def test_misspelled_field_in_a_file_is_an_error() -> None:
     (finding,) = misspellings(config_of({"memoryThrotlingFactor": 0.9}))
 
     assert finding.severity == "error"
+
+
+def test_miscased_policy_does_not_hide_an_invalid_option() -> None:
+    settings = {
+        "memoryManagerPolicy": "static",
+        "memoryManagerPolicyOptions": {"memory-drift-tolerance": "-1"},
+        "featureGates": {"MemoryManagerDriftTolerance": True},
+    }
+
+    report = manager_errors(config_of(settings | reserved_memory("100Mi")), 37, kep_6232=True)
+
+    assert [item.setting for item in report.findings] == [
+        "memoryManagerPolicy",
+        "memoryManagerPolicyOptions",
+    ]

@@ -52,8 +52,8 @@ def threshold(memory: str) -> dict[str, Any]:
             None,
             reserved_memory({"memory": "150Mi", PAGES: "4Mi"}, "50Mi"),
         ),
-        ({"memoryManagerPolicy": "On"}, None, {"memoryManagerPolicy": "None"}),
-        ({"memoryManagerPolicy": "On"} | reserved_memory("100Mi"), None, STATIC),
+        ({"memoryManagerPolicy": "On"}, None, {}),
+        ({"memoryManagerPolicy": "Statik"} | reserved_memory("100Mi"), None, STATIC),
     ],
 )
 def test_correction_changes_only_what_keeps_the_policy_from_starting(
@@ -61,7 +61,7 @@ def test_correction_changes_only_what_keeps_the_policy_from_starting(
 ) -> None:
     errors = memory_manager_errors(config_of(STATIC | settings), capacity_bytes)
 
-    assert corrections(errors) == ([corrected] if corrected else [])
+    assert corrections(errors) == ([] if corrected is None else [corrected])
 
 
 def test_fraction_of_a_byte_is_rejected_even_without_a_decimal_point() -> None:

@@ -22,19 +22,19 @@ LIMIT = "max-allowable-numa-nodes"
     ("settings", "minor_version", "corrected"),
     [
         ({POLICY: "SingleNUMANode"}, 37, {POLICY: "single-numa-node"}),
-        ({POLICY: "xyz"}, 37, {POLICY: "none"}),
+        ({POLICY: "xyz"}, 37, {}),
         (GATE_OFF, 31, None),
         (
             GATE_OFF | {OPTIONS: CLOSEST},
             31,
             {"featureGates": {"TopologyManagerPolicyOptions": True}},
         ),
-        ({OPTIONS: CLOSEST | {"xyz": "1"}}, 38, {OPTIONS: CLOSEST}),
+        ({OPTIONS: CLOSEST | {"xyz": "1"}}, 38, {}),
         ({OPTIONS: {LIMIT: "16"}}, 30, {OPTIONS: None}),
         ({OPTIONS: STRATEGY}, 38, None),
-        ({OPTIONS: {"numa-allocation-strategy": "most"}}, 38, {OPTIONS: None}),
+        ({OPTIONS: {"numa-allocation-strategy": "most"}}, 38, {}),
         ({OPTIONS: {"numa-score-weights": "cpu=1,"}}, 38, None),
-        ({OPTIONS: {"numa-score-weights": "cpu=1,gpu=1"}}, 38, {OPTIONS: None}),
+        ({OPTIONS: {"numa-score-weights": "cpu=1,gpu=1"}}, 38, {}),
     ],
 )
 def test_only_an_invalid_policy_or_option_is_corrected(
@@ -42,7 +42,7 @@ def test_only_an_invalid_policy_or_option_is_corrected(
 ) -> None:
     errors = topology_errors(config_of(ALIGNED | settings), [ALPHA_GATE], minor_version)
 
-    assert corrections(errors) == ([corrected] if corrected else [])
+    assert corrections(errors) == ([] if corrected is None else [corrected])
 
 
 @pytest.mark.parametrize(

@@ -54,7 +54,8 @@ def test_advised_configuration_needs_no_second_round(count: int) -> None:
             kubelet_version=rng.choice((36, 37, 38)),
         )
         advice = advise(inputs, predict_startup(inputs))
-        if not advice.fields:
+        assert not (advice.instructions and advice.state_files)
+        if advice.instructions or not advice.fields:
             continue
         advised += 1
         fixed = evolve(inputs, config=parse_kubelet_config({**document, **advice.fields}))
@@ -67,7 +68,7 @@ def test_advised_configuration_needs_no_second_round(count: int) -> None:
         assert not remaining.fields
         is_settled = advice.action in (Action.CONFIGURE, Action.RESET)
         assert remaining.action is (Action.NONE if is_settled else advice.action)
-    assert advised > 0.3 * count
+    assert advised > 0.1 * count
 
 
 def test_only_a_reset_of_a_static_node_needs_a_drain() -> None:

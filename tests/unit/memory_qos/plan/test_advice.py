@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from memqos.advice import AdviceType
+from memqos.kubelet.validation.rejections import stand_ins
 from memqos.memory_qos.advice import reset_file
 from memqos.memory_qos.plan.planner import PLAN_AGAIN, compare_plans
 from memqos_cli.output.advice import command_line
@@ -96,10 +97,13 @@ def check_fixes(settings: Any, inputs: Mapping[str, Any]) -> set[str]:
 
 def check_rejection_is_fixed(settings: Any, inputs: Mapping[str, Any]) -> None:
     """Apply the first fix until kubelet starts, checking all fixes on the way."""
-    for _ in range(6):
+    for _ in range(9):
         plan = plan_of(settings, inputs)
         if plan.kubelet_starts:
             return
+        if chosen := next(filter(None, map(stand_ins, plan.report.findings)), None):
+            settings = settings | chosen  # Without an edit, the operator chooses a valid value.
+            continue
         assert check_fixes(settings, inputs) == {item.code for item in plan.report.findings}
         settings, inputs = follow(plan.report.findings[0].advice, settings, inputs)
     pytest.fail(f"kubelet still rejects {settings}")

@@ -72,7 +72,7 @@ def test_reservations_are_checked_against_the_hugepages_of_the_node(
 
 
 def test_error_behind_an_invalid_setting_is_reported_too() -> None:
-    settings = STATIC | {"memoryThrottlingFactor": 2}
+    settings = STATIC | {"memoryThrottlingFactor": 90}
 
     assert list(findings(settings)) == ["factor-range", "reserved-memory-invalid"]
 
