@@ -156,7 +156,8 @@ def not_rendered(name: str, file: str, error: RenderError, *, verbose: bool) -> 
         pod=name,
         location=error.location or Location(file),
         evidence={
-            "reason": error.cause,
+            # Scripts already know a refused file as an error of Kustomize.
+            "reason": Cause.KUSTOMIZE if error.cause is Cause.OUTSIDE_FILE else error.cause,
             "diagnosis": sentence(_diagnosis(error, verbose=verbose)),
         },
     )

@@ -629,6 +629,19 @@ def test_failed_job_points_to_each_error_without_quoting_helm(
     assert "hunter2" in plan("-v").out
 
 
+def test_shared_file_is_a_kustomize_error_with_its_own_command() -> None:
+    write_files(
+        {
+            **BASE,
+            "broken/kustomization.yaml": "secretGenerator: [{name: a, literals: [b]}]",
+            "shares/kustomization.yaml": "resources: [../base/web.yaml]",
+        }
+    )
+
+    assert unrendered(plan()) == {"broken": "kustomize-error", "shares": "kustomize-error"}
+    assert "--load-restrictor=LoadRestrictionsNone shares" in plan("-o", "text").out
+
+
 def test_annotation_is_on_the_line_of_the_template_that_failed() -> None:
     write_files({"app/Chart.yaml": CHART, "app/templates/a.yaml": "\n{{ .Values.a.b }}"})
 
