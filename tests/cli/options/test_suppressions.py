@@ -10,6 +10,7 @@ from jsonschema import Draft202012Validator
 
 from memqos.adapters.package_data import schema_text
 from tests.support.cases import CASES, Step, case_directories, load_case
+from tests.support.examples import EXAMPLES
 from tests.support.plans import pod, resources
 from tests.support.program import CommandResult, memqos
 
@@ -130,6 +131,21 @@ def test_entry_without_a_setting_accepts_any_setting() -> None:
     result = plan("--kubelet-config=kubelet.yaml", f"--baseline={BASELINE}", "-o", "json")
 
     assert result.json["suppressed"] == 1
+
+
+def test_symbolic_link_is_neither_followed_nor_replaced() -> None:
+    Path("other").write_text("memqos/v1")
+    BASELINE.symlink_to("other")
+
+    assert (plan(WRITE).code, BASELINE.is_symlink()) == (3, True)
+    assert Path("other").read_text() == "memqos/v1"
+
+
+def test_rollback_does_not_claim_that_accepted_values_are_gone() -> None:
+    result = memqos("audit-cgroups", EXAMPLES / "memory-qos.tar.gz", "--rollback", WRITE)
+
+    assert "stale-high" in listed("code")
+    assert result.out.startswith("OK: memqos found no new problems")
 
 
 def case_steps() -> Iterator[Any]:

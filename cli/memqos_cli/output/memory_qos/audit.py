@@ -125,6 +125,8 @@ def _rollback_headline(audit: Audit, output: Output, active: int) -> str | list[
         if audit.is_preview:
             return "Memory QoS is still on, and the rollback could not be verified."
         return "The rollback of Memory QoS could not be verified."
+    if not active and any(item.rule in rules.ACTIVE_STALE for item in audit.report.suppressed):
+        return None  # The accepted values are still in the cgroups.
     values = counted(active, "old value") if active else "no old values"
     if audit.is_preview:
         start = f"Memory QoS is still on, and a rollback would leave {values}"
