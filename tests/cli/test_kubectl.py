@@ -332,6 +332,23 @@ def test_users_files_extend_those_of_the_cluster(
     assert plan["memoryThrottlingFactor"] == 0.7
 
 
+@pytest.mark.parametrize(
+    "command", ["plan-cgroups", "plan-cgroups -o sarif", "audit-cgroups --rollback --image memqos"]
+)
+def test_written_baseline_passes_and_names_no_temporary_file(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, command: str
+) -> None:
+    fake_reader(monkeypatch, gzip.decompress((EXAMPLES / "memory-qos.tar.gz").read_bytes()))
+    monkeypatch.chdir(tmp_path)
+    command += " --node node-1 --fail-on info"
+    assert plugin(command).code == 1
+
+    assert plugin(f"{command} --write-baseline baseline.json").code == 0
+
+    assert plugin(f"{command} --baseline baseline.json").code == 0
+    assert '"file"' not in Path("baseline.json").read_text()
+
+
 @pytest.mark.parametrize("option", ["-q", "--quiet", "-vq"])
 def test_quiet_hides_the_notes_of_the_plugin(
     plugin: Plugin, monkeypatch: pytest.MonkeyPatch, option: str
