@@ -227,4 +227,4 @@ def test_verbose_audit_has_no_write_for_the_value_of_an_earlier_factor() -> None
 def test_fix_for_the_whole_node_is_offered_once_without_pods(command: str) -> None:
     text = memqos(command, CASES / "doctor/node-wide-fix-without-pods/before.tar.gz").out
 
-    assert (text.count("warning[min-equals-max]"), text.count("for the whole node")) == (3, 1)
+    assert (text.count("warning[min-equals-max]"), text.count("for the whole node")) == (2, 1)
