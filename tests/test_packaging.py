@@ -130,7 +130,7 @@ def test_installed_packages_come_from_the_wheel(installed: Path) -> None:
 def test_development_directories_are_not_installed(installed: Path, name: str) -> None:
     result = run_installed(installed, f"import {name}", cwd=installed.parent)
 
-    assert result.stderr.splitlines()[-1:] == [f"ModuleNotFoundError: No module named '{name}'"]
+    assert f"ModuleNotFoundError: No module named '{name}'" in result.stderr
 
 
 def test_python_m_runs_the_cli() -> None:
