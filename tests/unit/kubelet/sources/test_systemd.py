@@ -1,4 +1,4 @@
-"""Tests for systemd's escapes. The expected values are from systemd-analyze verify, v252."""
+"""Tests for systemd's syntax. Expected values are from its manual and systemd-analyze v252."""
 
 import pytest
 
@@ -58,6 +58,7 @@ def test_open_quote_in_a_file_from_the_user_is_refused() -> None:
         ("kubelet a \\\r\n b", "b", ""),
         ("kubelet a \\\t\n b", "b", "\\\t"),
         ("kubelet a\n# \\ ", "a", ""),
+        ("kubelet a\\\n", "a", ""),
         ("k3s a \\ \n b", "\\", ""),
     ],
 )
@@ -67,3 +68,38 @@ def test_white_space_after_a_backslash_ends_the_line(
     unit = parse_node_unit(f"ExecStart=/bin/{command}", [])
     assert unit is not None
     assert (unit.arguments[-1], unit.broken_line_end) == (last, line_end)
+
+
+@pytest.mark.parametrize(
+    ("text", "command"),
+    [
+        ("Environment=A=1 B=2 'C=3\nExecStart=k $A $B $C", "k 1 2"),
+        ("Environment=A=1 B=2 C=3\nUnsetEnvironment=A B=2 C=4\nExecStart=k $A $B $C", "k 3"),
+        ("ExecStartPre=docker run a\nExecStart=k", "k"),
+        ("ExecStartPre=rm a\nExecStartPre=docker run a\nExecStart=docker logs a", "docker run a"),
+        ("ExecStartPre=docker run a\n" * 2 + "ExecStart=docker logs a", "docker logs a"),
+        ("ExecStart=/bin/sh -c 'k a'", "k a"),
+        ("ExecStart=k -c a", "k -c a"),
+        ("ExecStart=k a${A}", "k a"),
+        ("EnvironmentFile=/a\nExecStart=k a${A}", "k a${A}"),
+        ("ExecStart=\nExecStart=k a${A}", "k a${A}"),
+        ("# a\nExecStart=k\n[Unit]\nExecStart=other", "k"),
+    ],
+)
+def test_settings_decide_the_command(text: str, command: str) -> None:
+    unit = parse_unit(f"[Service]\n{text}", [] if "Environment=" in text else None)
+    assert unit is not None
+    assert (unit.arguments, unit.repeats_command) == (tuple(command.split()), False)
+
+
+def test_export_counts_only_in_a_file_that_could_be_a_script() -> None:
+    text = "export A=1\nB='2'\n"
+
+    assert parse_environment(text) == {"B": "2"}
+    assert parse_environment(text, strict=True) == {"A": "1", "B": "2"}
+
+
+@pytest.mark.parametrize("line", ["A='1' b", 'A="1" b', "source a"])
+def test_shell_command_is_refused(line: str) -> None:
+    with pytest.raises(InputError, match="line 2"):
+        parse_environment(f"\n{line}", strict=True)
