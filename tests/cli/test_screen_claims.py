@@ -1,10 +1,14 @@
 """Tests that the Memory QoS and OOM screens claim only what holds for their input."""
 
 import json
+import re
+import subprocess
 from pathlib import Path
 
 import pytest
 
+from memqos.adapters import read_validation_input
+from memqos.errors import HostIOError
 from tests.support.examples import EXAMPLES
 from tests.support.oom_commands import config_file, unwrap
 from tests.support.program import memqos
@@ -95,6 +99,40 @@ def test_workstation_is_told_once_that_no_kubelet_has_run(command: str) -> None:
     text = unwrap(result.out + result.err)
     assert (result.code, text.count("kubelet has run")) == (3, 1)
     assert "no such directory" not in text
+
+
+@pytest.mark.usefixtures("workstation")
+def test_library_raises_host_io_error_on_a_workstation() -> None:
+    with pytest.raises(HostIOError) as caught:
+        read_validation_input()
+
+    assert (caught.value.path, caught.value.errno) == ("/var/lib/kubelet", None)
+
+
+@pytest.mark.parametrize("output", ["text", "json"])
+@pytest.mark.parametrize(("code", "expected"), [(0, ["install", "systemctl"]), (3, [])])
+def test_boot_service_is_installed_only_if_its_unit_was_printed(
+    output: str, code: int, expected: list[str], tmp_path: Path
+) -> None:
+    text = memqos(
+        "validate-checkpoint", "--root", EXAMPLES / "worker-1/rebooted", "-o", output
+    ).out
+    script = re.findall(r"(?s)on the node, run:\s+\S+(.*?--no-reload [\w.-]+)", text)[0]
+    stubs = (
+        f"memqos() {{ return {code}; }}\n"
+        "install() { echo install; }\n"
+        "systemctl() { echo systemctl; }\n"
+    )
+
+    result = subprocess.run(
+        ["/bin/sh", "-c", f"{stubs}memqos{script}"],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert (result.returncode, result.stdout.split()) == (code, expected)
 
 
 def test_drain_for_hugepages_warns_about_emptydir_data() -> None:

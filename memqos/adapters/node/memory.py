@@ -12,7 +12,7 @@ from memqos.adapters.fs.files import read_file, read_input
 from memqos.adapters.fs.host import Host, explain_placeholder
 from memqos.adapters.fs.roots import ARCHIVES, MAX_STREAM_BYTES, open_host, open_piped
 from memqos.adapters.node.records import NOT_COLLECTED_RECORD
-from memqos.advice import MissingFileError, MissingInput, MissingInputError
+from memqos.advice import MissingFileError, MissingInput
 from memqos.core import KernelImage, parse_iomem
 from memqos.core.iomem import strip_line_prefixes
 from memqos.errors import FileKind, HostIOError, InputError, WrongFileError
@@ -40,6 +40,14 @@ _MAX_NODES = 1024  # the highest MAX_NUMNODES of Linux
 CHECKPOINT_LIMIT = 4 * 1024 * 1024
 
 _GONE = (errno.ENOENT, errno.ENODEV, errno.ENOTDIR)
+
+
+class _NoKubeletError(MissingFileError):
+    """This machine lacks kubelet's directory."""
+
+    def __str__(self) -> str:
+        # Without the path, this equals the audit's error, so a diagnosis has it only once.
+        return self.message
 
 
 def is_live_node(host: Host, root_dir: str) -> bool:
@@ -75,7 +83,6 @@ def read_checkpoint(
 
     Raises:
         HostIOError: The file cannot be read, or a required directory does not exist.
-        MissingInputError: The directory is required, and no kubelet has run on this machine.
     """
     try:
         if path is None:
@@ -103,9 +110,10 @@ def read_checkpoint(
         if directory_required and not has_directory:
             if path is not None:
                 raise HostIOError(directory, "no such directory") from None
+            shown = host.display(directory)
             if hint := _suggest_location(host):
-                raise HostIOError(host.display(directory), f"no such directory: {hint}") from None
-            raise MissingInputError(MissingInput.NODE_ROOT, NOT_A_NODE) from None
+                raise HostIOError(shown, f"no such directory: {hint}") from None
+            raise _NoKubeletError(MissingInput.NODE_ROOT, shown, NOT_A_NODE) from None
         return None
 
 
