@@ -79,10 +79,10 @@ def _merge_risks_into_kills(findings: Sequence[Finding]) -> Iterator[Finding]:
 
 def summarize_deleted_pods(diagnosis: NodeDiagnosis) -> NodeDiagnosis:
     """Merge the kills in deleted pods into one warning, which has them as its symptoms."""
-    return evolve(diagnosis, areas=tuple(map(_with_one_warning, diagnosis.areas)))
+    return evolve(diagnosis, areas=tuple(map(_merge_deleted_pod_kills, diagnosis.areas)))
 
 
-def _with_one_warning(area: Area) -> Area:
+def _merge_deleted_pod_kills(area: Area) -> Area:
     gone: list[Finding] = []
     others: list[Finding] = []
     for finding in expand_findings(area.report.findings):

@@ -179,6 +179,7 @@ def _is_applied(finding: Finding, replicas: Iterable[Pod]) -> bool:
 
 
 def _contradicts(finding: Finding, other: Finding) -> bool:
+    """Return whether the fixes of two findings need different sizes for one request or limit."""
     if finding.rule == rules.MIN_EQUALS_MAX and not finding.advice.edits:
         # Without the pod's spec, this fix lowers the request in words.
         return other.advice.raises_request and bool(other.advice.edits)

@@ -250,7 +250,7 @@ def _kill_findings(
         if node
         else [(item, None) for item in analysis.groups]
     )
-    ages = [(_latest(map(age_of, group.events)), group, change) for group, change in groups]
+    ages = [(_smallest_age(map(age_of, group.events)), group, change) for group, change in groups]
     for age, group, change in sorted(ages, key=lambda it: math.inf if it[0] is None else it[0]):
         kill = group.example
         main, *others = (
@@ -318,7 +318,7 @@ def _sets_memory_min(audit: Audit, qos: QOSClass | None) -> bool:
     return config.enabled and "memory.min" in protection
 
 
-def _latest(ages: Iterable[float | None]) -> float | None:
+def _smallest_age(ages: Iterable[float | None]) -> float | None:
     return min((max(0.0, age) for age in ages if age is not None), default=None)
 
 

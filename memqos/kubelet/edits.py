@@ -71,7 +71,7 @@ def locate_edits(
     if config and config.is_flags_only:
         flag_fields = [name for name in fields if flag_name(name)]
         place = f"{config.flags_setting} of {source}" if config.flags_setting else source
-        edits = _split(fields, flag_fields, "kubelet's configuration file", place)
+        edits = _split_file_and_flags(fields, flag_fields, "kubelet's configuration file", place)
         if config.flags_setting:
             edits = [evolve(edit, flag_prefix="") for edit in edits]
         return [PlacedEdit(edit, source if edit.as_flags else None) for edit in edits]
@@ -259,7 +259,9 @@ def _is_generated(config: KubeletConfig | None, distribution: Distribution) -> b
 
 def _file_and_flag_edits(fields: Mapping[str, object], config: KubeletConfig | None) -> list[Edit]:
     merged = config.source.merged_fields if config else ()
-    return _split(fields, fields_to_set_as_flags(config), KUBELET_CONFIGURATION, _FLAGS, merged)
+    return _split_file_and_flags(
+        fields, fields_to_set_as_flags(config), KUBELET_CONFIGURATION, _FLAGS, merged
+    )
 
 
 def current_reservation(config: KubeletConfig | None, setting: str) -> Mapping[str, str]:
@@ -351,7 +353,7 @@ def _hints(names: Collection[str], distribution: Distribution) -> list[str]:
     return list(dict.fromkeys(hint for name, hint in distribution.hints.items() if name in names))
 
 
-def _split(
+def _split_file_and_flags(
     fields: Mapping[str, object],
     flag_fields: Collection[str],
     file_target: str,

@@ -149,7 +149,7 @@ def _gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
     if marks is None:
         if _may_exist(name, minor_version):
             return None
-        return f"unrecognized feature gate: {name}{_hint(name, minor_version)}"
+        return f"unrecognized feature gate: {name}{_unknown_gate_hint(name, minor_version)}"
     if minor_version >= _OLDEST and "!" in marks and ("+" in marks) is not value:
         return (
             f"cannot set feature gate {name} to {str(value).lower()}, feature is locked to "
@@ -173,6 +173,7 @@ def _may_exist(name: str, minor_version: int) -> bool:
 def _dependency_errors(
     on: frozenset[str], known: Mapping[str, str], configured: Mapping[str, bool]
 ) -> Iterator[tuple[str, tuple[str, ...]]]:
+    """Yield each error about a disabled dependency, with the gates that could still resolve it."""
     for name in sorted(on & known.keys()):
         dependencies = known[name].partition("<")[2].split(",")
         if missing := [other for other in dependencies if other and other not in on]:
@@ -237,7 +238,7 @@ def _versions_with(name: str) -> list[int]:
     return [minor_version for minor_version in KNOWN_GATES if name in _gates(minor_version)]
 
 
-def _hint(name: str, minor_version: int) -> str:
+def _unknown_gate_hint(name: str, minor_version: int) -> str:
     if name == DRIFT_TOLERANCE_GATE:
         last = LAST_WITHOUT_KEP_6232
         return f". KEP-6232 proposes this gate, but it is not in any release up to 1.{last}"

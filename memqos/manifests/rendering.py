@@ -125,7 +125,7 @@ def is_template_error(error: MemqosError, content: bytes = b"") -> bool:
 
 def build_command(directory: str, *options: str) -> Command:
     """Return the command that renders a kustomization."""
-    return Command(("kustomize", "build", *options, _argument(directory)))
+    return Command(("kustomize", "build", *options, _escape_leading_dash(directory)))
 
 
 def target_kind(file: str) -> str:
@@ -228,7 +228,7 @@ def _command(error: RenderError, directory: str) -> Command:
     if error.cause is not Cause.HELM:
         return build_command(directory, *_BUILD_OPTIONS.get(error.cause, ()))
     values = (f"--values={file}" for file in error.values)
-    return Command(("helm", "template", _argument(directory), *values))
+    return Command(("helm", "template", _escape_leading_dash(directory), *values))
 
 
 def _directory(file: str) -> str:
@@ -243,8 +243,8 @@ def _downloads(repositories: Mapping[str, Sequence[str]]) -> Iterator[Command]:
         if match := re.fullmatch(r"https?://(\w[^@?\s]*)", url):
             yield Command(("helm", "repo", "add", re.sub(r"\W", "-", match[1]), url))
     for directory in repositories:
-        yield Command(("helm", "dependency", "build", _argument(directory)))
+        yield Command(("helm", "dependency", "build", _escape_leading_dash(directory)))
 
 
-def _argument(path: str) -> str:
+def _escape_leading_dash(path: str) -> str:
     return f"./{path}" if path.startswith("-") else path

@@ -185,6 +185,7 @@ def _plain_lines(text: str) -> Iterator[tuple[int, str]]:
 
 
 def _convert_line(line: str) -> Iterator[str]:
+    """Yield a line as plain text. Drop it if it continues a value or only quotes JSON."""
     value = _VALUE_AFTER_PREFIX.search(line) if "\t" in line or "#011" in line else None
     if value and not _MESSAGE_START.search(line, 0, value.end()):
         return

@@ -195,7 +195,7 @@ class CurrentNode:
             holder = culprit.cgroup
             limit = _lowest_limit([self._cgroups.get(holder)]) or MAX
         if limit < culprit.usage_bytes:
-            return _contained(kill, holder, limit)
+            return _cause_limited(kill, holder, limit)
         if kill.event.eviction or not (own and pod) or own.manifest or not self._is_gone(pod.uid):
             return None
         if ongoing := series.get(series_key(own)):
@@ -271,7 +271,7 @@ def _join_series(
 def _with_recurrence(
     group: KillGroup, changes: list[Change | None], series: Mapping[Hashable, Series]
 ) -> list[Change | None]:
-    """Revise the change of each kill, because a deleted pod can be part of an ongoing problem."""
+    """Replace "pod gone" if the kills recur in new pods, or drop it if a leak may continue."""
     kills = list(zip(group.events, changes))
     for kill, change in reversed(kills):
         if change is _POD_GONE and (ongoing := series.get(series_key(kill))):
@@ -337,7 +337,7 @@ def _limit_raised(kill: KillExplanation, then: int, now: int) -> Change:
     )
 
 
-def _contained(kill: KillExplanation, holder: str, limit: int) -> Change:
+def _cause_limited(kill: KillExplanation, holder: str, limit: int) -> Change:
     outcome = "evicted" if kill.event.eviction else "OOM-killed"
     predicate = f"was {outcome}, but the cause now has a limit"
     return Change(

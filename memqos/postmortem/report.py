@@ -326,7 +326,10 @@ def _add_replacements(incidents: list[Incident], pods: Iterable[Pod]) -> list[In
 
 
 def _mark_blamed(incidents: list[Incident]) -> list[Incident]:
-    """Keep one report from advising both a limit and a higher limit for the same daemon."""
+    """Mark each kill whose victim's program is blamed for a shortage in the same report.
+
+    This keeps the report from advising both a limit and a higher limit for one daemon.
+    """
     if not any(item.cause is KillCause.OTHER_LIMIT for item in incidents):
         return incidents
     blamed = {program for item in incidents for program in blamed_programs(item)}

@@ -329,6 +329,7 @@ def reserialize(config: ConfigFragment) -> ConfigFragment:
 
 
 def _canonical_amounts(fields: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Rewrite ``reservedMemory`` in canonical form if it has a fraction, such as 1.5Gi."""
     try:
         config = parse_kubelet_config({"reservedMemory": fields.get("reservedMemory")})
     except InputError:  # parsing the complete configuration reports this error

@@ -315,6 +315,7 @@ def _is_kubeadm_input(document: Document) -> bool:
 
 
 def _select(configs: list[ConfigFragment], config_maps: Sequence[Field]) -> ConfigFragment | None:
+    """Combine a file's configurations, using its ConfigMaps only if no other object has fields."""
     # A ConfigMap can hold any text, so it never competes with a typed object.
     if all(config.fields is None for config in configs):
         keys = _KUBELET_KEYS if configs else _KUBELET_KEYS + _GENERIC_KEYS

@@ -197,6 +197,7 @@ def compare(installation: Installation) -> NextStart | None:
 
 
 def _has_full_command(installation: Installation) -> bool:
+    """Return whether the service's files show the whole command of its next start."""
     launcher, program, running, command, service = installation
     unit = service.unit
     if unit is None or not service.sees_files or unit.substitutes_command or not _can_expand(unit):
@@ -237,7 +238,10 @@ def _is_literal(name: str, command: CommandLine) -> bool:
 def _find_edits(
     installation: Installation, running: Flags, *, has_full_command: bool
 ) -> Iterator[EditedFlag]:
-    """Unless the command is whole, something else may add flags, or repeat them."""
+    """Yield each flag whose value in the unit's files differs from the running kubelet's.
+
+    Without the full command, only new values count, because something else may add flags.
+    """
     command, launcher = installation.command, installation.launcher
     flags = kubelet_flags(command)
     if command.unit and not command.unit.is_direct:  # A semicolon can end a shell's command.

@@ -249,6 +249,7 @@ def _unescape(escape: re.Match[str]) -> str:
 
 
 def _is_drop_in(text: str) -> bool:
+    """Return whether the first ``ExecStart`` is empty, which resets another file's command."""
     for _number, line in _logical_lines(text):
         name, _, value = line.partition("=")
         if name.strip() == "ExecStart":

@@ -104,7 +104,7 @@ def settings_in_data(
         path: The JSON path of `value`.
         skip: The settings to leave out; see `NamedSetting.setting`.
     """
-    return _locate(_walk(value, (), skip, parses_strings=True), locate, path)
+    return _locate_first_mentions(_walk(value, (), skip, parses_strings=True), locate, path)
 
 
 def first_setting(data: bytes) -> NamedSetting | None:
@@ -115,7 +115,7 @@ def first_setting(data: bytes) -> NamedSetting | None:
     return NamedSetting(*places[0]) if places else None
 
 
-def _locate(
+def _locate_first_mentions(
     places: Iterator[tuple[str, _Keys]], locate: Callable[[str], int | None], root: str
 ) -> list[NamedSetting]:
     found: dict[str, NamedSetting] = {}
@@ -183,7 +183,7 @@ def _scan_string(text: str, skip: Container[str], *, parses: bool) -> list[tuple
     return [
         (place.name, place.line or 1)
         for document in documents
-        for place in _locate(
+        for place in _locate_first_mentions(
             _walk(document.data, (), skip, parses_strings=False), document.locate, "$"
         )
     ]

@@ -34,7 +34,7 @@ def decode_errors(config: KubeletConfig | None, minor_version: int) -> Report:
     earlier = talos_errors(config, minor_version) + _flag_errors(config, minor_version)
     return earlier + Report(
         findings=[_error(fault) for fault in faults if fault.first_minor <= minor_version],
-        unchecked=[_uncertainty(fault) for fault in faults if fault.is_uncertain(minor_version)],
+        unchecked=[_version_note(fault) for fault in faults if fault.is_uncertain(minor_version)],
     )
 
 
@@ -50,7 +50,7 @@ def _error(fault: DecodeFault) -> Finding:
     )
 
 
-def _uncertainty(fault: DecodeFault) -> Note:
+def _version_note(fault: DecodeFault) -> Note:
     return Note(
         f"{fault.to_error()}. kubelet 1.{OLDEST_DECODER} rejects this file, "
         "and older versions probably do too"

@@ -202,6 +202,7 @@ def decide(
 
 
 def _is_expected_elsewhere(path: str, source: ConfigSource) -> bool:
+    """Return whether a provisioning tool or an unseen source probably sets this reservation."""
     if path.partition(".")[0] in source.added_reservations:
         return True
     is_incomplete = source.is_overlay or bool(source.missing_files) or source.may_hide_reserved_cpu

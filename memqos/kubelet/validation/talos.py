@@ -110,6 +110,7 @@ def _fields_beyond_release(config: KubeletConfig) -> Iterator[_NewField]:
 
 
 def _new_fields(value: object, struct: str, prefix: str = "") -> Iterator[_NewField]:
+    """Yield the fields, at any depth, that are unknown or newer than `OLDEST_DECODER`."""
     if isinstance(value, list):
         for item in value:
             yield from _new_fields(item, struct, prefix)
@@ -132,6 +133,7 @@ def _new_fields(value: object, struct: str, prefix: str = "") -> Iterator[_NewFi
 
 
 def _condition(field: _NewField) -> str:
+    """Say which builds of Talos reject a field, and what happens then."""
     return (
         f"If Talos was built with a Kubernetes version before 1.{field.first_minor}, it rejects "
         f"{field.path}, and {_CONSEQUENCE}"

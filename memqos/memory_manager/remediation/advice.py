@@ -480,13 +480,13 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
             text += " Without this tolerance, you must update the sizes in the checkpoint."
         return Remedy(action=Action.NONE, explanation=text)
     if reason in _CONFIG_ERRORS:
-        return _configure(inputs, decision)
+        return _resolve_config_error(inputs, decision)
     if reason in _UNREADABLE:
-        return _unreadable(inputs)
+        return _resolve_unreadable(inputs)
     if reason is Reason.POLICY_MISMATCH:
         policy = inputs.resolved.content.policy_name
         if not policy:
-            return _unreadable(inputs)
+            return _resolve_unreadable(inputs)
         return _reset(
             inputs,
             "kubelet accepts a checkpoint only with the policy that wrote it. To keep this "
@@ -519,7 +519,7 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
         why = "This is more than memqos repairs by default, so the fix raises that limit"
     if tolerance and try_rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint:
         return Remedy(action=Action.REBASELINE, explanation=f"{cause}. {why}", tolerance=tolerance)
-    auto = _with_tolerance(inputs, "auto")
+    auto = _evaluate_with_tolerance(inputs, "auto")
     has_gate = configured.resolved.settings.drift_tolerance_gate
     if inputs.config is not None and has_gate and auto.verdict in STARTING:
         options = {**inputs.config.memory_manager_policy_options, DRIFT_TOLERANCE: "auto"}
@@ -543,7 +543,7 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
     return _resolve_change(inputs, auto if is_reservation_changed else decision)
 
 
-def _with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
+def _evaluate_with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
     return evaluate(inputs, inputs.resolved.settings.with_tolerance(option))
 
 
@@ -556,7 +556,7 @@ def _with_fields(inputs: ValidationInput, fields: Mapping[str, object]) -> Valid
 
 def _records_other_reservation(inputs: ValidationInput) -> bool:
     """Return whether the checkpoint has a different ``reservedMemory``, apart from any drift."""
-    return _with_tolerance(inputs, "auto").reason is Reason.SYSTEM_RESERVED_DIFFERS
+    return _evaluate_with_tolerance(inputs, "auto").reason is Reason.SYSTEM_RESERVED_DIFFERS
 
 
 def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
@@ -576,7 +576,7 @@ def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
     )
 
 
-def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
+def _resolve_config_error(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     fields = repair_config(inputs)
     explanation = "kubelet rejects its configuration before it reads the checkpoint"
     policy = fields.get("memoryManagerPolicy")
@@ -601,7 +601,7 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
 
 
-def _unreadable(inputs: ValidationInput) -> Remedy:
+def _resolve_unreadable(inputs: ValidationInput) -> Remedy:
     data = inputs.checkpoint or b""
     if b'"defaultCpuSet"' in data:
         return Remedy(
@@ -656,17 +656,17 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     auto_bytes = inputs.kernel_image.tolerance_bytes if inputs.kernel_image else None
     is_broken = cause.reason is Reason.MEMORY_TABLE_INCONSISTENT
     if cause.resource == MEMORY and auto_bytes is None and not is_broken and not too_large:
-        return _unknown_drift(inputs, drift_bytes)
+        return _investigate_drift(inputs, drift_bytes)
     if cause.resource == MEMORY and not too_large:
         # The exact comparison stops at the drift, before it finds that a pod no longer fits.
-        later = _with_tolerance(inputs, "auto").cause
+        later = _evaluate_with_tolerance(inputs, "auto").cause
         if isinstance(later, AssignmentFailure):
             reason = _lost_assignment(later)
             return _reset(inputs, f"updating the sizes is not enough, because {reason}")
     return _reset(inputs, _describe_difference(inputs, cause, too_large))
 
 
-def _unknown_drift(inputs: ValidationInput, drift_bytes: int) -> Remedy:
+def _investigate_drift(inputs: ValidationInput, drift_bytes: int) -> Remedy:
     explanation = (
         "memqos cannot tell why the size changed, because it could not read the kernel image size "
         "from /proc/iomem"
@@ -785,13 +785,13 @@ def _try_tolerances(inputs: ValidationInput) -> tuple[WhatIf, ...]:
     """Return the verdicts for the tolerances ``off``, ``auto`` and the exact size of the drift."""
     if inputs.resolved.settings.policy_name != "Static":
         return ()
-    results = {"off": _with_tolerance(inputs, "off")}
+    results = {"off": _evaluate_with_tolerance(inputs, "off")}
     image = inputs.kernel_image
     if image is not None and image.status is not ImageStatus.HIDDEN and not image.is_incomplete:
-        results["auto"] = _with_tolerance(inputs, "auto")
+        results["auto"] = _evaluate_with_tolerance(inputs, "auto")
     drift_bytes = abs(results["off"].largest_drift_bytes)
     if 0 < drift_bytes <= _MAX_TOLERANCE_BYTES:
-        tolerant = _with_tolerance(inputs, str(drift_bytes))
+        tolerant = _evaluate_with_tolerance(inputs, str(drift_bytes))
         if tolerant.verdict in STARTING:
             results[str(drift_bytes)] = tolerant
     return tuple(

@@ -110,8 +110,8 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
             fixed = repair(inputs, fixed)
     if _is_rejected(inputs, fixed):
         return {}
-    before = _fields(config)
-    after = _fields(fixed)
+    before = _repairable_fields(config)
+    after = _repairable_fields(fixed)
     if not is_corrected and any(item.has_fraction for item in config.reserved_memory):
         corrections["reservedMemory"] = after["reservedMemory"]
     return corrections | {name: value for name, value in after.items() if value != before[name]}
@@ -124,7 +124,7 @@ def _is_rejected(inputs: ValidationInput, config: KubeletConfig) -> bool:
     return isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
 
 
-def _fields(config: KubeletConfig) -> dict[str, object]:
+def _repairable_fields(config: KubeletConfig) -> dict[str, object]:
     return {
         "memoryManagerPolicy": config.memory_manager_policy,
         "memoryManagerPolicyOptions": dict(config.memory_manager_policy_options),
@@ -250,7 +250,7 @@ def _fix_reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> Kube
 def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
     """Describe the required sum of ``reservedMemory`` and its components."""
     threshold = config.memory_available
-    parts = _parts(
+    parts = _describe_memory_amounts(
         ("systemReserved", config.system_reserved), ("kubeReserved", config.kube_reserved)
     )
     if threshold is not None:
@@ -275,5 +275,5 @@ def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
     return text
 
 
-def _parts(*named: tuple[str, Mapping[str, Any]]) -> list[str]:
+def _describe_memory_amounts(*named: tuple[str, Mapping[str, Any]]) -> list[str]:
     return [f"{amounts[MEMORY]} {name}" for name, amounts in named if MEMORY in amounts]

@@ -183,14 +183,14 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         remedy.action is Action.CONFIGURE or is_rolled_out or node.is_talos
     ):
         summary = " ".join((*remedy.instructions, _CHECK_AGAIN))
-        steps = [_edit(remedy)] if remedy.fields else []
+        steps = [_edit_step(remedy)] if remedy.fields else []
     elif remedy.action is Action.INVESTIGATE:
         summary = "Confirm the cause before you change the node."
         command = Command((*node.program, "validate-checkpoint", *node.arguments), needs_root=True)
         recheck = Step("Run the check on the node as root.", command)
         steps = [recheck] if remedy.needs_recheck and node.recheck_helps else []
         if remedy.fields:
-            steps.append(_edit(remedy))
+            steps.append(_edit_step(remedy))
     elif remedy.action is Action.CONFIGURE or is_rolled_out:
         return _offer_undo(remedy, node, _configure(remedy, node))
     elif node.is_talos and node.talos.method(remedy) is Method.RESTORE:
@@ -242,6 +242,7 @@ def reboot_advice(node: NodeAccess) -> Advice:
 
 
 def _offer_undo(remedy: Remedy, node: NodeAccess, advice: Advice) -> Advice:
+    """Begin the advice with restoring the earlier reserved total, if that avoids a drain."""
     repair = remedy.repair_after_undo
     if remedy.state_files and not (remedy.needs_drain or node.distribution.generates_config):
         return advice  # The fix itself needs no drain.
@@ -274,7 +275,7 @@ def _configure(remedy: Remedy, node: NodeAccess) -> Advice:
     """Return the advice for a change of settings after which the user resets no checkpoint."""
     distribution = node.distribution
     summary = "Correct the kubelet configuration."
-    steps = [_edit(remedy)]
+    steps = [_edit_step(remedy)]
     if remedy.fields and not any(map(distribution.can_change, remedy.fields)):
         summary = f"{distribution.name} generates kubelet's configuration."
         return Advice(remedy.type, summary, tuple(steps))
@@ -287,7 +288,7 @@ def _configure(remedy: Remedy, node: NodeAccess) -> Advice:
         others = "any other change in the settings that you passed, such as a new policy"
         steps.append(Step(f"Make sure that {distribution.name} also gets {others}."))
     if distribution.rollout is Rollout.MANUAL:
-        steps += [*_install_draft(node, has_edits=True), _control("restart", node)]
+        steps += [*_install_draft(node, has_edits=True), _service_step("restart", node)]
     elif distribution.rollout is Rollout.RESTART:
         steps.append(Step(f"Apply the change. {distribution.name} then restarts kubelet."))
     elif distribution.rollout is Rollout.NEW_NODES:
@@ -350,7 +351,7 @@ def _talos_cautions(remedy: Remedy, talos: TalosNode) -> Iterator[str]:
 def _talos_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     """Yield the steps of `_stopped_steps` for Talos; see `Method`."""
     method = node.talos.method(remedy)
-    edits = [_edit(remedy)] if remedy.fields else []
+    edits = [_edit_step(remedy)] if remedy.fields else []
     apply = Step("Apply the machine configuration. Talos then restarts kubelet.")
     restart = Step("Restart kubelet with 'talosctl service kubelet restart'.")
     if method is Method.AUTOMATIC:
@@ -405,7 +406,7 @@ def _rebaseline_command(remedy: Remedy, node: NodeAccess) -> Command:
     return Command(argv, node.needs_root)
 
 
-def _check_flags(node: NodeAccess) -> Step:
+def _check_flags_step(node: NodeAccess) -> Step:
     files = ("--kubelet-config", "CONFIG_FILE", "--kubelet-config", "FLAGS_FILE")
     command = Command((*node.program, "...", *files))
     place = (
@@ -492,7 +493,7 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     name = node_argument(node.name)
     is_rebaseline = remedy.action is Action.REBASELINE
     if remedy.state_files and not node.shows_flags:
-        yield _check_flags(node)
+        yield _check_flags_step(node)
     if is_rebaseline:
         yield from _save_piped_input(node)
     if remedy.needs_drain:
@@ -520,9 +521,9 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
 def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     """Yield the steps that stop kubelet, make the changes, and start it."""
     is_rebaseline = remedy.action is Action.REBASELINE
-    yield _control("stop", node)
+    yield _service_step("stop", node)
     if remedy.fields:
-        yield _edit(remedy)
+        yield _edit_step(remedy)
     yield from _install_draft(node, has_edits=bool(remedy.fields))
     for state_file in remedy.state_files:
         yield _move_state_file(state_file, node)
@@ -532,10 +533,10 @@ def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         )
         if node.local_copy is not None:
             yield Step(f"Copy {node.local_copy} to {node.checkpoint} on the node.")
-    yield evolve(_control("start", node), always=is_rebaseline)  # even after a refusal
+    yield evolve(_service_step("start", node), always=is_rebaseline)  # even after a refusal
 
 
-def _edit(remedy: Remedy) -> Step:
+def _edit_step(remedy: Remedy) -> Step:
     if not remedy.fields:
         return Step("Change the configuration as described above.")
     return Step("Set these fields.", edit=Edit(KUBELET_CONFIGURATION, remedy.fields))
@@ -550,7 +551,7 @@ def _install_draft(node: NodeAccess, *, has_edits: bool) -> Iterator[Step]:
         yield Step(f"{update}.")
 
 
-def _control(verb: str, node: NodeAccess) -> Step:
+def _service_step(verb: str, node: NodeAccess) -> Step:
     description = f"{verb.capitalize()} {node.unit or 'kubelet'} on the node."
     if node.unit is None or not node.is_local:
         return Step(description)

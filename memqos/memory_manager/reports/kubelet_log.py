@@ -582,7 +582,7 @@ def _parse_difference(line: str) -> Difference | None:
     for pattern, reason, name in _STRUCTURE:
         if re.search(pattern, line):
             values = [value for key, value in pairs.items() if name and key.startswith(name)]
-            recorded, expected = ([*map(_value, values), None, None])[:2]
+            recorded, expected = ([*map(_parse_number_or_list, values), None, None])[:2]
             return Difference(
                 reason=reason, node=node, resource=resource, recorded=recorded, expected=expected
             )
@@ -602,7 +602,7 @@ def _integer(text: str) -> int | None:
     return parse_int(text) if re.fullmatch(r"[0-9]{1,20}", text) else None
 
 
-def _value(text: str) -> object:
+def _parse_number_or_list(text: str) -> object:
     numbers = [parse_int(number) for number in re.findall(r"\d{1,20}", text)]
     if text.startswith("["):
         return numbers

@@ -382,6 +382,7 @@ def state_notes(inputs: ValidationInput | None) -> list[Note]:
 
 
 def _cover_unseen_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:
+    """Extend a reset to the checkpoints that memqos did not see, or add a caution about them."""
     if inputs.config is None or remedy.action in (Action.NONE, Action.REBASELINE):
         return remedy
     if remedy.action is Action.RESET and remedy.needs_drain and inputs.checkpoint is not None:
@@ -471,6 +472,7 @@ def _drift_risk(
 
 
 def _small_limit(tolerance_bytes: int, image: KernelImage | None) -> str:
+    """Return the clause that compares a configured tolerance with the largest possible drift."""
     if not tolerance_bytes:
         return ""
     bound = f"the kernel's size plus {format_bytes(KernelImage.GRACE_BYTES)}"

@@ -281,6 +281,7 @@ def _changed_cpus(recorded: Iterable[int], available: Iterable[int]) -> Finding:
 
 
 def _stale(problem: str, side_effects: Iterable[str] = ()) -> Finding:
+    """Return the finding that kubelet rejects its CPU Manager checkpoint because of `problem`."""
     return Finding(
         rule=CPU_MANAGER_STATE,
         message=f"{CPU_CHECKPOINT} {problem}",

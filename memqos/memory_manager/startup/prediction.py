@@ -97,6 +97,7 @@ def choose_version(inputs: ValidationInput) -> ValidationInput:
 
 
 def _objections(inputs: ValidationInput) -> tuple[bool, bool, bool, int]:
+    """Return a sort key that is lowest for the kubelet version that best fits the inputs."""
     result = evaluate(inputs)
     loaded = inputs.resolved.loaded
     return (

@@ -250,7 +250,7 @@ class ValidationInput:
         The checkpoint has no assignments and uses format v1, which every version reads. If kubelet
         rejects the configuration, the copy has no checkpoint.
         """
-        return evolve(self, checkpoint=_first_checkpoint(self))
+        return evolve(self, checkpoint=_checkpoint_after_first_start(self))
 
 
 class ResolvedNode:
@@ -440,7 +440,7 @@ def _known_version(inputs: ValidationInput) -> int | None:
     return inputs.kubelet_version or stated
 
 
-def _first_checkpoint(inputs: ValidationInput) -> bytes | None:
+def _checkpoint_after_first_start(inputs: ValidationInput) -> bytes | None:
     fresh = evolve(inputs, checkpoint=None)
     state = evaluate(fresh).state_after
     if state is None:

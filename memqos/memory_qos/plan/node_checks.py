@@ -99,12 +99,16 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Report:
         )
     corrected = with_corrections(corrected, managers.findings)
     others = decide(
-        config.kubelet, _other_errors(plan, corrected, is_running=is_running), config.minor_version
+        config.kubelet,
+        _node_startup_errors(plan, corrected, is_running=is_running),
+        config.minor_version,
     )
     return combine_stages(*stages, managers, others)
 
 
-def _other_errors(plan: Plan, corrected: KubeletConfig, *, is_running: bool) -> Iterator[Finding]:
+def _node_startup_errors(
+    plan: Plan, corrected: KubeletConfig, *, is_running: bool
+) -> Iterator[Finding]:
     config, node = plan.config, plan.node
     if not is_running:
         yield from unreserved_cpu_errors(corrected)

@@ -106,4 +106,5 @@ def _plan_alone(plan: Plan, pod: Pod) -> Plan:
 
 
 def _roles_with(plan: Plan, file: str, unset: str) -> set[str]:
+    """Return the roles of the cgroups in which `file` has a value other than `unset`."""
     return {cgroup.role for cgroup in plan.cgroups if cgroup.all_files.get(file, unset) != unset}

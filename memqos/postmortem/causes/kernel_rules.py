@@ -99,7 +99,7 @@ def blamed_programs(incident: Incident) -> Iterator[Hashable]:
     if _victim_filled_node(incident):
         yield from victim_program(incident)
     if (suspect := _suspect(incident)) and (_bystander(incident) or _other_filled_node(incident)):
-        yield _program(incident, suspect)
+        yield _program_key(incident, suspect)
 
 
 def blamed_process(incident: Incident) -> KilledProcess | None:
@@ -124,10 +124,10 @@ def victim_program(incident: Incident) -> Iterator[Hashable]:
     if incident.event.cgroup:
         yield incident.event.node, incident.event.cgroup
     if incident.memory.victim:
-        yield _program(incident, incident.memory.victim)
+        yield _program_key(incident, incident.memory.victim)
 
 
-def _program(incident: Incident, process: Consumer) -> Hashable:
+def _program_key(incident: Incident, process: Consumer) -> Hashable:
     # oom_score_adj tells a daemon from a pod that runs a program of the same name.
     return incident.event.node, process.name, process.oom_score_adj or 0
 

@@ -109,6 +109,7 @@ def _usages(kill: Incident) -> Iterator[tuple[_User, int]]:
 
 
 def _find_peak(kill: Incident, peaks: Counter[_User]) -> Peak | None:
+    """Return the container's or program's peak usage if doubling the limit would not cover it."""
     limit, workload = reached_limit(kill), _workload(kill) or kill.pod
     program = kill.event.victim.name if kill.event.victim else None
     same = _User(workload, container=limit.container), _User(workload, program=program)

@@ -147,18 +147,18 @@ CONFIRM_WITH_LOG = evolve(
 )
 
 
-def _setup(incident: Incident) -> KubeletSetup:
+def _kubelet_setup(incident: Incident) -> KubeletSetup:
     setup = incident.node.kubelet
     return evolve(setup, distribution=TALOS) if incident.event.is_talos else setup
 
 
 def _reserve(incident: Incident, setting: str, explanation: str, *steps: Step) -> Advice:
-    return change_reservation(fix(explanation, *steps), setting, _setup(incident))
+    return change_reservation(fix(explanation, *steps), setting, _kubelet_setup(incident))
 
 
 def kill_single_process(incident: Incident) -> Advice:
     """Return how to keep the kernel from killing a whole container."""
-    distribution = _setup(incident).distribution
+    distribution = _kubelet_setup(incident).distribution
     place = KubeletSetup(distribution).where_to_set("singleProcessOOMKill")
     then = "" if distribution.generates_config else ", restart kubelet"
     if not distribution.rollout_resets_checkpoints:
@@ -265,7 +265,7 @@ def reduce_overcommitment(incident: Incident) -> Advice:
             for_any_pod=True,
             raises_request=True,
         )
-        return change_reservation(advice, "systemReserved", _setup(incident))
+        return change_reservation(advice, "systemReserved", _kubelet_setup(incident))
     # A larger reservation would lower the limit that was reached.
     explanation = (
         "Raise resources.requests.memory of the pods that use more than they request, so that "
@@ -291,7 +291,7 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     if incident.cause is KillCause.OTHER_LIMIT and (is_node_service or incident.event.is_talos):
         return resize(incident)
     if is_node_service and incident.cause is KillCause.NODE:
-        return _reserve_for(incident, name)
+        return _node_service_advice(incident, name)
     start = f"Reduce or limit the memory of process {name}. To set a limit, use"
     in_pod = "resources.limits.memory for a pod"
     if incident.cause is KillCause.POD_LIMIT:  # The process is in the victim's pod.
@@ -341,7 +341,7 @@ def stop_unkillable(name: str) -> Advice:
     )
 
 
-def _reserve_for(incident: Incident, name: str) -> Advice:
+def _node_service_advice(incident: Incident, name: str) -> Advice:
     return _reserve(
         incident,
         "kubeReserved",
@@ -483,7 +483,7 @@ def _fit_service_to_node(incident: Incident) -> Advice:
     event, subject = incident.event, incident.subject
     for name in (event.victim.name if event.victim else "", event.cgroup.rpartition("/")[2]):
         if NODE_SERVICE.fullmatch(name):
-            return _reserve_for(incident, name)
+            return _node_service_advice(incident, name)
     if event.is_talos:
         reservation = _talos_reservation(event.cgroup) or "systemReserved"
         explanation = f"Reduce the memory usage of {subject}, add memory, or raise {reservation}."
@@ -552,7 +552,7 @@ def _with_unit_cautions(advice: Advice, cgroup: str, incident: Incident) -> Advi
     if not _is_unit(cgroup):
         return advice
     if cgroup.endswith(".slice"):
-        advice = change_reservation(advice, "systemReserved", _setup(incident))
+        advice = change_reservation(advice, "systemReserved", _kubelet_setup(incident))
     return limit_daemon(advice)
 
 

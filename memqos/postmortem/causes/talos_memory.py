@@ -136,7 +136,7 @@ def describe_small_victim(incident: Incident) -> str:
 
 def describe_trigger(action: TalosAction) -> str:
     """Say why the trigger fired, or return ``""`` unless Talos' services explain it."""
-    percent = _services_percent(action)
+    percent = _services_stall_percent(action)
     if percent <= _SERVICES_CLAUSE_PERCENT:
         return ""
     return (
@@ -146,7 +146,7 @@ def describe_trigger(action: TalosAction) -> str:
     )
 
 
-def _services_percent(action: TalosAction) -> float:
+def _services_stall_percent(action: TalosAction) -> float:
     return sum(action.stall_percent.get(key, 0) for key in (OOMClass.SYSTEM, OOMClass.PODRUNTIME))
 
 
@@ -154,7 +154,7 @@ def fired_on_node_pressure(action: TalosAction) -> bool:
     """Return whether only the node-wide clause of the default trigger before Talos 1.14 held."""
     if not action.stall_percent:
         return False
-    services = _services_percent(action)
+    services = _services_stall_percent(action)
     return (
         action.node_stall_percent > _NODE_CLAUSE_PERCENT and services <= _SERVICES_CLAUSE_PERCENT
     )
@@ -206,7 +206,7 @@ def _fit_victim(incident: Incident, action: TalosAction, compare_peaks: Step) ->
 
 
 def _caveat(action: TalosAction) -> str:
-    """Qualify a remedy, because a record has neither the node's size nor all cgroups."""
+    """Name the workloads to check first, because Talos' record may not count their memory."""
     omitted = "Docker-in-Docker containers"
     if not action.usage_bytes[OOMClass.GUARANTEED]:
         omitted += " and, before Talos 1.14, Guaranteed pods"

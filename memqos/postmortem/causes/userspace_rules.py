@@ -90,9 +90,9 @@ def diagnose_userspace_kill(incident: Incident) -> Report:
     """Diagnose an eviction or a kill by a userspace OOM handler. The report has one finding."""
     event = incident.event
     if event.eviction is not None:
-        return Report(findings=[_eviction(incident, event.eviction)])
+        return Report(findings=[_diagnose_eviction(incident, event.eviction)])
     if event.killer is Killer.TALOS:
-        return _talos(incident)
+        return _diagnose_talos_event(incident)
     evidence = (
         f"{event.killer} acted because its own thresholds were reached. "
         "This was not a kernel OOM kill."
@@ -142,11 +142,12 @@ def diagnose_talos_nodes(
 
 
 def _is_early(kill: OOMEvent, later: OOMEvent) -> bool:
+    """Return whether `later` followed `kill` sooner than Talos' default trigger allows."""
     elapsed = seconds_between(kill.when, later.when)
     return elapsed is not None and 0 <= elapsed < _TALOS_WAIT_SECONDS
 
 
-def _eviction(incident: Incident, eviction: Eviction) -> Finding:
+def _diagnose_eviction(incident: Incident, eviction: Eviction) -> Finding:
     if conditions := eviction.rejected_for:
         evidence = f"The pod was rejected before it started. kubelet reports: {eviction.reason}."
         advice = fix("Relieve the pressure on the node.")
@@ -243,7 +244,7 @@ def _size(quantity: str) -> str:
     return format_bytes(size) if size > 0 else quantity
 
 
-def _talos(incident: Incident) -> Report:
+def _diagnose_talos_event(incident: Incident) -> Report:
     event = incident.event
     if event.outcome is not KillOutcome.KILLED:
         return Report(findings=[_with_memory(_talos_without_victim(event), incident)])

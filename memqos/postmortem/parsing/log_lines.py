@@ -189,19 +189,19 @@ def _join_continuations(raw_lines: Iterable[tuple[int, str]]) -> Iterator[LogLin
         elif lacks_prefix and previous_width >= _MIN_WRAP_COLUMN:
             continuations.append(raw.rstrip("\r"))
         else:
-            yield from _complete(message, continuations)
+            yield from _joined_message(message, continuations)
             if line.when.startswith("+"):  # dmesg -H prints offsets from the previous line.
                 line = evolve(line, when=message.when)
             message, message_indent, continuations = line, indent, []
         previous_width = len(raw)
-    yield from _complete(message, continuations)
+    yield from _joined_message(message, continuations)
 
 
 def _continues_statistics(message: LogLine, raw: str) -> bool:
     return bool(_STATISTICS.match(message.text) and _COUNTERS.fullmatch(raw.strip()))
 
 
-def _complete(message: LogLine, continuations: list[str]) -> Iterator[LogLine]:
+def _joined_message(message: LogLine, continuations: list[str]) -> Iterator[LogLine]:
     if continuations:
         yield evolve(message, text=message.text + "".join(continuations))
     elif message.text:

@@ -259,6 +259,7 @@ def _mentions_kill(line: LogLine) -> bool:
 
 
 def _kernel_starts(lines: Sequence[LogLine]) -> dict[str, str]:
+    """Return when each node's kernel log starts, as epoch time if a clock message dates it."""
     starts = {line.node: line.when for line in reversed(lines)}
     for line in lines:
         clock = _CLOCK_MESSAGE.match(line.text)

@@ -53,10 +53,11 @@ _RUN_WITH_ONE_TIME = f"(?m)^(?={_FIRST_PREFIX})(?:(?=(?P=time)){_PREFIX}{_MESSAG
 
 def skip_unrelated(text: str) -> str:
     """Empty most unrelated kernel lines that have a usual prefix of journalctl or dmesg."""
-    return text if len(text) < _MIN_LOG_LENGTH else blank_runs(text, _find_runs(text))
+    return text if len(text) < _MIN_LOG_LENGTH else blank_runs(text, _find_skippable_blocks(text))
 
 
-def _find_runs(text: str) -> Iterator[re.Match[str]]:
+def _find_skippable_blocks(text: str) -> Iterator[re.Match[str]]:
+    """Yield blocks of kernel lines that are unrelated to OOM kills."""
     pattern = re.compile(_RUN_WITH_ONE_TIME)
     times: set[str] = set()
     for start, end in spans_without(text, _WORDS):
