@@ -17,7 +17,7 @@ from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod
 from memqos.postmortem.causes import remedies
 from memqos.postmortem.causes.recurrence import Series, find_series, series_key
-from memqos.postmortem.culprits import Culprit, find_culprits
+from memqos.postmortem.culprits import Culprit, find_culprits, stands_out
 from memqos.postmortem.events import KillCause
 from memqos.postmortem.explanations import KillExplanation, KillGroup
 from memqos.postmortem.report import (
@@ -151,6 +151,11 @@ class CurrentNode:
             item.kill for key, item in culprits.items() if item.kill and id(item.kill) == key
         ]
         series = find_series([*at_limit, *runaways], age_of, recent_seconds)
+        for kill in runaways:  # A limit ends a series, whose earlier pods may have no names.
+            culprit, ongoing = culprits[id(kill)], series.get(series_key(kill))
+            is_last = ongoing and ongoing.last_pod == kill.pod and is_past(kill)
+            if is_last and self._limit_of_culprit(culprit)[1] < culprit.usage_bytes:
+                del series[series_key(kill)]
         for group in _join_series(analysis.groups, series):
             changes = [
                 self._change_of_culprit(kill, culprits[id(kill)], series)
@@ -188,19 +193,22 @@ class CurrentNode:
     ) -> Change | None:
         """Return whether what filled the node now has a lower limit, is gone, or keeps coming."""
         own, pod = culprit.kill, find_pod(culprit.cgroup)
-        if own and own.pod:
-            holder = f"workload {own.owner or workload_name(own.pod_name or own.pod)}"
-            limit = max(self._replica_limits(own, culprit.container), default=MAX)
-        else:
-            holder = culprit.cgroup
-            limit = _lowest_limit([self._cgroups.get(holder)]) or MAX
+        holder, limit = self._limit_of_culprit(culprit)
         if limit < culprit.usage_bytes:
             return _cause_limited(kill, holder, limit)
         if kill.event.eviction or not (own and pod) or own.manifest or not self._is_gone(pod.uid):
             return None
         if ongoing := series.get(series_key(own)):
             return _recurring(kill, ongoing) if kill is own else None
-        return _CAUSE_GONE
+        return _CAUSE_GONE if stands_out(culprit, kill) else None
+
+    def _limit_of_culprit(self, culprit: Culprit) -> tuple[str, int]:
+        """Return the name of a culprit's workload or service, and its current limit or MAX."""
+        own = culprit.kill
+        if own and own.pod:
+            holder = f"workload {own.owner or workload_name(own.pod_name or own.pod)}"
+            return holder, max(self._replica_limits(own, culprit.container), default=MAX)
+        return culprit.cgroup, _lowest_limit([self._cgroups.get(culprit.cgroup)]) or MAX
 
     def _replica_limits(self, kill: KillExplanation, container: str | None) -> Iterator[int]:
         """Yield a container's limit in each current pod of a workload, or MAX if none is known."""

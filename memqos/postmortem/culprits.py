@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
+from memqos.postmortem.causes.incident import is_certain
 from memqos.postmortem.causes.kernel_rules import blamed_process
 from memqos.postmortem.causes.userspace_rules import find_runaway
 from memqos.postmortem.events import recorded_bytes
@@ -14,6 +15,8 @@ from memqos.rules.postmortem import BYSTANDER, PROCESS_MEMORY
 
 # An eviction belongs to a shortage whose cause was recorded at most this much later.
 _SAME_SHORTAGE_SECONDS = 300
+# The values of oom_score_adj that no pod gets.
+_SERVICE_SCORE_ADJS = {-1000, -999, *range(-996, 1)}
 
 
 class Culprit(NamedTuple):
@@ -51,6 +54,14 @@ def find_culprits(
     return culprits
 
 
+def stands_out(culprit: Culprit, kill: KillExplanation) -> bool:
+    """Return whether a culprit held most of the memory, or twice as much as any other process."""
+    if is_certain(kill.diagnoses[0]) or kill.node.is_filled_by(culprit.usage_bytes):
+        return True
+    consumers = kill.memory.consumers
+    return len(consumers) > 1 and culprit.usage_bytes >= 2 * consumers[1].size_bytes
+
+
 def _evicted_culprit(kill: KillExplanation) -> Culprit | None:
     """Return the evicted container that was a runaway, or held most of the node."""
     eviction = kill.event.eviction
@@ -74,7 +85,6 @@ def _logged_culprit(
     is_victim = any(item.pid == process.pid for item in kill.event.processes)
     if own := kill if is_victim else by_process.get((process.pid, process.name)):
         return Culprit(usage, own.event.cgroup, own, own.container)
-    # A pod can imitate the name of a service, but kubelet gives no container an adjustment of 0.
-    if process.oom_score_adj == 0:
+    if process.oom_score_adj in _SERVICE_SCORE_ADJS:  # A pod can run a program of the same name.
         return Culprit(usage, f"/system.slice/{process.name}.service")
     return None

@@ -739,11 +739,13 @@ def _check_daemons(
     if daemons is None or used is None or reserved is None or used <= reserved:
         return
     largest = _largest_daemons(daemons, node)
+    unit = node.by_path.get(largest[0].name)
+    has_limit = unit is not None and unit.sizes["memory.max"] < MAX
     reserve = "Raise kubeReserved or systemReserved only if the usage is normal."
     advice = fix(f"Check the largest daemons for a leak. {reserve}")
     if largest[0].is_mostly_shmem:
         advice = fix(f"{FREE_SHMEM} {reserve}")
-    elif largest[0].may_restart and largest[0].size > _spare(memory):
+    elif largest[0].may_restart and largest[0].size > _spare(memory) and not has_limit:
         remedy = f"If {largest[0].name} leaks, restart it, and then limit it with MemoryMax=."
         advice = limit_daemon(fix(f"{remedy} {reserve}"))
     total = f"only {format_bytes(reserved)}" if reserved else "no memory"

@@ -56,17 +56,25 @@ def find_rising_limits(
     `candidates` has the indexes of the kills that have the same cause. The other kills only
     show when their pods ran.
     """
-    by_process: dict[str, dict[Hashable, KillsAtLimit]] = defaultdict(dict)
+    # Once tmpfs has filled a pod, each restart kills the runtime, which identifies no workload.
+    programs = {kill.pod: name for kill in kills if (name := _program(kill))}
+    by_process: dict[str | None, dict[Hashable, KillsAtLimit]] = defaultdict(dict)
     for index in candidates:
         kill = kills[index]
         event, limit = kill.event, kill.event.limit_bytes
         if limit and kill.is_own_limit and (event.victim or parse_log_time(event.when)):
-            stages = by_process[event.victim.name if event.victim else ""]
+            program = _program(kill) or programs.get(kill.pod) or _workload(kill) or kill.pod
+            stages = by_process[program if event.victim else ""]
             key = _workload(kill), limit
             stages.setdefault(key, KillsAtLimit(limit, {})).kills[index] = kill
     spans = _spans(kills)
     for stages in by_process.values():
         yield from (item for item in _histories(list(stages.values()), spans) if len(item) > 1)
+
+
+def _program(kill: Incident) -> str | None:
+    victim = kill.event.victim
+    return victim.name if victim and not victim.name.startswith("runc:[") else None
 
 
 def _workload(kill: Incident) -> str | None:

@@ -44,6 +44,8 @@ _TALOS_COMMANDS = {
 }
 # Ordinary writes can fill a limit below this size before the disk catches up.
 _SMALL_LIMIT_BYTES = 1 << 30
+# If the size of the node is unknown, only a limit above this is questioned.
+_LARGE_LIMIT_BYTES = 8 << 30
 # Usage exceeds a limit by this factor only if the limit was lowered.
 _LOWERED_LIMIT_RATIO = 1.1
 _TMPFS_CAUTION = (
@@ -454,6 +456,23 @@ def declared_limit(incident: Incident, container: str | None) -> int | None:
     return to_bytes(pod_limit(pod)) if limits_declared(pod) else None
 
 
+def _node_bytes(incident: Incident) -> int:
+    """Return the size of the memory that ran out, or 0 if it is unknown."""
+    node = incident.node
+    return node.allocatable_bytes or node.capacity_bytes or incident.memory.total_bytes or 0
+
+
+def may_fill(incident: Incident, limit_bytes: int) -> bool:
+    """Return whether a limit may let one container use most of the node."""
+    return limit_bytes > (_node_bytes(incident) // 2 or _LARGE_LIMIT_BYTES)
+
+
+def lower_limit(incident: Incident, limit_bytes: int) -> str:
+    """Return the clause that advises a lower limit, with a condition if the node is unknown."""
+    end = "to fit on the node" if _node_bytes(incident) else "unless that fits on the node"
+    return f"lower its {format_bytes(limit_bytes)} limit {end}"
+
+
 def fit_pod_to_node(incident: Incident, usage_bytes: int | None = None) -> Advice:
     """Return advice for a pod that was killed because memory that it shares ran out.
 
@@ -466,9 +485,9 @@ def fit_pod_to_node(incident: Incident, usage_bytes: int | None = None) -> Advic
         peak = usage_bytes if is_filled else usage_above_request(incident)
         if limit is None:
             explanation += ", and set a memory limit that fits on the node"
-        elif incident.is_limit_above_node or (peak and peak < limit):
+        elif incident.is_limit_above_node or (peak and peak < limit and may_fill(incident, limit)):
             usage_bytes = None  # A request of the peak would exceed the new limit.
-            explanation += f", and lower its {format_bytes(limit)} limit to fit on the node"
+            explanation += f", and {lower_limit(incident, limit)}"
         return raise_request(reached_limit(incident), f"{explanation}.", usage_bytes)
     start = "The pod is Guaranteed, so it used no more than it requests."
     move = "pods that exceed their requests to other nodes."

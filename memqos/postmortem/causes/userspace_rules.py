@@ -21,6 +21,8 @@ from memqos.postmortem.causes.incident import Incident, diagnosis
 from memqos.postmortem.causes.remedies import (
     declared_limit,
     fit_pod_to_node,
+    lower_limit,
+    may_fill,
     reached_limit,
     run,
     talosctl,
@@ -216,11 +218,13 @@ def find_runaway(eviction: Eviction) -> EvictedContainer | None:
 def _fit_runaway(container: EvictedContainer, incident: Incident) -> Advice:
     subject = f"container {container.name}" if incident.names_container else "the container"
     limit, usage = declared_limit(incident, container.name), recorded_bytes(container.usage)
-    if limit and (limit < usage or not incident.node.is_filled_by(usage)):
+    if limit:
         explanation = (
-            f"Set resources.requests.memory of {subject} to its normal usage, not to this peak. "
-            "If the usage keeps growing, look for a memory leak."
+            f"Set resources.requests.memory of {subject} to its normal usage, not to this peak"
         )
+        if usage < limit and may_fill(incident, limit):
+            explanation += f", and {lower_limit(incident, limit)}"
+        explanation += ". If the usage keeps growing, look for a memory leak."
         return raise_request(reached_limit(incident), explanation, None)
     side_effects = ["The kernel will kill the container if it reaches the limit."]
     if not recorded_bytes(container.request):

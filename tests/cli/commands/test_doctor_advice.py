@@ -515,6 +515,24 @@ def test_memory_high_is_a_leftover_only_if_no_possible_version_throttles(
     assert findings("doctor", "node", *version)["livelock-suspected"]["advice"]["type"] == kind
 
 
+def test_limited_daemon_is_not_limited_again() -> None:
+    copy_case("contained-runaway-still-fails")
+    extract_archive(Path("before.tar.gz"), Path("before"))
+    Path("before/sys/fs/cgroup/system.slice/logship.service/memory.max").write_text(str(600 << 20))
+
+    advice = findings("doctor", "before")["reservation-exceeded"]["advice"]
+
+    assert "MemoryMax" not in advice["explanation"]
+
+
+def test_kills_of_the_runtime_belong_to_the_tmpfs_leak_of_their_pod() -> None:
+    copy_case("tmpfs-is-doubled-again")
+
+    found = memqos("explain-oom", LOG, "-o", "json").json["findings"]
+
+    assert [item["evidence"]["count"] for item in found if item["code"] == "tmpfs"] == [7]
+
+
 def test_stall_gets_no_limit_above_the_memory_of_all_pods() -> None:
     copy_case("stalled-leak-only-gets-more")
     Path("node/sys/fs/cgroup/kubepods/memory.max").write_text(str(256 << 20))

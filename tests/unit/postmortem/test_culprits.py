@@ -153,13 +153,53 @@ def test_evicted_bystander_follows_a_runaway_that_was_killed_soon_afterward(
     assert changes(analysis, limits_mib, eviction_age=age)[-1] == change
 
 
-@pytest.mark.parametrize(("usage", "is_too_high"), [("6Gi", True), ("2Gi", False)])
-def test_evicted_container_that_filled_the_node_needs_another_limit(
-    usage: str, is_too_high: bool
+@pytest.mark.parametrize(
+    ("usage", "limit", "node", "is_too_high"),
+    [
+        ("6Gi", "16Gi", NODE, True),
+        ("2Gi", "3Gi", NODE, False),
+        ("56Gi", "150Gi", KnownNode(), True),
+    ],
+)
+def test_evicted_runaway_needs_a_limit_that_fits(
+    usage: str, limit: str, node: KnownNode, is_too_high: bool
 ) -> None:
-    analysis = analyze(log_text(cgroup_report()), [replica("api-0", "16Gi", usage)])
+    analysis = analyze(log_text(cgroup_report()), [replica("api-0", limit, usage)], node)
 
     assert ("limit" in analysis.events[-1].diagnoses[0].advice.explanation) is is_too_high
+
+
+@pytest.mark.parametrize(("limit", "is_too_high"), [("3Gi", False), ("16Gi", True)])
+def test_killed_container_keeps_a_limit_that_fits(limit: str, is_too_high: bool) -> None:
+    pod = killed_pod()
+    resources = {"limits": {"memory": limit}, "requests": {"memory": "1Gi"}}
+    pod["spec"]["containers"][0]["resources"] = resources
+
+    (kill,) = analyze(log_text(node_report(2600, [("a", 2500), ("b", 2500)])), [pod]).events
+
+    assert ("limit" in kill.diagnoses[0].advice.explanation) is is_too_high
+
+
+@pytest.mark.parametrize(("others", "change"), [("ab", None), ("abcde", GONE)])
+def test_removing_one_of_several_large_pods_is_no_change(others: str, change: str | None) -> None:
+    report = node_report(2600, [(name, 5000 // len(others)) for name in others])
+
+    assert changes(analyze(log_text(report)), {}) == [change]
+
+
+def test_limit_ends_a_series_of_runaways() -> None:
+    log = "".join(
+        log_text(node_report(7000), f"[{60 * run}.000000] ").replace(UID, uid)
+        for run, uid in enumerate(["1" * 32, "2" * 32, UID], start=1)
+    )
+
+    assert changes(analyze(log), {NEW: 512}) == [GONE, LIMITED]
+
+
+def test_protected_service_is_found_by_its_name() -> None:
+    log = log_text(BYSTANDER).replace(" 0 agent", " -900 agent")
+
+    assert changes(analyze(log), {AGENT: 512}) == [LIMITED]
 
 
 @pytest.mark.parametrize("node", [NODE, KnownNode()], ids=["read", "logged"])
