@@ -115,9 +115,7 @@ def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -
         return Area(AreaName.STARTUP, "kubelet cannot start.", report)
     summary = "kubelet is running, but will fail at its next start"
     findings = [
-        evolve(item, summary=summary, predicate=None, message=f"{summary}. {item.message}")
-        if item.prevents_startup
-        else item
+        evolve(item, summary=summary, predicate=None) if item.prevents_startup else item
         for item in report.findings
     ]
     return Area(AreaName.STARTUP, sentence(summary), evolve(report, findings=findings))
@@ -250,7 +248,7 @@ def _ask_for_older_log(finding: Finding) -> Advice:
         return finding.advice
     return evolve(
         finding.advice,
-        explanation="The kernel log that memqos read does not account for these kills. Look in a "
+        explanation="The kernel log that memqos read does not account for every kill. Look in a "
         "log that may go back further, such as the journal.",
     )
 

@@ -8,7 +8,7 @@ from textwrap import wrap
 
 from attrs import evolve
 
-from memqos.advice import MissingInput
+from memqos.advice import MissingInput, fix
 from memqos.cgroup.paths import parent_of
 from memqos.doctor.areas import Area
 from memqos.doctor.diagnosis import NodeDiagnosis
@@ -16,6 +16,7 @@ from memqos.findings import Finding, Status
 from memqos.manifests.pod import Pod, workloads_by_pod
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.memory_qos.sizing import limit_daemon
 from memqos.rules.memory_manager import STAYS_DOWN
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.headline import status_label
@@ -27,6 +28,7 @@ from memqos_cli.output.terminal import table
 
 _SUMMARY_WIDTH = 45  # What the other columns leave of a line.
 _DAEMONS_FIX_ABOVE = "Start with the fix above for the memory outside the pods."
+_DAEMON_LIMIT_CAUTIONS = limit_daemon(fix("Limit the daemon.")).side_effects
 DOCTOR_HINTS = HINTS | {
     MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration with --kubelet-config.",
@@ -56,7 +58,7 @@ def diagnosis_screen(
         subject="the areas that it checked",
         body=table(("AREA", "STATUS", "SUMMARY"), rows),
         findings=[_with_installation(finding) for finding in diagnosis.report.findings],
-        shared_cautions=[CLEARS_OOM_GROUP],
+        shared_cautions=[CLEARS_OOM_GROUP, *_DAEMON_LIMIT_CAUTIONS],
         shared_fixes={daemons_fix: _DAEMONS_FIX_ABOVE} if daemons_fix else {},
         describe=describe,
         has_node_fixes=True,
