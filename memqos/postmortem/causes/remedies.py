@@ -122,8 +122,8 @@ HOST_TMPFS = fix(
     run("Check System V shared memory:", "ipcs", "-m", needs_root=True),
 )
 JVM_HEAP = fix(
-    "Keep the heap near 75% of the memory limit, with -Xmx or -XX:MaxRAMPercentage. If the JDK "
-    "does not detect the limit, update the JDK.",
+    "Keep the container's total heap near 75% of its memory limit, with -Xmx or "
+    "-XX:MaxRAMPercentage. If the JDK does not detect the limit, update the JDK.",
     run(
         "To see which limit the JDK detects, run this in the container:",
         "java",
