@@ -131,6 +131,9 @@ def plan_targets(
         plan = _combined(plans, plan_target(()), targets)
     inputs = _input_report([item.report for item in admitted.values()], allow_empty=allow_empty)
     report = plan.report + (Report(notes=notes) + inputs)
+    on_other_nodes = any(note.needs is MissingInput.NODE_NAME for note in inputs.unchecked)
+    if on_other_nodes:
+        report = _without_request_for_pods(report)
     plan = check_amounts(evolve(plan, report=report), targets.values())
     if change is not None or what_if is not None:
         plan = evolve(
@@ -139,7 +142,6 @@ def plan_targets(
             what_if=overrides,
             unplanned_amounts=count_unplanned_amounts(plan, targets.values()),
         )
-        on_other_nodes = any(note.needs is MissingInput.NODE_NAME for note in inputs.unchecked)
         if targets and not plan.pods and not on_other_nodes:
             plan = evolve(plan, report=_nothing_previewed(plan.report, plan.unplanned_amounts))
     return plan if usage is None else _for_existing_node(plan, change)
@@ -165,13 +167,15 @@ def _nothing_previewed(report: Report, blocks: int) -> Report:
         ),
     )
     return evolve(
-        report,
+        _without_request_for_pods(report),
         findings=(warning, *report.findings),
-        skipped=(
-            item for item in report.skipped if item.needs is not MissingInput.VALID_WORKLOADS
-        ),
         notes=(note for note in report.notes if note != NO_WORKLOADS),
     )
+
+
+def _without_request_for_pods(report: Report) -> Report:
+    skipped = (item for item in report.skipped if item.needs is not MissingInput.VALID_WORKLOADS)
+    return evolve(report, skipped=skipped)
 
 
 def _for_existing_node(plan: Plan, change: ProposedChange | None) -> Plan:

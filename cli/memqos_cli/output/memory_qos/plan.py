@@ -28,7 +28,7 @@ from memqos.memory_qos.plan.what_if import what_if_note
 from memqos.memory_qos.updates import When, describe_event
 from memqos.qos import QOSClass
 from memqos.quantity import format_bytes
-from memqos.rules.manifests import NOT_RENDERED
+from memqos.rules.manifests import INVALID_WORKLOAD, NOT_RENDERED
 from memqos.rules.memory_qos import NOTHING_PREVIEWED, THROTTLED_WITHOUT_SWAP
 from memqos.wording import clause, counted, sentence
 from memqos_cli.output.advice import HINTS
@@ -368,7 +368,7 @@ def _footer_scope(plan: Plan) -> str:
     """Name what was checked, without blaming the pods for a problem that is elsewhere."""
     scope = _scope(plan)
     is_misleading = any(
-        plan.mapping_count or item.pod is None or item.rule is NOT_RENDERED
+        plan.mapping_count or item.pod is None or item.rule in (INVALID_WORKLOAD, NOT_RENDERED)
         for item in plan.report.failures([Severity.WARNING])
     )
     return f"a check of {scope}" if scope and is_misleading else scope
