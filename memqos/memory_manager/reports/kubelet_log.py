@@ -756,7 +756,7 @@ def _config_advice(cause: ConfigRejection, node: str) -> _Recommendation:
     if cause.reason is Reason.CONFIG_INVALID:
         return _Recommendation(
             f"the kubelet configuration of {node} is invalid",
-            "You probably need to change the field that the error names.",
+            "You probably need to correct what the error describes.",
         )
     if cause.reason in (Reason.NO_SYSTEM_RESERVED_MEMORY, Reason.RESERVED_MEMORY_UNKNOWN_NODE):
         return _Recommendation(
