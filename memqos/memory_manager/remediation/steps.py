@@ -395,9 +395,9 @@ def _talos_shell_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
 def _talos_moves(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     for name in remedy.state_files:
         path = f"/host{_state_path(name, node)}"
-        command = Command(("mv", path, f"{path}.old"))
+        command = str(Command(("mv", path, f"{path}.old")))
         # The step has no command of its own, because it does not run on this machine.
-        yield Step(f"Move the old checkpoint aside in that shell with '{command}'.")
+        yield Step(f"Move the old checkpoint aside in that shell: {command}", script=(command,))
 
 
 def _rebaseline_command(remedy: Remedy, node: NodeAccess) -> Command:
