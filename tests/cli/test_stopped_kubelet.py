@@ -4,6 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.kubelet.flags import find_root_dir
 from tests.support import installations as nodes
 from tests.support.installations import CONFIG, FLAGS, KUBELET, START, UNIT, service, variable
 from tests.support.processes import add_process
@@ -15,7 +17,8 @@ KUBEADM = nodes.kubeadm_deb(FLAGS, SETTINGS).files
 ALL_FLAGS = [*FLAGS, "--kube-reserved=memory=412Mi", "--eviction-hard=memory.available<100Mi"]
 MICROK8S = {"var/snap/microk8s/current/args/kubelet": "\n".join(ALL_FLAGS)}
 OLD_K3S = {"etc/systemd/system/k3s.service": service("ExecStart=/bin/k3s server")}
-OLD_K0S = {"etc/systemd/system/k0sworker.service": service('ExecStart=/bin/k0s worker "--debug')}
+K0S_UNIT = "etc/systemd/system/k0sworker.service"
+OLD_K0S = {K0S_UNIT: service('ExecStart=/bin/k0s worker "--debug')}
 BAD_K3S = {**OLD_K3S, "etc/rancher/k3s/config.yaml": "kubelet-arg: [root-dir=/a, memory-swap=1]"}
 ONLY_FLAGS = " ".join(["ExecStart=/usr/bin/kubelet", KUBELET[1], *ALL_FLAGS])
 
@@ -59,6 +62,15 @@ HEALTHY = {
     "optional file in /home": (config_flag_in("-/home/core/env"), "kubelet"),
     "required file in /home": (config_flag_in("/home/core/env"), "kubelet"),
     "required file directly in /home": (config_flag_in("/home/env"), "kubelet"),
+    "required file in CoreOS's home": (config_flag_in("/var/home/core/env"), "kubelet"),
+    "broken line in a variable": (kubeadm_with('Environment="NO_PROXY=a,\\ ', 'b"'), "kubelet"),
+    "renamed k3s and k0s": (
+        {
+            "etc/rancher/k3s/config.yaml": nodes.kubelet_arg(ALL_FLAGS),
+            K0S_UNIT: service("ExecStart=/bin/k0s worker --config=/etc/k0s/k0s.yaml"),
+        },
+        "k3s-edge",
+    ),
     "MicroK8s and k3s": (MICROK8S | OLD_K3S, "none"),
     "MicroK8s and broken leftovers": (MICROK8S | BAD_K3S | nodes.OLD_KUBEADM, "none"),
     "only flags and k3s": ({UNIT: service(ONLY_FLAGS)} | BAD_K3S, "kubelet"),
@@ -92,6 +104,12 @@ def test_healthy_node_passes_and_is_repaired(tmp_path: Path, name: str) -> None:
         (kubeadm_with("Environment=GOMAXPROCS=4", name="10-kubeadm"), "flag-edited"),
         (kubeadm_with("ExecStart=", ONLY_FLAGS), "flag-edited"),
         (kubeadm_with("ExecStart=", f"{START} \\ ", " ".join(FLAGS)), "flag-invalid"),
+        (
+            kubeadm_with(
+                "ExecStart=", "ExecStart=/bin/sh -c 'exec \\ ", " ".join([*KUBELET, *FLAGS, "'"])
+            ),
+            "flag-invalid",
+        ),
     ],
 )
 def test_mistake_in_the_unit_is_reported_and_blocks_no_repair(
@@ -101,6 +119,33 @@ def test_mistake_in_the_unit_is_reported_and_blocks_no_repair(
     memqos("snapshot", "--root", root, snapshot)
 
     assert verdict(root)[1] == verdict(snapshot)[1] == [code]
+    assert is_repaired(root)
+
+
+def test_package_without_flags_does_not_hide_the_checkpoint_of_k0s(tmp_path: Path) -> None:
+    files = {
+        UNIT: service("ExecStart=/usr/bin/kubelet"),
+        K0S_UNIT: service("ExecStart=/bin/k0s worker --token-file=/etc/k0s/token"),
+    }
+    root = stopped_node(tmp_path, files, "k0sworker")
+    nodes.enable(root, "kubelet.service")
+
+    assert find_root_dir(Host(str(root))) == "/var/lib/k0s/kubelet"
+
+
+def test_unreadable_configuration_does_not_select_a_leftover(tmp_path: Path) -> None:
+    root = stopped_node(tmp_path, KUBEADM | BAD_K3S)
+    (root / CONFIG).unlink()
+    (root / CONFIG).symlink_to("/home/core/kubelet.yaml")
+
+    assert find_root_dir(Host(str(root))) == "/var/lib/kubelet"
+
+
+def test_enabled_leftover_does_not_displace_a_script(tmp_path: Path) -> None:
+    files = config_flag_in("") | {UNIT: service("ExecStart=/opt/bin/start")} | BAD_K3S
+    root = stopped_node(tmp_path, files)
+    nodes.enable(root, "k3s.service")
+
     assert is_repaired(root)
 
 

@@ -118,6 +118,8 @@ def find_launcher(program: str, running: Flags, unit: Unit | None = None) -> str
 def rank(launcher: str, flags: Flags, *, is_enabled: bool, lacks_config: bool) -> tuple[bool, ...]:
     """Return a key that is highest for the unit that most probably starts a stopped kubelet."""
     has_arguments = has_flag(flags)
+    if launcher == "k0s":  # Its --config is not kubelet's, but it always passes --root-dir.
+        has_arguments = is_enabled or "kubelet-extra-args" in flags
     is_self_configured = launcher in SELF_CONFIGURED
     if not (is_enabled or has_arguments or is_self_configured):
         return ()

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from memqos._util import parse_int
@@ -131,7 +132,8 @@ def parse_unit(text: str, environment: Iterable[str] | None = None) -> Unit | No
     variables = {}
     for assignments in settings["Environment"]:
         quote = "" if environment is None else _open_quote(re.sub(_ESCAPE, "", assignments))
-        entries = list(_split_escaped(assignments + quote, keeps_unknown=False))
+        closed = assignments.rstrip("\\") + quote if quote else assignments
+        entries = list(_split_escaped(closed, keeps_unknown=False))
         for assignment in entries[:-1] if quote else entries:
             name, _, value = assignment.partition("=")
             variables[name] = value
@@ -169,13 +171,16 @@ def parse_unit(text: str, environment: Iterable[str] | None = None) -> Unit | No
 
 def parse_node_unit(text: str, environment: Sequence[str]) -> Unit | None:
     """Like `parse_unit`, but also find a `Unit.broken_line_end`."""
-    unit, line_end = parse_unit(text, environment), re.search(_BROKEN_LINE_END, text)
-    if unit is None or line_end is None or unit.words[-1:] != ("\\",):
-        return unit
-    if unit.program_name in ("k3s", "rke2", "k0s"):  # They do not pass the backslash on.
-        return unit
-    corrected = parse_unit(re.sub(_BROKEN_LINE_END, r"\\", text), environment)
-    return corrected and corrected._replace(broken_line_end=line_end[0])
+    line_end = re.search(_BROKEN_LINE_END, text)
+    corrected = line_end and parse_unit(re.sub(_BROKEN_LINE_END, r"\\", text), environment)
+    # k3s, RKE2 and k0s do not pass the backslash on.
+    if not line_end or not corrected or corrected.program_name in ("k3s", "rke2", "k0s"):
+        return parse_unit(text, environment)
+    with suppress(InputError):  # The line can end inside quotation marks.
+        unit = parse_unit(text, environment)
+        if unit is None or unit.words[-1:] != ("\\",):
+            return unit
+    return corrected._replace(broken_line_end=line_end[0])
 
 
 def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:

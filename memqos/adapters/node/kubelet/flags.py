@@ -171,8 +171,10 @@ def _rank(host: Host, launcher: str, service: Service) -> tuple[bool, ...]:
     flags: Flags = {}
     with suppress(MemqosError):  # A mistake counts only in the unit that wins.
         flags = _read_start_flags(host, launcher, service)
+    if launcher == "kubelet" and service.unit and host.has_file(KUBEADM_CONFIG[1:]):
+        flags = flags or {"config": [KUBEADM_CONFIG]}  # A script can pass it.
     file = flags.get("config", [""])[-1].lstrip("/") if launcher == "kubelet" else ""
-    lacks_config = bool(file) and not host.exists(file) and not _may_be_hidden(file)
+    lacks_config = bool(file) and not host.has_file(file) and not _may_be_hidden(file)
     return rank(launcher, flags, is_enabled=service.is_enabled, lacks_config=lacks_config)
 
 
@@ -274,7 +276,7 @@ def _list_drop_ins(host: Host, units: Iterable[str]) -> list[str]:
 
 def _may_be_hidden(file: str) -> bool:
     """Return whether a path is a pattern, or is one that the shipped units cannot see."""
-    return not set(file).isdisjoint("*?[%") or file.startswith(("home/", "root/"))
+    return not set(file).isdisjoint("*?[%") or file.startswith(("home/", "root/", "var/home/"))
 
 
 def _is_missing(host: Host, file: str, *, is_running: bool, is_required: bool = False) -> bool:
