@@ -215,8 +215,10 @@ class CurrentNode:
         if kill.manifest and not kill.manifest.active:  # Its replacement can be on another node.
             yield remedies.declared_limit(kill, container) or MAX
         workload = workload_name(kill.pod_name or kill.pod or "")
+        # kubelet restarts no container in a pod that is being deleted.
+        deleted = kill.manifest.uid if kill.manifest and kill.manifest.is_being_deleted else None
         for uid, in_pod in self._pods.items():
-            if workload_name(kill.node.pod_names.get(uid, uid)) == workload:
+            if uid != deleted and workload_name(kill.node.pod_names.get(uid, uid)) == workload:
                 cgroups = self._container_cgroups(
                     in_pod, container, kill.replacement or kill.manifest
                 )

@@ -84,6 +84,17 @@ def test_pod_is_contained_only_if_each_replica_has_a_lower_limit(
     assert changes(analyze(log_text(node_report(7000))), limits_mib) == [change]
 
 
+@pytest.mark.parametrize(("limits_mib", "change"), [({NEW: 512}, LIMITED), ({}, None)])
+def test_terminating_runaway_does_not_hide_the_limit_of_its_replacement(
+    limits_mib: dict[str, int], change: str | None
+) -> None:
+    pod = replica("web-x2x7k", None)
+    pod["metadata"] |= {"namespace": "a", "uid": UID, "deletionTimestamp": "2026-01-01T00:00:00Z"}
+    analysis = analyze(log_text(node_report(7000)), [pod])
+
+    assert changes(analysis, {POD: 0, **limits_mib}) == [change]
+
+
 def test_snapshot_shows_no_cure_for_a_later_kill() -> None:
     assert changes(analyze(log_text(node_report(7000))), {NEW: 512}, now=100) == [None]
 
