@@ -76,11 +76,13 @@ _UNNAMED_VALUE = (
 # The subjects that memqos checks. No single word counts, because it could name a host or a file.
 _CHECKED_SETTING = (
     rf'(?i)^{_UNNAMED_VALUE}|(?<![^ "(])--(?:{"|".join((*FLAGS, *CONFIG_ONLY_FIELDS))})'
-    r'|(?:unknown flag: |for ")--[\w-]{0,40}(?:reserv|evict|memory|manager|enforce|swap|gate)'
+    r'|(?:unknown flag: |flag syntax: |for "--|unknown command \W?)[\w.:-]{0,40}'
+    r"(?:reserv|evict|memory|cpu|hugepages|ephemeral|pid[=.]|fs\.|manager|enforce|swap|feature)"
     rf"|unknown flag: --(?!network|cni|container-runtime)(?:{'|'.join(REMOVED_FLAGS)})$"
-    r"|unknown command \W?(?:memory|cpu|\w+fs\.)"
     r"|eviction (?:signal|threshold|percentage|grace|minimum)|reserved (?:memory|cpu|cgroup)"
-    r"|(?:^|: )reserved-cpus: \d|node allocatable|(?:cpu|topology) manager|\[cpumanager\]"
+    r'|(?:cannot reserve|quantity for) "|" resource: |numa topology|topologymanager option'
+    r"|(?:^|: |parse )reserved-cpus(?:: \d| list)|node allocatable"
+    r"|(?:cpu|topology) manager|\[cpumanager\]"
     r"|unknown (?:policy|scope):|policy (?:error:|option)|value for option"
     r"|feature gate|with swap on|(?:using|on) cgroup v1|merge kubelet configs"
 )

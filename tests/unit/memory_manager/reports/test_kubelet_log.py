@@ -297,6 +297,7 @@ def test_log_without_a_specific_error_raises() -> None:
             '"Failed to run kubelet" err="lookup reserved-pool: no such host"',
             "no such host",
         ),
+        ("kubelet exited: unknown flag: --default-gateway", "gateway"),
         ('level=fatal msg="kubelet exited: no swap"', "no swap"),
         ("failed to run Kubelet: no certificate for eviction-hard", "eviction-hard"),
         ('kubelet exited: invalid argument "kube-reserved" for "--node-ip" flag', "flag"),
@@ -376,6 +377,20 @@ def test_rejected_setting_is_quoted_without_credentials_until_a_later_start(late
     assert explain_log(log).decision.detail == "--kube-reserved value: https://***@example.com"
     with pytest.raises(InputError):
         explain_log(f"{log}{HEAD}{later}\n")
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        "unknown command ephemeral-storage=1Gi",
+        "unknown command 1:memory=1Gi",
+        "bad flag syntax: ---kube-reserved=cpu=1",
+        'cannot reserve "gpu" resource',
+        "unable to parse reserved-cpus list: invalid syntax",
+    ],
+)
+def test_fatal_error_about_a_reservation_is_quoted(error: str) -> None:
+    assert explain_log(f'{HEAD}"command failed" err="{error}"').decision.detail == error
 
 
 def test_missing_configuration_file_points_to_kubeadm() -> None:
