@@ -68,9 +68,17 @@ def intended_name(word: str, names: Iterable[str]) -> str | None:
     if match is None or "," in word:
         return None
     parts = zip(word.split("."), match.split(".")) if "." in word else [(word, match)]
-    # Another first letter usually makes another word, as in gpu and cpu.
-    is_typo = all(nearest(old, [new], 0.6 if old[:1] == new[:1] else 0.8) for old, new in parts)
-    return known[match] if is_typo else None
+    is_ending = [name for name in known if name.endswith(word)] == [match]
+    return known[match] if is_ending or all(_is_typo(*pair) for pair in parts) else None
+
+
+def _is_typo(word: str, name: str) -> bool:
+    """Return whether a word is a name that is cut short or has a slip of the keyboard."""
+    if word[:1] != name[:1] or (word, name) == ("node", "none"):  # These are different words.
+        return False
+    return (
+        name.startswith(word) or sorted(word) == sorted(name) or bool(nearest(word, [name], 0.75))
+    )
 
 
 def did_you_mean(word: str, words: Iterable[str]) -> str:

@@ -9,11 +9,7 @@ from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import RESERVABLE, KubeletConfig, with_source
 from memqos.kubelet.validation.choices import CPU_POLICIES
-from memqos.kubelet.validation.rejections import (
-    RESERVED_CPU,
-    reject,
-    reject_choice,
-)
+from memqos.kubelet.validation.rejections import RESERVED_CPU, reject, reject_choice
 from memqos.quantity import Quantity, parse_quantity
 from memqos.rules import kubelet as rules
 from memqos.versions import NEWEST_KUBELET

@@ -20,7 +20,7 @@ from memqos.kubelet.validation.rejections import REPORTS, decide, reject
 from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
 from memqos.rules import kubelet as rules
 from memqos.versions import Feature, first_kubelet, kubelet_has
-from memqos.wording import nearest
+from memqos.wording import intended_name, nearest
 
 
 POLICY_GATE = "NodeMemoryReservationPolicy"
@@ -193,12 +193,12 @@ def swap_errors(
             unless=(f"featureGates.{WORKLOAD_SWAP}",),
         )
         return
-    names = {name.lower(): name for name in usable}
-    similar = nearest(behavior.lower(), names, 0.5)
+    names = {name.lower(): name for name in usable} | {"none": "NoSwap"}
+    similar = intended_name(behavior.lower().replace("unlimited", "limited"), names)
     yield reject(
         rules.SWAP_BEHAVIOR_UNKNOWN,
         f"{subject} must be one of: {_alternatives(valid)}",
-        {"memorySwap": {"swapBehavior": names[similar] if similar else "NoSwap"}},
+        {"memorySwap": {"swapBehavior": names[similar or "none"]}},
         instruction=None if similar else f"Set {_SWAP_BEHAVIOR} to {_alternatives(usable[1:])}.",
         setting=_SWAP_BEHAVIOR,
     )
