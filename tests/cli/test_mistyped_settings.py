@@ -11,9 +11,9 @@ import yaml
 
 from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.reports.validation import validate_checkpoint
-from tests.support.nodes import write_files
+from tests.support.nodes import copy_node, write_files
 from tests.support.program import memqos
-from tests.support.static_node import machine, static_node
+from tests.support.static_node import machine, reserved_memory, static_node
 from tests.support.vectors import VECTORS_DIR
 
 
@@ -22,6 +22,8 @@ HEADER = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfigu
 KUBEADM = {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "InitConfiguration"}
 UNITS = {"": 1, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30}
 STATIC_CPU = {"cpuManagerPolicy": "static"}
+UNCLEAR = {"qosReserved": {"memory": "50"}}
+CPU_STATE = b'{"policyName":"none","defaultCpuSet":"","checksum":1353318690}'
 #: The rows whose meaning is evident, so that their fields must get an edit.
 EVIDENT = (
     "reserved-(gb|mb|gib|lower-gi?|mem|capital|upper-cpu|hugepages|negative|empty-amount|space)"
@@ -152,6 +154,7 @@ def test_edit_corrects_every_mistake_in_its_setting_or_is_not_given(
         ({"kubeReserved": {"cpu": "500"}}, False),
         ({"cpuManagerPolicy": "dynamic"}, False),
         (STATIC_CPU | {"reservedSystemCPUs": "0..1"}, False),
+        (STATIC_CPU | {"reservedSystemCPUs": "8, 9"}, False),
     ],
 )
 def test_setting_without_an_edit_resets_nothing_and_hides_no_unrelated_drift(
@@ -161,7 +164,7 @@ def test_setting_without_an_edit_resets_nothing_and_hides_no_unrelated_drift(
         fields,
         machine=machine((-drift, drift)),
         online_cpus=frozenset(range(4)),
-        cpu_checkpoint=b'{"policyName":"none","defaultCpuSet":"","checksum":1353318690}',
+        cpu_checkpoint=CPU_STATE,
     )
     is_repaired = bool(drift) and not affects_checkpoint
 
@@ -175,6 +178,72 @@ def test_setting_without_an_edit_resets_nothing_and_hides_no_unrelated_drift(
         assert not re.search(r"\b(drain|mv|rm)\b", commands)
         assert ("rebaseline-checkpoint" in commands) is is_repaired
         assert is_repaired or "Run memqos again" in finding.advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("fields", "corrected"),
+    [
+        ({"evictionHard": {"nodefs.inodesUsed": "95%"}}, None),
+        ({"evictionHard": {"available": "1Gi"}}, None),
+        ({"enforceNodeAllocatable": ["node"]}, None),
+        ({"memorySwap": {"swapBehavior": "AllowSwap"}}, None),
+        ({"memorySwap": {"swapBehavior": "None"}}, {"swapBehavior": "NoSwap"}),
+        ({"topologyManagerPolicy": "unrestricted"}, None),
+        ({"topologyManagerPolicy": "numa-node"}, "single-numa-node"),
+        ({"kubeReserved": {"cup": "1"}}, {"cpu": "1"}),
+    ],
+)
+def test_similar_name_with_another_meaning_is_not_advised(fields: Any, corrected: Any) -> None:
+    validation = validate_checkpoint(static_node(fields))
+
+    assert not validation.result.starts
+    assert validation.remedy.fields == (dict.fromkeys(fields, corrected) if corrected else {})
+
+
+@pytest.mark.parametrize("unclear", [UNCLEAR, {"cpuManagerPolicy": "dynamic"}])
+def test_setting_without_an_edit_leaves_the_other_edits_complete(unclear: Any) -> None:
+    mistakes = {
+        "kubeReserved": {"memory": "1Gi"},
+        "evictionSoft": {"memory.available": "1Gi", "pid.available": "5%"},
+        "evictionSoftGracePeriod": {"memory.avaliable": "5m"},
+    }
+
+    validation = validate_checkpoint(static_node(unclear | mistakes))
+
+    assert "reserved-memory-invalid" in {item.code for item in validation.report.findings}
+    assert validation.remedy.fields == {
+        "reservedMemory": reserved_memory("2Gi"),
+        "evictionSoftGracePeriod": {"memory.available": "5m", "pid.available": "1m30s"},
+    }
+    assert not validation.remedy.state_files
+
+
+def test_repair_of_a_drift_is_not_advised_for_a_stale_cpu_checkpoint() -> None:
+    node = static_node(
+        UNCLEAR | STATIC_CPU | {"reservedSystemCPUs": "0"},
+        machine=machine((-4096, 4096)),
+        cpu_checkpoint=CPU_STATE,
+    )
+
+    advice = {item.code: item.advice for item in validate_checkpoint(node).report.findings}
+
+    assert advice["total-differs"].steps
+    assert not advice["cpu-manager-state"].steps
+
+
+def test_reserve_memory_promises_no_reset_behind_a_setting_without_an_edit(tmp_path: Path) -> None:
+    root = copy_node(
+        "admission",
+        tmp_path,
+        qosReserved={"memory": "50"},
+        kubeReserved={"memory": "1Gi"},
+        evictionMinimumReclaim={"memory.available": "1GB"},
+    )
+
+    screen = " ".join(memqos("reserve-memory", "--root", root).out.split())
+
+    assert "Run memqos again" in screen
+    assert "drain" not in screen
 
 
 def test_field_that_two_talos_patches_set_is_removed_from_both() -> None:

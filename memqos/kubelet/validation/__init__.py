@@ -152,7 +152,7 @@ def manager_errors(
     continues after an error, and checks the policy ``static`` as if it were ``Static``.
 
     Args:
-        config: A configuration that `validate_config` accepts.
+        config: A configuration whose `MEMORY_FIELDS` pass `validate_config`.
         minor_version: The kubelet version, such as 37 for 1.37.
         capacity_bytes: The node's memory, or None if it is unknown.
         hugepages: The node's hugepage capacity in bytes, keyed by resource name; None if unknown.

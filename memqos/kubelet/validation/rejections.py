@@ -35,6 +35,17 @@ POOL_ASSUMPTION = "this assumes that no other file configures kubelet"
 RESERVED_CPU = ("reservedSystemCPUs", "systemReserved.cpu", "kubeReserved.cpu")
 #: How often to validate a configuration again, because correcting one error can reveal another.
 VALIDATION_STAGES = 3
+#: The fields that the Memory Manager's checks read, and that their edits change.
+MEMORY_FIELDS = frozenset(
+    (
+        "memoryManagerPolicy",
+        "memoryManagerPolicyOptions",
+        "reservedMemory",
+        "systemReserved",
+        "kubeReserved",
+        "evictionHard",
+    )
+)
 UNPINNED = "The memory of Guaranteed pods will no longer be pinned to NUMA nodes."
 
 _ALLOCATABLE_CHANGES = "This will change the node's allocatable resources."
@@ -135,6 +146,11 @@ def describe_entries(setting: str, names: Iterable[str], form: str) -> str | Non
 def stand_ins(error: Finding) -> Mapping[str, object]:
     """Return fields that end a rejection without an edit. Never advise these guesses."""
     return error.fields if isinstance(error, _Rejection) and not error.advice.edits else {}
+
+
+def has_unclear_memory(errors: Iterable[Finding]) -> bool:
+    """Return whether one of the `MEMORY_FIELDS` has a mistake without an edit."""
+    return any(name in MEMORY_FIELDS for error in errors for name in stand_ins(error))
 
 
 def combine_edits(errors: Sequence[Finding]) -> dict[str, object]:

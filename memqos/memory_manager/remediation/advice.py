@@ -18,9 +18,11 @@ from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
     MEMORY_CHECKPOINT,
+    MEMORY_FIELDS,
     UNPINNED,
     combine_edits,
     describe_changes,
+    has_unclear_memory,
     stand_ins,
 )
 from memqos.memory_manager.checkpoint.loader import LoadFailure
@@ -292,16 +294,23 @@ def _ask_operator(inputs: ValidationInput, errors: Sequence[Finding], explanatio
 
     It repairs a drift if they cannot affect the checkpoint. Any reset waits for the real values.
     """
+
+    def next_remedy(fields: Mapping[str, object]) -> Remedy:
+        corrected = for_repair(_with_fields(inputs, fields))
+        return _choose_remedy(corrected, evaluate(corrected))
+
     fields = combine_edits(errors)
-    corrected = for_repair(_with_fields(inputs, fields))
-    repair = _choose_remedy(corrected, evaluate(corrected))
+    calculated = next_remedy(fields).fields
+    fields |= {name: value for name, value in calculated.items() if name in MEMORY_FIELDS}
+    repair = next_remedy(fields)
+    instructions = (error.advice.explanation for error in errors if stand_ins(error))
     return Remedy(
         action=repair.action if repair.action is Action.REBASELINE else Action.CONFIGURE,
         explanation=explanation,
         fields=fields,
         side_effects=describe_changes(fields),
         tolerance=repair.tolerance,
-        instructions=tuple(error.advice.explanation for error in errors if stand_ins(error)),
+        instructions=tuple(dict.fromkeys(instructions)),
     )
 
 
@@ -317,12 +326,18 @@ def later_failures(
         Each failed result, and a copy of `remedy` that explains the cause of that failure.
     """
     if remedy.instructions and result.reason in _CONFIG_ERRORS:
-        inputs = for_repair(_with_fields(inputs, remedy.fields))
-        result = evaluate(inputs)
-        # Another rejected setting could come from the stand-ins.
-        if not (result.memory_checks_pass or result.reason in _CONFIG_ERRORS or result.excess):
-            yield result, evolve(remedy, explanation=_choose_remedy(inputs, result).explanation)
-        return
+        errors = setting_errors(inputs)
+        inputs = for_repair(_with_fields(inputs, combine_edits(errors)))
+        try:
+            result = predict_startup(inputs)
+        except MissingInputError:
+            return
+        is_guess = has_unclear_memory(errors) and (
+            result.reason in _CONFIG_ERRORS or result.excess
+        )
+        if result.memory_checks_pass or is_guess:
+            return
+        yield result, evolve(remedy, explanation=_choose_remedy(inputs, result).explanation)
     applied: dict[str, object] = {}
     for _ in range(_MAX_CORRECTIONS):
         if inputs.config is None or result.reason not in _CONFIG_ERRORS:
@@ -398,7 +413,10 @@ def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
         ``cpu_manager_state``, extended by `complete_remedy`. A reset is never advised if inputs
         are missing.
     """
-    return complete_remedy(inputs, _resolve_failure(inputs, failure))
+    remedy = complete_remedy(inputs, _resolve_failure(inputs, failure))
+    if remedy.instructions and failure.rule is CPU_MANAGER_STATE:  # No step corrects it yet.
+        return evolve(remedy, action=Action.CONFIGURE, fields={}, side_effects=())
+    return remedy
 
 
 def _resolve_failure(inputs: ValidationInput, failure: Finding) -> Remedy:

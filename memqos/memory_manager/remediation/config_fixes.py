@@ -33,7 +33,11 @@ from memqos.kubelet.validation.policy_options import (
     policy_option_errors,
     repair_options,
 )
-from memqos.kubelet.validation.rejections import VALIDATION_STAGES, stand_ins, with_corrections
+from memqos.kubelet.validation.rejections import (
+    VALIDATION_STAGES,
+    has_unclear_memory,
+    with_corrections,
+)
 from memqos.memory_manager.policy.config import (
     excess_reservation,
     node_reservation,
@@ -62,22 +66,31 @@ def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
 
 
 def setting_errors(inputs: ValidationInput) -> list[Finding]:
-    """Return the errors of each check that can reject a setting without an edit."""
-    config, version = inputs.resolved.config, inputs.minor_version
-    errors = list(validate_config(config, version, kep_6232=uses_kep_6232(inputs)).findings)
-    errors += unknown_policy_errors(config.memory_manager_policy)
-    config = with_corrections(config, errors)
-    if uses_kep_6232(inputs) and config.memory_manager_policy == "Static":
-        errors += policy_option_errors(config, version, gate=True)
-    errors += check_numa_limit(config, len(inputs.machine.nodes), version).findings
-    errors += check_cpu_settings(config, inputs.online_cpus, version).findings
+    """Return the errors of each check that can reject a setting without an edit.
+
+    They include the errors that the edits of earlier ones reveal.
+    """
+    config, version, has_kep = inputs.resolved.config, inputs.minor_version, uses_kep_6232(inputs)
+    errors: list[Finding] = []
+    for _ in range(VALIDATION_STAGES):
+        before = config
+        errors += validate_config(config, version, kep_6232=has_kep).findings
+        errors += unknown_policy_errors(config.memory_manager_policy)
+        config = with_corrections(config, errors)
+        if has_kep and config.memory_manager_policy == "Static":
+            errors += policy_option_errors(config, version, gate=True)
+        errors += check_numa_limit(config, len(inputs.machine.nodes), version).findings
+        errors += check_cpu_settings(config, inputs.online_cpus, version).findings
+        config = with_corrections(config, errors)
+        if config == before:
+            break
     return errors
 
 
 def repair_config(inputs: ValidationInput) -> dict[str, object]:
     """Return the corrected fields by name, or an empty dict if no valid correction is found."""
     config = inputs.config
-    if config is None or any(map(stand_ins, setting_errors(inputs))):
+    if config is None or has_unclear_memory(setting_errors(inputs)):
         return {}
     recorded = recorded_reservations(inputs.resolved.loaded).values()
     has_hugepages = any(size for node in recorded for name, size in node.items() if name != MEMORY)

@@ -117,7 +117,9 @@ class Reservation:
         change = Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
         # The steps stop kubelet, so they must also fix whatever else keeps it from starting.
         remedy = complete_remedy(evolve(inputs, checkpoint=None), change)
-        if remedy.action is Action.INVESTIGATE or remedy.instructions:
+        if remedy.instructions:  # Without the reset, the edit would keep kubelet from starting.
+            return evolve(remedy, fields={}, side_effects=())
+        if remedy.action is Action.INVESTIGATE:
             return remedy
         reset = evolve(
             remedy,

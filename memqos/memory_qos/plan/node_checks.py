@@ -25,6 +25,7 @@ from memqos.kubelet.validation.rejections import (
     VALIDATION_STAGES,
     combine_stages,
     decide,
+    has_unclear_memory,
     with_corrections,
 )
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
@@ -87,7 +88,9 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Report:
             corrected, config.minor_version, kep_6232=config.version_assumed
         ).findings
         stages.append(Report(findings=errors))
-    if errors:
+    if has_unclear_memory(errors) or any(
+        error.rule is kubelet_rules.FLAG_INVALID for error in errors
+    ):
         managers = cpu_and_topology_errors(corrected, config.minor_version)
     else:
         managers = manager_errors(

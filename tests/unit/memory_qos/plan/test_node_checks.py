@@ -71,8 +71,9 @@ def test_reservations_are_checked_against_the_hugepages_of_the_node(
     assert list(findings(settings, minor_version=38, hugepages_by_size=hugepages)) == codes
 
 
-def test_error_behind_an_invalid_setting_is_reported_too() -> None:
-    settings = STATIC | {"memoryThrottlingFactor": 90}
+@pytest.mark.parametrize("factor", [2, 90])
+def test_error_behind_an_invalid_setting_is_reported_too(factor: int) -> None:
+    settings = STATIC | {"memoryThrottlingFactor": factor}
 
     assert list(findings(settings)) == ["factor-range", "reserved-memory-invalid"]
 
