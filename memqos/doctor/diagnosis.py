@@ -112,6 +112,6 @@ def _deleted_pods(findings: Sequence[Finding]) -> Finding:
         severity=Severity.WARNING,
         summary=f"pods that are no longer on this node had {kills}",
         message=f"Pods that are no longer on this node had {kills}. The kernel killed "
-        f"{format_names(victims)}.",
+        f"{format_names(set(victims))}.",
         advice=fix("If you have not fixed these workloads, pass -v to see the advice for each."),
     )

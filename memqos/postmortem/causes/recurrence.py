@@ -153,7 +153,9 @@ def _histories(
         for history in reversed(histories[-_MAX_COMPARED_LIMITS:]):
             last = history[-1]
             is_later = max(times[index] for index in last.kills) < start(stage)
-            if not (is_later and _is_one_workload(last, stage, spans)):
+            if not (
+                (is_later or _is_rollout(last, stage)) and _is_one_workload(last, stage, spans)
+            ):
                 continue
             if last.limit_bytes < stage.limit_bytes:
                 history.append(stage)
@@ -187,16 +189,27 @@ def _is_one_workload(
     if {kill.pod for kill in before} & {kill.pod for kill in after}:
         # The pod was either resized, or has several containers that run the same program.
         return not _limited(before).isdisjoint(_limited(after))
+    if _is_rollout(earlier, later):
+        return True
     ends = [spans[kill.pod].last for kill in before if kill.pod in spans]
     starts = [spans[kill.pod].first for kill in after if kill.pod in spans]
-    if any(map(_still_runs, before)) or (ends and starts and max(ends) > min(starts)):
+    if ends and starts and max(ends) > min(starts):
         return False  # The pods ran at the same time.
-    old, new = next(iter(before)), next(iter(after))
+    return all(kill.pod_name is None and not kill.pod_exists for kill in before)
+
+
+def _is_rollout(earlier: KillsAtLimit, later: KillsAtLimit) -> bool:
+    """Return whether later pods of a named workload replaced the earlier ones.
+
+    An old pod can be killed again while it terminates, so their kills can overlap.
+    """
+    before = earlier.kills.values()
+    old, new = next(iter(before)), next(iter(later.kills.values()))
     if old.owner and new.owner:
-        return old.owner == new.owner
-    if any(kill.pod_exists for kill in before):
+        return old.owner == new.owner and not any(map(_still_runs, before))
+    if old.pod_name is None or any(kill.pod_exists for kill in before):
         return False
-    return old.pod_name is None or workload_name(old.pod_name) == workload_name(new.pod_name or "")
+    return workload_name(old.pod_name) == workload_name(new.pod_name or "")
 
 
 def _still_runs(kill: Incident) -> bool:

@@ -50,6 +50,7 @@ def analyze(
         (DOUBLED, KnownNode(pod_names={A: "a/web", B: "a/db"}), [0, 0]),
         (DOUBLED, KnownNode(running_pods={A, B}), [0, 0]),
         ([*DOUBLED, (30, A, 64)], UNKNOWN_NODE, [0, 0]),
+        ([*DOUBLED, (30, A, 64)], KnownNode(pod_names={A: "a/web-x2x7k", B: "a/web-b4b9z"}), [64]),
         ([(10, A, 128), (20, B, 64)], UNKNOWN_NODE, [0, 0]),
     ],
 )
@@ -98,10 +99,11 @@ def test_series_needs_three_successive_pods_and_ends_after_three_gaps(
         (DOUBLED, {}, [64, 128]),
         (DOUBLED, {"active": False}, [128]),
         (DOUBLED, {"is_being_deleted": True}, [128]),
-        ([*DOUBLED, (30, A, 64)], {"active": False}, [64, 128]),
+        ([*DOUBLED, (30, A, 64)], {}, [64, 128]),
+        ([*DOUBLED, (30, A, 64)], {"is_being_deleted": True}, [128]),
     ],
 )
-def test_listed_replicas_that_ran_at_the_same_time_are_separate_problems(
+def test_listed_replicas_are_separate_problems_while_both_run(
     kills: Kills, state: dict[str, Any], limits_mib: list[int]
 ) -> None:
     findings = analyze(kills, pods=[replica(A, **state), replica(B)]).report.findings
