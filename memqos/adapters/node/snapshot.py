@@ -321,6 +321,12 @@ def _add_next_start(host: Host, snapshot: Snapshot) -> None:
                 "replacingFile": _node_path(host, start.replacing_file),
             }
             snapshot.files[NEXT_START_RECORD] = json.dumps(record, indent=2).encode() + b"\n"
+            # The record names a malformed file, so that file does not stop the snapshot.
+            known = {
+                text for text in snapshot.needed if text.startswith(f"{start.malformed_file}:")
+            }
+            snapshot.needed = [text for text in snapshot.needed if text not in known]
+            snapshot.missing += sorted(known)
 
 
 def _add_config(

@@ -29,6 +29,7 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.flags import find_root_dir, read_recorded_root_dir
 from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.node.kubelet.processes import find_kubelet
+from memqos.adapters.node.kubelet.sources import require_saved_flags
 from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
 from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.adapters.node.memory import (
@@ -272,6 +273,8 @@ def read_node_inputs(
 def _read_source(host: Host, kubelet: KubeletReader, options: ReadOptions) -> _Source:
     """Read the checkpoint or log that `options` names, or else the node's own checkpoint."""
     name, configured_dir = options.checkpoint, kubelet.given_root_dir
+    if name is None:
+        require_saved_flags(host)  # They say where the checkpoint is.
     root_dir = find_root_dir(host, configured_dir) if name is None else DEFAULT_ROOT_DIR
     if (
         name is None

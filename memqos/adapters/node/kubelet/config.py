@@ -17,6 +17,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet.sources import (
     SourceFinder,
+    find_malformed_file,
     find_node_config,
     find_overrides,
     may_hide_config_dir,
@@ -29,7 +30,7 @@ from memqos.adapters.node.kubelet.sources import (
 from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.adapters.node.memory import read_capacity
 from memqos.advice import MissingInput, MissingInputError
-from memqos.errors import HostIOError, MemqosError, UnreadSettingError
+from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
 from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
@@ -171,6 +172,12 @@ class KubeletReader:
             if self.files or error.needs is not MissingInput.DROP_INS:
                 raise
             return self.given_config, Note.from_error(error)
+        except InputError as error:
+            # k3s still runs with the flags that the file had, and does not show them.
+            host = self.host if self.is_audit and not self.files else None
+            if host is None or error.source != find_malformed_file(host):
+                raise
+            return None, Note.from_error(error)
 
     def skip_unsupported(
         self, config: KubeletConfig | None

@@ -147,6 +147,7 @@ def next_sources(host: Host) -> _Sources | None:
         # A snapshot of 0.7.0 has the running flags, and a record only if they were edited.
         default = None if saved.overrides.command.running_gates is None else NextStart()
         return saved.with_command(next_start=read_next_start(host) or default)
+    require_saved_flags(host)
     process, flags = read_process(host)
     installation, start = _compare_process(host, process, flags)
     if installation is None:
@@ -192,6 +193,20 @@ def read_next_start(host: Host) -> NextStart | None:
         return decode_next_start(documents[0].data if documents else None)
     except InputError as error:
         raise error.locate(source=source) from None
+
+
+def find_malformed_file(host: Host) -> str:
+    """Return a running kubelet's `NextStart.malformed_file`, or an empty string."""
+    start = read_next_start(host)
+    return start.malformed_file if start else ""
+
+
+def require_saved_flags(host: Host) -> None:
+    """Raise InputError if a syntax error kept kubelet's flags out of a snapshot."""
+    lacks_flags = host.exists(NEXT_START_RECORD) and not host.exists(OVERRIDES_RECORD)
+    if lacks_flags and (file := find_malformed_file(host)):
+        message = "this file has a syntax error. Correct it on the node, and take a new snapshot"
+        raise InputError(message, source=file)
 
 
 def _compare_process(
