@@ -174,3 +174,29 @@ def test_unit_without_config_says_that_the_default_file_is_unused(tmp_path: Path
 
     assert result.code == 1
     assert "restore the flag" in result.err
+
+
+@pytest.mark.parametrize("is_enabled", [False, True])
+def test_checkpoint_breaks_a_tie_with_microk8s(tmp_path: Path, is_enabled: bool) -> None:
+    unit, directory = "snap.microk8s.daemon-kubelite.service", "var/snap/microk8s/common/kubelet"
+    files = dict.fromkeys(MICROK8S, "--root-dir=${SNAP_COMMON}/kubelet\n--fail-swap-on=false")
+    files[f"etc/systemd/system/{unit}"] = service("ExecStart=/usr/bin/snap run microk8s")
+    root = stopped_node(tmp_path, KUBEADM | files, "kubelet" if is_enabled else "none")
+    if is_enabled:
+        nodes.enable(root, unit)
+
+    assert verdict(root) == ("OK", [])
+    assert is_repaired(root)
+
+    (root / directory).mkdir(parents=True)
+    (root / directory / "memory_manager_state").touch()
+    assert find_root_dir(Host(str(root))) == f"/{directory}"
+
+
+def test_enabled_k0s_does_not_displace_a_renamed_k3s(tmp_path: Path) -> None:
+    unit = {"etc/systemd/system/k3s-edge.service": service("ExecStart=/bin/k3s server")}
+    root = stopped_node(tmp_path, HEALTHY["renamed k3s and k0s"][0] | unit, "k3s-edge")
+    nodes.enable(root, "k0sworker.service")
+
+    assert verdict(root) == ("OK", [])
+    assert is_repaired(root)

@@ -115,12 +115,17 @@ def find_launcher(program: str, running: Flags, unit: Unit | None = None) -> str
     return "k0s" if has_k0s_path or (unit and unit.program_name == "k0s") else "kubelet"
 
 
-def rank(launcher: str, flags: Flags, *, is_enabled: bool, lacks_config: bool) -> tuple[bool, ...]:
-    """Return a key that is highest for the unit that most probably starts a stopped kubelet."""
+def rank(
+    launcher: str, flags: Flags, *, is_enabled: bool, lacks_config: bool, is_unused: bool = False
+) -> tuple[bool, ...]:
+    """Return a key that is highest for the unit that most probably starts a stopped kubelet.
+
+    `is_unused` says that the checkpoint is in the default directory instead of the launcher's.
+    """
     has_arguments = has_flag(flags)
     if launcher == "k0s":  # Its --config is not kubelet's, but it always passes --root-dir.
         has_arguments = is_enabled or "kubelet-extra-args" in flags
-    is_self_configured = launcher in SELF_CONFIGURED
+    is_self_configured = launcher in SELF_CONFIGURED and not is_unused
     if not (is_enabled or has_arguments or is_self_configured):
         return ()
     return not lacks_config, is_enabled, is_self_configured, "kubelet-arg" in flags, has_arguments

@@ -9,6 +9,7 @@ from contextlib import suppress
 
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.kubelet.processes import find_kubelet
+from memqos.adapters.node.memory import CHECKPOINT, locate_checkpoint
 from memqos.adapters.node.records import ROOT_DIR_RECORD
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, InputError, MemqosError
@@ -153,10 +154,11 @@ def find_process_service(host: Host, process: Process) -> tuple[str, Service]:
 
 def find_service(host: Host, only: str = "", *, is_running: bool = False) -> tuple[str, Service]:
     """Return the launcher and the service that `rank` prefers, among all or `only` one's units."""
+    names = dict.fromkeys(["kubelet", *DISTRIBUTION_UNITS, *_find_renamed_k3s(host)])
     candidates = [
         (launcher, read_service(host, name, is_running=is_running))
         for launcher in ([only] if only else _LAUNCHERS)
-        for name in ("kubelet", *DISTRIBUTION_UNITS)
+        for name in names
         if launcher in name
     ]
     installed = [item for item in candidates if item[1].unit or item[1].error]
@@ -167,15 +169,33 @@ def find_service(host: Host, only: str = "", *, is_running: bool = False) -> tup
     return max(installed, key=lambda item: _rank(host, *item), default=candidates[0])
 
 
+def _find_renamed_k3s(host: Host) -> Iterator[str]:
+    """Yield the enabled units of k3s that have a suffix, as from ``INSTALL_K3S_NAME``."""
+    for link in list_or_empty(host, f"{UNIT_DIRECTORIES[-1]}/multi-user.target.wants"):
+        name = link.removesuffix(".service")
+        unit = read_service(host, name).unit if name.startswith("k3s-") else None
+        if unit and unit.program_name == "k3s" and {"server", "agent"} & set(unit.arguments):
+            yield name
+
+
 def _rank(host: Host, launcher: str, service: Service) -> tuple[bool, ...]:
     flags: Flags = {}
+    is_unused = False
     with suppress(MemqosError):  # A mistake counts only in the unit that wins.
         flags = _read_start_flags(host, launcher, service)
+        own_checkpoint = locate_checkpoint(_resolve_root_dir(flags))
+        is_unused = host.exists(CHECKPOINT) and not host.has_file(own_checkpoint)
     if launcher == "kubelet" and service.unit and host.has_file(KUBEADM_CONFIG[1:]):
         flags = flags or {"config": [KUBEADM_CONFIG]}  # A script can pass it.
     file = flags.get("config", [""])[-1].lstrip("/") if launcher == "kubelet" else ""
     lacks_config = bool(file) and not host.has_file(file) and not _may_be_hidden(file)
-    return rank(launcher, flags, is_enabled=service.is_enabled, lacks_config=lacks_config)
+    return rank(
+        launcher,
+        flags,
+        is_enabled=service.is_enabled,
+        lacks_config=lacks_config,
+        is_unused=is_unused,
+    )
 
 
 def _is_enabled(host: Host, name: str) -> bool:
