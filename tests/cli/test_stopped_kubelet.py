@@ -80,6 +80,11 @@ HEALTHY = {
         nodes.k3s(FLAGS, SETTINGS).files | {UNIT: service(START)},
         "kubelet",
     ),
+    "--config-dir instead of --config": (
+        kubeadm_with("Environment=KUBELET_CONFIG_ARGS=--config-dir=/etc/kubelet.d")
+        | {"etc/kubelet.d/10-node.conf": SETTINGS},
+        "kubelet",
+    ),
     "oneshot": (kubeadm_with("Type=oneshot", f"{START} $KUBELET_EXTRA_ARGS"), "kubelet"),
     "open quote": (
         KUBEADM | {"etc/default/kubelet": variable("KUBELET_EXTRA_ARGS", FLAGS)[:-2]},

@@ -147,9 +147,12 @@ def find_replacing_file(unit: Unit, texts: Mapping[str, str]) -> str:
     """
     original, line = locate_flag("", f"--config={KUBEADM_CONFIG}", texts)
     is_literal = unit.program_name == "kubelet" and not unit.substitutes_command
-    if line is None or not is_literal or "config" in group_flags(unit.arguments)[0]:
+    flags, _ = group_flags(unit.arguments)
+    if line is None or not is_literal or "config" in flags:
         return ""
     *_, last = (name for name in texts if name.endswith(posixpath.basename(original)))
+    if "config-dir" in flags and (last == original or "--config-dir" in texts[last]):
+        return ""  # The directory replaces the file on purpose.
     return last if last != original else find_setting("ExecStart|.*KUBELET_CONFIG_ARGS", texts)
 
 

@@ -352,7 +352,7 @@ def _kubelet_sources(host: Host, service: Service) -> _Sources | None:
     if not is_complete and has_flag(line.flags) and host.has_file(kubeadm_file):
         if not runs_without_config(service):
             line = line._replace(flags={"config": [kubeadm_file], **line.flags})
-        elif not service.replacing_file:
+        elif not service.replacing_file and "config-dir" not in flags:
             notes = (_NO_CONFIG_FLAG,)
     elif not is_complete:
         is_in_use = service.is_enabled and has_flag(line.flags) and "config" not in flags
