@@ -139,7 +139,7 @@ class NextStart:
 
     Attributes:
         has_full_command: Whether they show the whole command. Otherwise, the running flags are
-            checked. It is true for a stopped kubelet, which has no other flags.
+            checked. It is true for a stopped kubelet, unless it `computes_flags`.
         may_need_reload: Whether that command differs, so that systemd may not have loaded it.
         edits: The flags that are known to differ.
         missing_file: A required environment file that does not exist, or an empty string.
@@ -148,6 +148,7 @@ class NextStart:
         malformed_file: A file with a syntax error, or an empty string.
         replacing_file: A drop-in that takes ``--config`` from a stopped kubelet, or an empty
             string.
+        computes_flags: Whether a shell's command substitution can give a stopped kubelet any flag.
     """
 
     has_full_command: bool = False
@@ -158,6 +159,7 @@ class NextStart:
     rejected_file: str = ""
     malformed_file: str = ""
     replacing_file: str = ""
+    computes_flags: bool = False
 
     @property
     def is_uncertain(self) -> bool:

@@ -205,3 +205,26 @@ def test_enabled_k0s_does_not_displace_a_renamed_k3s(tmp_path: Path) -> None:
 
     assert verdict(root) == ("OK", [])
     assert is_repaired(root)
+
+
+@pytest.mark.parametrize(
+    ("flags", "status"),
+    [
+        ("$$(/opt/bin/sizes)", "UNKNOWN"),
+        (f"{nodes.POLICY} `/opt/bin/sizes`", "UNKNOWN"),
+        (f'{nodes.POLICY} "{nodes.NUMA}" --system-reserved=memory=$$(size)', "UNKNOWN"),
+        (f'{nodes.POLICY} "{nodes.NUMA}" {nodes.SYSTEM} --node-ip=$$(hostname -i)', "OK"),
+    ],
+)
+def test_computed_flags_do_not_fail_or_block_a_repair(
+    tmp_path: Path, flags: str, status: str
+) -> None:
+    unit = service(f"ExecStart=/bin/sh -c 'exec {' '.join(KUBELET)} {flags}'")
+    root = stopped_node(tmp_path / "node", {UNIT: unit, CONFIG: SETTINGS})
+    memqos("snapshot", "--root", root, "--allow-incomplete", tmp_path / "snapshot")
+
+    assert verdict(root) == verdict(tmp_path / "snapshot") == (status, [])
+    assert is_repaired(root)
+
+    (root / "var/lib/kubelet/memory_manager_state").unlink()
+    assert verdict(root)[0] != "FAIL"

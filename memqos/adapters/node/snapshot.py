@@ -310,6 +310,7 @@ def _add_next_start(host: Host, snapshot: Snapshot) -> None:
             record = {
                 "isWhole": start.has_full_command,
                 "mayNeedReload": start.may_need_reload,
+                "computesFlags": start.computes_flags,
                 "edits": [
                     pick(_on_node(host, edit), "flag values file line is_deleted")
                     for edit in start.edits

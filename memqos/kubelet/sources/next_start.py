@@ -184,6 +184,8 @@ def compare(installation: Installation) -> NextStart | None:
     )
     if is_stopped:
         start = evolve(start, replacing_file=service.replacing_file)
+        if unit and unit.substitutes_command:
+            return evolve(start, has_full_command=False, computes_flags=True)
         return start if start.is_uncertain else None
     if unit and unit.broken_line_end and not start.has_full_command:
         start = evolve(start, malformed_file=file)

@@ -108,6 +108,23 @@ def _objections(inputs: ValidationInput) -> tuple[bool, bool, bool, int]:
     )
 
 
+def without_incomplete_config(inputs: ValidationInput) -> ValidationInput:
+    """Treat a failing configuration as unknown if flags that a shell computes can correct it."""
+    source = inputs.config.source if inputs.config else None
+    if not (source and source.next_start and source.next_start.computes_flags):
+        return inputs
+    if source.faults or source.flag_faults:  # No other flag corrects these.
+        return inputs
+    result = evaluate(inputs)
+    if not (result.memory_failures or result.other_failures):
+        return inputs
+    gap = Note(
+        "a shell computes flags in kubelet's unit, so memqos needs a file with all of the flags",
+        MissingInput.KUBELET_CONFIG,
+    )
+    return with_coverage(evolve(inputs, config=None), config_gap=gap, own_config=None)
+
+
 def startup_uncertainty(inputs: ValidationInput) -> Note | None:
     """Say why kubelet may exit even if all checks pass, such as what `choose_version` ignored."""
     if inputs.coverage.config_gap:

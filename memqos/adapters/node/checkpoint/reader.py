@@ -58,7 +58,10 @@ from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.policy.machine import Machine, find_logged_machine, parse_machine_info
 from memqos.memory_manager.remediation.steps import InputNames
-from memqos.memory_manager.startup.prediction import fails_on_any_machine
+from memqos.memory_manager.startup.prediction import (
+    fails_on_any_machine,
+    without_incomplete_config,
+)
 from memqos.memory_manager.startup.reading import NodeReading, assess, assess_reservation
 from memqos.memory_manager.startup.validate import Coverage, ValidationInput, with_coverage
 from memqos.versions import NEWEST_KUBELET
@@ -331,6 +334,8 @@ def _read_node(
     )
     if origin.describes_node and origin.has_kubelet:
         validation = _add_node_state(validation, host, kubelet)
+    if not (kubelet.files or kubelet.flags):
+        validation = without_incomplete_config(validation)
     return NodeReading(
         inputs=validation,
         name=options.checkpoint,

@@ -36,9 +36,10 @@ from memqos.adapters.node.records import (
     OVERRIDES_RECORD,
     RUNNING_PREFIX,
 )
-from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
 from memqos.findings import Location
 from memqos.formats.documents import parse_documents
+from memqos.formats.fields import is_template
 from memqos.kubelet.distribution_table import DISTRIBUTIONS, K3S, RKE2
 from memqos.kubelet.faults import DecodeFault, NextStart, decode_faults
 from memqos.kubelet.process import Process
@@ -49,6 +50,7 @@ from memqos.kubelet.sources.command_line import (
     locate_flags,
 )
 from memqos.kubelet.sources.flags import (
+    FLAGS,
     Flags,
     file_has_settings,
     has_flag,
@@ -56,7 +58,12 @@ from memqos.kubelet.sources.flags import (
     parse_flag,
     parse_flags,
 )
-from memqos.kubelet.sources.fragment import NO_FILE_DEFAULTS, ConfigFragment, find_unread
+from memqos.kubelet.sources.fragment import (
+    NO_FILE_DEFAULTS,
+    SETTINGS_HINT,
+    ConfigFragment,
+    find_unread,
+)
 from memqos.kubelet.sources.loader import check_passed_types, parse_fragment
 from memqos.kubelet.sources.next_start import (
     RANCHER_DIRECTORY,
@@ -360,7 +367,10 @@ def _kubelet_sources(host: Host, service: Service) -> _Sources | None:
         if default_sources or not has_flag(line.flags):
             return default_sources
         lacks_file = "config" in line.flags or not has_unit
-    shows_flags = has_unit and not (unit and unit.substitutes_command)
+    is_computed = unit is not None and unit.substitutes_command
+    if is_computed and any(is_template(text) for name in FLAGS for text in flags.get(name, ())):
+        raise UnreadSettingError(f"a shell computes a setting in kubelet's unit. {SETTINGS_HINT}")
+    shows_flags = has_unit and not is_computed
     sources = _command_sources(host, line, shows_flags=shows_flags)._replace(lacks_file=lacks_file)
     return sources.with_command(notes=notes).with_unread(*_kubelet_unit_settings(host, service))
 
