@@ -14,7 +14,7 @@ from memqos.versions import REMOVED_FLAGS
 
 RELOAD_SYSTEMD = "Then run 'systemctl daemon-reload'."
 # Observed with runc 1.1.5 and systemd 252.
-_RELOAD_CAUTION = (
+RELOAD_CAUTION = (
     "With runc 1.1 and the systemd cgroup driver, a reload of systemd will turn off "
     "memory.oom.group in running containers, so an OOM kill will end only one of their processes. "
     "Restart them to turn it back on."
@@ -76,7 +76,7 @@ def _flag_error(fault: FlagFault) -> Finding:
     effects = []
     if "/systemd/system/" in fault.file:
         correction += f" {RELOAD_SYSTEMD}"
-        effects.append(_RELOAD_CAUTION)
+        effects.append(RELOAD_CAUTION)
     return Finding(
         rule=FLAG_INVALID,
         message=f"kubelet exits at startup because {problem}.",

@@ -13,7 +13,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import EditedFlag, NextStart
 from memqos.kubelet.sources.command_line import READ_FLAGS, flag_setting
 from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS, flag_form, parse_flag
-from memqos.kubelet.validation.decoding import RELOAD_SYSTEMD
+from memqos.kubelet.validation.decoding import RELOAD_CAUTION, RELOAD_SYSTEMD
 from memqos.rules.memory_manager import FLAG_EDITED
 from memqos.wording import join_words
 
@@ -26,7 +26,8 @@ _SECOND_COMMAND = Finding(
     summary="kubelet's unit has more than one ExecStart command",
     advice=fix(
         "Add an empty 'ExecStart=' line before the last command, and run "
-        "'systemctl daemon-reload' before the restart."
+        "'systemctl daemon-reload' before the restart.",
+        side_effects=[RELOAD_CAUTION],
     ),
 )
 _MISSING_FILE = Finding(
@@ -47,7 +48,10 @@ _LOST_CONFIG = Finding(
     message="This drop-in replaces the settings that pass --config, so kubelet will not read its "
     "configuration file.",
     summary="kubelet's unit has lost its --config flag",
-    advice=fix("Restore --config, and run 'systemctl daemon-reload' before you start kubelet."),
+    advice=fix(
+        "Restore --config, and run 'systemctl daemon-reload' before you start kubelet.",
+        side_effects=[RELOAD_CAUTION],
+    ),
 )
 
 
