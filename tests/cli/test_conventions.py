@@ -52,7 +52,7 @@ OPTIONS = {
             "did you mean auto?",
         ),
         (["schema", "CgroupPlans"], "did you mean CgroupPlan?"),
-        (["schema", "xyz"], "is not one of CgroupAudit, CgroupPlan,"),
+        (["schema", "xyz"], "is not one of Baseline, CgroupAudit,"),
     ],
 )
 def test_typo_exits_2_and_suggests_the_closest_match(arguments: list[str], near: str) -> None:

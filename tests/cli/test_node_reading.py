@@ -163,8 +163,9 @@ def test_fix_for_a_replaced_file_names_the_drop_in_that_decides(tmp_path: Path) 
     write_files(root, {"etc/k.d/20.conf": f"{HEAD}memoryManagerPolicy: Statik\n"})
 
     arguments = ("--root", root, "--kubelet-config", root / CONFIG, "-o", "json")
-    (finding,) = memqos("validate-checkpoint", *arguments).json["findings"]
+    finding, *_ = memqos("validate-checkpoint", *arguments).json["findings"]
 
+    assert finding["code"] == "manager-policy-invalid"
     places = [step["place"] for step in finding["advice"]["steps"] if step["place"]]
     assert str(root / "etc/k.d/20.conf") in places
 

@@ -142,7 +142,7 @@ print(*sorted(seen), sep="\\n", file=sys.stderr)
 NOT_MOUNTED = re.compile(
     r"/host/(proc(/1/\w+)?|proc/(self/smaps|stat|uptime)|memqos/(captured-at|node-name)"
     r"|(etc|run|lib|usr/(local/)?lib)/systemd/system/.*|etc/default/kubelet"
-    r"|etc/sysconfig/kubelet|var/log/(pods|containers)|memqos/kubelet-(release|root-dir)"
+    r"|etc/sysconfig/kubelet|var/log/(pods|containers)|memqos/kubelet-(release|root-dir|running)"
     r"|etc/os-release|etc/kubernetes/kubelet.conf|memqos/distribution"
     r"|etc/rancher/.*|var/snap/microk8s/.*)"
 )

@@ -160,7 +160,7 @@ def test_machine_without_numa_nodes_raises(root: Path) -> None:
 
 def test_missing_checkpoint_is_none_only_if_its_directory_exists(root: Path) -> None:
     host = Host(root)
-    with pytest.raises(HostIOError, match="no such directory"):
+    with pytest.raises(HostIOError, match="no kubelet has run"):
         read_checkpoint(host)
     directory = root / "var/lib/kubelet"
     directory.mkdir(parents=True)

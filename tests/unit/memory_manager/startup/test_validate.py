@@ -616,7 +616,7 @@ def test_unknown_machine_skips_the_checks_that_need_its_size(
         ({"fields": KEP_GATE, "drift_tolerance": "auto"}, ["MemoryManagerDriftTolerance"]),
         ({"cpu_checkpoint": FIRST_CPU_FORMAT}, []),
         ({"cpu_checkpoint": FIRST_CPU_FORMAT, "kubelet_version": 36}, ["cpu_manager_state"]),
-        ({"cpu_checkpoint": FIRST_CPU_FORMAT, "kubelet_version": None}, ["cpu_manager_state"]),
+        ({"cpu_checkpoint": FIRST_CPU_FORMAT, "kubelet_version": None}, []),  # This is UNKNOWN.
     ],
 )
 def test_assumed_or_ignored_input_gets_a_note_unless_it_is_an_error(
