@@ -9,7 +9,6 @@ from contextlib import suppress
 
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.kubelet.processes import find_kubelet
-from memqos.adapters.node.memory import CHECKPOINT, locate_checkpoint
 from memqos.adapters.node.records import ROOT_DIR_RECORD
 from memqos.advice import MissingInput, MissingInputError
 from memqos.errors import HostIOError, InputError, MemqosError
@@ -183,8 +182,8 @@ def _rank(host: Host, launcher: str, service: Service) -> tuple[bool, ...]:
     is_unused = False
     with suppress(MemqosError):  # A mistake counts only in the unit that wins.
         flags = _read_start_flags(host, launcher, service)
-        own_checkpoint = locate_checkpoint(_resolve_root_dir(flags))
-        is_unused = host.exists(CHECKPOINT) and not host.has_file(own_checkpoint)
+        has_own = _has_checkpoint(host, _resolve_root_dir(flags))
+        is_unused = not has_own and _has_checkpoint(host, DEFAULT_ROOT_DIR)
     if launcher == "kubelet" and service.unit and host.has_file(KUBEADM_CONFIG[1:]):
         flags = flags or {"config": [KUBEADM_CONFIG]}  # A script can pass it.
     file = flags.get("config", [""])[-1].lstrip("/") if launcher == "kubelet" else ""
@@ -196,6 +195,10 @@ def _rank(host: Host, launcher: str, service: Service) -> tuple[bool, ...]:
         lacks_config=lacks_config,
         is_unused=is_unused,
     )
+
+
+def _has_checkpoint(host: Host, root_dir: str) -> bool:
+    return host.has_file(f"{root_dir}/memory_manager_state".lstrip("/"))
 
 
 def _is_enabled(host: Host, name: str) -> bool:
