@@ -229,8 +229,8 @@ def _has_full_command(installation: Installation) -> bool:
 def runs_without_config(service: Service) -> bool:
     """Return whether a unit shows the whole command of a cluster's kubelet, without --config."""
     unit, flags = service.unit, service.flags
-    is_whole = unit is not None and unit.is_direct and unit.can_expand(unit.words)
-    return is_whole and service.sees_files and "kubeconfig" in flags and "config" not in flags
+    is_visible = unit is not None and unit.is_direct and unit.can_expand(unit.words)
+    return is_visible and service.sees_files and "kubeconfig" in flags and "config" not in flags
 
 
 def _can_expand(unit: Unit) -> bool:

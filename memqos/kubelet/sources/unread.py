@@ -159,12 +159,14 @@ def _is_other_command(words: list[object]) -> bool:
 
 
 def _is_unrelated_object(value: Mapping[str, object]) -> bool:
+    """Return whether an object's kind, path or name shows that it does not configure kubelet."""
     # The name of a container or a variable says what it is for. A node pool can have any name.
     name = None if value.keys().isdisjoint(("args", "command", "value")) else value.get("name")
     return _is_unrelated(value.get("kind"), value.get("path"), name)
 
 
 def _is_unrelated(*names: object) -> bool:
+    """Return whether a name, or a segment of a path, is about something other than kubelet."""
     segments = (part for name in names if isinstance(name, str) for part in name.split("/"))
     return any(re.fullmatch(_UNRELATED_NAME, segment) for segment in segments)
 

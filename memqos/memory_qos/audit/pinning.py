@@ -25,6 +25,7 @@ def _plain_ids(ids: Iterable[SupportsIndex]) -> frozenset[int]:
 def _plain_pods(
     pods: Mapping[str, Mapping[str, Iterable[SupportsIndex]]],
 ) -> Mapping[str, Mapping[str, frozenset[int]]]:
+    """Convert each container's NUMA node IDs to a set of built-in integers."""
     return {uid: {name: _plain_ids(ids) for name, ids in pod.items()} for uid, pod in pods.items()}
 
 

@@ -138,6 +138,7 @@ def _parse_record(record: LogRecord) -> Iterator[LogLine]:
 
 
 def _structured_message(record: LogRecord) -> LogLine:
+    """Rewrite a structured record as a klog line, and decide whether kubelet logged it."""
     if record.program in ("", USERSPACE) or RUNS_KUBELET.search(record.program):
         # A log service may use kubelet's field names. Its kills then count as unread lines.
         program = "" if KILLED_PROCESS.search(record.text) else "kubelet"
