@@ -188,7 +188,8 @@ def raise_request(limit: ReachedLimit, explanation: str, usage_bytes: int | None
         size = min(_round_up_to_mib(usage_bytes), current.container_bytes or MAX_INT64)
         if size - to_bytes(container.requests.memory) >= _MIB:
             sizes[memory_field(container)] = size
-            explanation += " The recorded usage is a starting point for the request."
+            if size >= usage_bytes:
+                explanation += " The recorded usage is a starting point for the request."
     return evolve(_edit(limit, explanation, sizes, effects), raises_request=True)
 
 
