@@ -462,7 +462,7 @@ def _assumptions(inputs: ValidationInput) -> Iterator[Note]:
         assumption = "this result assumes the Static policy without reservations"
         if isinstance(inputs.resolved.loaded, LoadedCheckpoint):
             assumption = "the Memory Manager policy and reservations are taken from the checkpoint"
-        if inputs.coverage.config_gap:  # which says what to pass, if anything helps
+        if inputs.coverage.config_gap or inputs.coverage.is_node:  # `_unchecked` says why
             yield Note(assumption)
             return
         yield Note(

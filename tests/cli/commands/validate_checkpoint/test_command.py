@@ -511,7 +511,7 @@ def test_missing_configuration_is_assumed_from_the_checkpoint(root: Path) -> Non
     result = memqos(COMMAND, "--root", root, "--drift-tolerance", "auto", "-o", "json")
 
     assert result.json["verdict"] == "tolerated"
-    assert "no kubelet configuration" in result.err
+    assert "kubelet configuration was not found" in result.err
     assert "kubelet-config" in [note["needs"] for note in result.json["notes"]]
 
 
