@@ -620,7 +620,7 @@ def _parse_error(line: str) -> ConfigRejection | None:
 
 
 class _Recommendation(NamedTuple):
-    """The cause of a logged failure as a clause, and what to do about it as sentences."""
+    """The cause of a logged failure as a clause, if the error needs one, and what to do."""
 
     cause: str
     instruction: str
@@ -756,10 +756,7 @@ def _config_advice(cause: ConfigRejection, node: str) -> _Recommendation:
             f"You probably need to remove {gate[1]} from featureGates and --feature-gates.",
         )
     if cause.reason is Reason.CONFIG_INVALID:
-        return _Recommendation(
-            f"the kubelet configuration of {node} is invalid",
-            "You probably need to correct what the error describes.",
-        )
+        return _Recommendation("", "You probably need to correct what the error describes.")
     if cause.reason in (Reason.NO_SYSTEM_RESERVED_MEMORY, Reason.RESERVED_MEMORY_UNKNOWN_NODE):
         return _Recommendation(
             "reservedMemory is missing or names the wrong NUMA nodes",

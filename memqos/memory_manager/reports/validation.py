@@ -95,13 +95,14 @@ class NodeContext:
 
         If `explains` is set, the remedy's explanation becomes the diagnosis in the evidence.
         """
+        diagnosis = remedy.explanation if explains else ""
         return evolve(
             finding,
             advice=plan_steps(remedy, self.access),
             evidence={
                 **finding.evidence,
                 "action": remedy.action,
-                "diagnosis": sentence(remedy.explanation) if explains else None,
+                "diagnosis": sentence(diagnosis) if diagnosis else None,
             },
         )
 
