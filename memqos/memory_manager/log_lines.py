@@ -32,14 +32,15 @@ from memqos.formats.terminal import strip_colors
 
 
 _STARTUP_MESSAGE = re.compile(
-    r'"*(?:Error: |error: |panic: )?(?:'
+    r'"*(?:Error: |panic: |Shutdown request received: "?)?(?:'
     r"Kubelet version|Starting Kubelet Plugin Manager|Started kubelet|kubelet exited"
     r"|Memory state|NUMA node and resource|Node state|Invalid state, please drain"
     r"|Tolerating a small NUMA node memory drift"
     r"|Could not initialize checkpoint manager|Policy start error|command failed"
     r"|\[memorymanager\]|unrecognized feature gate|err=|level=fatal msg=|Machine: \{"
     r"|Failed to (?:run kubelet|start ContainerManager|initialize memory manager"
-    r"|merge global|load kubelet config|validate kubelet config|set feature gates))",
+    r"|merge global|load kubelet config|validate kubelet config|set feature gates"
+    r"|parse kubelet flag))",
     re.IGNORECASE,
 )
 # The end of a klog header, or the beginning of a logrus message as k3s and RKE2 write it.

@@ -66,7 +66,8 @@ _NOTICE_WORDS = ("[memorymanager]", "AdmissionError", "AffinityError", "is corru
 _FATAL_ERROR = re.compile(
     r'(?:command failed|ailed to run kubelet|start ContainerManager)" err="(.{1,2000})"\s*$'
     # k3s and RKE2; kubelet before 1.20
-    r'|(?:kubelet exited:|failed to run Kubelet:|start ContainerManager) (.{1,2000}?)"*$'
+    r"|(?:kubelet exited:|failed to run Kubelet:|parse kubelet flag:|start ContainerManager) "
+    r'(.{1,2000}?)"*$'
 )
 # kubelet passes on Go's errors about an eviction setting without its name.
 _UNNAMED_VALUE = (

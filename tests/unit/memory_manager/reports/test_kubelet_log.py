@@ -393,6 +393,22 @@ def test_fatal_error_about_a_reservation_is_quoted(error: str) -> None:
     assert explain_log(f'{HEAD}"command failed" err="{error}"').decision.detail == error
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        "Error: failed to parse kubelet flag: {}",
+        'level=error msg="Shutdown request received: \\"kubelet exited: {}\\""',
+    ],
+)
+def test_fatal_error_of_k3s_is_quoted(line: str) -> None:
+    error = "unknown flag: --kube-reserve"
+    lines = ('level=info msg="Running kubelet"', line.format(error))
+
+    log = "".join(f"Oct 24 17:35:43 node k3s[7]: {line}\n" for line in lines)
+
+    assert explain_log(log).decision.detail == error
+
+
 def test_missing_configuration_file_points_to_kubeadm() -> None:
     line = (
         '"command failed" err="failed to load kubelet config file, path: /k, error: failed '
