@@ -71,6 +71,14 @@ HEALTHY = {
         },
         "k3s-edge",
     ),
+    "snap on EKS and disabled k3s": (
+        {
+            "etc/kubernetes/kubelet/kubelet-config.json": config_flag_in("")[CONFIG],
+            "etc/rancher/k3s/config.yaml": nodes.kubelet_arg(["--max-pods=200"]),
+            **OLD_K3S,
+        },
+        "snap.kubelet-eks.daemon",
+    ),
     "MicroK8s and k3s": (MICROK8S | OLD_K3S, "none"),
     "MicroK8s and broken leftovers": (MICROK8S | BAD_K3S | nodes.OLD_KUBEADM, "none"),
     "only flags and k3s": ({UNIT: service(ONLY_FLAGS)} | BAD_K3S, "kubelet"),

@@ -342,7 +342,8 @@ def _installed_sources(host: Host, launcher: str, service: Service) -> _Sources 
         return _kubelet_sources(host, service)
     if launcher in ("k3s", "rke2") and "kubelet-arg" in service.flags:
         return _installed_rancher_sources(host, launcher, service)
-    return _default_sources(host, launcher)
+    may_be_leftover = launcher in ("k3s", "rke2") and service.unit and not service.is_enabled
+    return _default_sources(host, "" if may_be_leftover else launcher)
 
 
 def _kubelet_sources(host: Host, service: Service) -> _Sources | None:
