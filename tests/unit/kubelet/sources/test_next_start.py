@@ -13,8 +13,11 @@ from memqos.kubelet.sources.next_start import (
     compare,
     find_launcher,
     find_replacing_file,
+    k0s_flags,
+    may_start,
     rank,
     runs_without_config,
+    unit_name,
 )
 from memqos.kubelet.sources.systemd import parse_unit
 
@@ -120,3 +123,72 @@ def test_config_flag_is_lost_only_if_no_script_can_add_it(
     assert not find_replacing_file(files.unit, files.texts)
     assert runs_without_config(files) == is_certain
     assert not runs_without_config(files._replace(sees_files=False))
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "is_lost"),
+    [("a/10.conf", "", True), ("a/10.conf", "--config-dir=/a", False), ("20.conf", "", False)],
+)
+def test_config_dir_is_intended_unless_a_drop_in_without_it_hides_the_file(
+    name: str, value: str, is_lost: bool
+) -> None:
+    unit = service("/bin/kubelet --config-dir=/a").unit
+    texts = {
+        "usr/10.conf": f"Environment=A=--config={KUBEADM_CONFIG}",
+        name: f"Environment=B={value}",
+    }
+
+    assert unit is not None
+    assert find_replacing_file(unit, texts) == (name if is_lost else "")
+
+
+def test_cgroup_names_the_unit() -> None:
+    assert unit_name("0::/system.slice/node-agent.service\n") == "node-agent"
+
+
+def test_unit_that_cannot_be_parsed_does_not_start_a_container() -> None:
+    assert not may_start(Service("kubelet", {}), "0::/docker-a.scope", Service("", {}))
+
+
+def test_disabled_k0s_counts_if_it_passes_flags_to_kubelet() -> None:
+    assert rank("k0s", {"kubelet-extra-args": ["--v=2"]}, is_enabled=False, lacks_config=False)
+
+
+@pytest.mark.parametrize(("flag", "directory"), [("", "/old"), ("--kubelet-root-dir=/a", "/a")])
+def test_k0s_keeps_the_root_directory_unless_its_unit_sets_one(flag: str, directory: str) -> None:
+    unit = service(f"/bin/k0s worker {flag}").unit
+
+    assert unit is not None
+    assert k0s_flags(unit, {"root-dir": ["/old"]}) == {"root-dir": [directory]}
+
+
+@pytest.mark.parametrize(
+    ("launcher", "program", "expected"),
+    [("k3s", "", None), ("microk8s", "kubelite", None), ("k3s", "k3s", NextStart())],
+)
+def test_only_a_running_k3s_without_flags_has_a_partial_command(
+    launcher: str, program: str, expected: NextStart | None
+) -> None:
+    files = service("/opt/start")
+
+    assert compare(Installation(launcher, program, None, CommandLine({}, {}), files)) == expected
+
+
+def test_running_kubelet_without_a_unit_has_a_partial_command() -> None:
+    files = Service("kubelet", {}, sees_files=True)
+    node = Installation("kubelet", "/bin/kubelet", {"v": ["2"]}, CommandLine({}, {}), files)
+
+    assert compare(node) == NextStart()
+    assert not runs_without_config(files)
+
+
+@pytest.mark.parametrize(
+    ("command", "values"),
+    [
+        ("/bin/kubelet --reserved-cpus=1", ("1",)),
+        ("/bin/kubelet --cpu-manager-policy=static;", ("static;",)),
+        ("/bin/sh -c '/bin/kubelet --cpu-manager-policy=static; exit'", ("static",)),
+    ],
+)
+def test_edit_has_the_value_that_kubelet_will_get(command: str, values: tuple[str]) -> None:
+    assert [edit.values for edit in next_start("", command).edits] == [values]

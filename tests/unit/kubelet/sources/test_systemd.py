@@ -3,7 +3,13 @@
 import pytest
 
 from memqos.errors import InputError
-from memqos.kubelet.sources.systemd import parse_environment, parse_node_unit, parse_unit
+from memqos.kubelet.sources.flags import MAX_COMMAND_LENGTH
+from memqos.kubelet.sources.systemd import (
+    parse_environment,
+    parse_node_unit,
+    parse_unit,
+    split_flag_file,
+)
 
 
 @pytest.mark.parametrize(
@@ -103,3 +109,51 @@ def test_export_counts_only_in_a_file_that_could_be_a_script() -> None:
 def test_shell_command_is_refused(line: str) -> None:
     with pytest.raises(InputError, match="line 2"):
         parse_environment(f"\n{line}", strict=True)
+
+
+@pytest.mark.parametrize(
+    ("text", "arguments"),
+    [
+        ("ExecStart=k \\\n# a \\\n b", ("k", "b")),
+        ("EnvironmentFile=-/a\nExecStart=k a${A}", ("k", "a")),
+        ("Environment=A=1", ()),
+    ],
+)
+def test_comments_and_unset_variables_are_no_arguments(
+    text: str, arguments: tuple[str, ...]
+) -> None:
+    unit = parse_node_unit(text, [""])
+    assert unit is not None
+    assert (unit.arguments, unit.program_name) == (arguments, "k" if arguments else "")
+
+
+def test_broken_line_without_a_command_is_no_unit() -> None:
+    assert parse_node_unit("Description=a \\ \nb", []) is None
+
+
+def test_only_a_shell_substitutes_a_command() -> None:
+    unit = parse_unit("ExecStart=/bin/kubelet --node-ip=$(ip)")
+    assert unit is not None
+    assert not unit.substitutes_command
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_active"),
+    [("kubelet -v", False), ("start -v", True), ("kubelet -v\nExecStartPre=a $A", True)],
+)
+def test_variable_counts_if_a_wrapper_or_another_line_can_use_it(
+    lines: str, is_active: bool
+) -> None:
+    unit = parse_unit(f"Environment=A=1\nExecStart=/bin/{lines}")
+    assert unit is not None
+    assert ("A=1" in unit.active_text) == is_active
+
+
+def test_variables_cannot_expand_without_limit() -> None:
+    with pytest.raises(InputError, match="exceeds"):
+        parse_unit("ExecStart=k $A $A $A", [f"A={'a' * (MAX_COMMAND_LENGTH // 2)}"])
+
+
+@pytest.mark.parametrize("text", ['ARGS="--root-dir=/a"', "--root-dir=/a"])
+def test_flag_file_has_variables_or_plain_flags(text: str) -> None:
+    assert split_flag_file(text) == {"root-dir": ["/a"]}
