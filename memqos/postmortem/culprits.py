@@ -15,6 +15,8 @@ from memqos.rules.postmortem import BYSTANDER, PROCESS_MEMORY
 
 # An eviction belongs to a shortage whose cause was recorded at most this much later.
 _SAME_SHORTAGE_SECONDS = 300
+# kubelet dates an eviction after it has stopped the pod, which is slow on a full node.
+_EVICTION_DELAY_SECONDS = 60
 # The values of oom_score_adj that no pod gets.
 _SERVICE_SCORE_ADJS = {-1000, -999, *range(-996, 1)}
 
@@ -39,11 +41,16 @@ def find_culprits(
     kills: Sequence[KillExplanation], age_of: Callable[[KillExplanation], float | None]
 ) -> dict[int, Culprit]:
     """Return the known culprits by the ``id`` of each event. `age_of` returns seconds."""
+
+    def age_of_shortage(kill: KillExplanation) -> float | None:
+        age = age_of(kill)
+        return age + _EVICTION_DELAY_SECONDS if kill.event.eviction and age is not None else age
+
     by_process = {(item.pid, item.name): kill for kill in kills for item in kill.event.processes}
     culprits = {}
     next_culprit, next_age = None, 0.0
-    for kill in sorted(kills, key=lambda kill: age_of(kill) or 0):  # newest first
-        age = age_of(kill)
+    for kill in sorted(kills, key=lambda kill: age_of_shortage(kill) or 0):  # newest first
+        age = age_of_shortage(kill)
         is_close = age is not None and age - next_age <= _SAME_SHORTAGE_SECONDS
         if culprit := _evicted_culprit(kill) or _logged_culprit(kill, by_process):
             culprits[id(kill)] = culprit

@@ -154,7 +154,13 @@ def test_evicted_runaway_needs_a_replacement_with_a_lower_limit(
 
 @pytest.mark.parametrize(
     ("age", "limits_mib", "change"),
-    [(90, {NEW: 512}, LIMITED), (90, {}, None), (10, {NEW: 512}, None), (900, {NEW: 512}, None)],
+    [
+        (90, {NEW: 512}, LIMITED),
+        (60, {NEW: 512}, LIMITED),  # kubelet records the eviction after the kill, whose age is 77.
+        (90, {}, None),
+        (10, {NEW: 512}, None),
+        (900, {NEW: 512}, None),
+    ],
 )
 def test_evicted_bystander_follows_a_runaway_that_was_killed_soon_afterward(
     age: int, limits_mib: dict[str, int], change: str | None
