@@ -208,7 +208,9 @@ class CurrentNode:
         if own and own.pod:
             holder = f"workload {own.owner or workload_name(own.pod_name or own.pod)}"
             return holder, max(self._replica_limits(own, culprit.container), default=MAX)
-        return culprit.cgroup, _lowest_limit([self._cgroups.get(culprit.cgroup)]) or MAX
+        # A service has no cgroup from a kill at its new limit until its next start.
+        limit = _lowest_limit([self._cgroups.get(culprit.cgroup)]) or culprit.later_limit_bytes
+        return culprit.cgroup, limit or MAX
 
     def _replica_limits(self, kill: KillExplanation, container: str | None) -> Iterator[int]:
         """Yield a container's limit in each current pod of a workload, or MAX if none is known."""

@@ -29,12 +29,14 @@ class Culprit(NamedTuple):
         cgroup: Its cgroup at the time; empty if unknown.
         kill: Its own kill or eviction, if there was one.
         container: The container's name or short ID.
+        later_limit_bytes: The limit at which its cgroup had its latest kill since then, if any.
     """
 
     usage_bytes: int
     cgroup: str
     kill: KillExplanation | None = None
     container: str | None = None
+    later_limit_bytes: int | None = None
 
 
 def find_culprits(
@@ -48,11 +50,15 @@ def find_culprits(
 
     by_process = {(item.pid, item.name): kill for kill in kills for item in kill.event.processes}
     culprits = {}
+    later_limits: dict[str, int | None] = {}
     next_culprit, next_age = None, 0.0
     for kill in sorted(kills, key=lambda kill: age_of_shortage(kill) or 0):  # newest first
         age = age_of_shortage(kill)
         is_close = age is not None and age - next_age <= _SAME_SHORTAGE_SECONDS
+        if age is not None and kill.event.limited_cgroup:
+            later_limits.setdefault(kill.event.limited_cgroup, kill.event.limit_bytes)
         if culprit := _evicted_culprit(kill) or _logged_culprit(kill, by_process):
+            culprit = culprit._replace(later_limit_bytes=later_limits.get(culprit.cgroup))
             culprits[id(kill)] = culprit
             if age is not None:
                 next_culprit, next_age = culprit, age

@@ -237,3 +237,15 @@ def test_status_gets_no_limit_above_the_size_of_the_node(
     (cause,) = analyze(log_text(BYSTANDER), [pod], node).events[-1].diagnoses
 
     assert (cause.code, bool(cause.advice.edits)) == (code, has_size)
+
+
+@pytest.mark.parametrize(
+    ("second", "limits_mib", "change"),
+    [(150, {}, LIMITED), (150, {AGENT: 0}, None), (50, {}, None)],
+)
+def test_stopped_service_has_the_limit_at_which_it_was_killed_later(
+    second: int, limits_mib: dict[str, int], change: str | None
+) -> None:
+    at_limit = log_text(cgroup_report(AGENT, name="agent"), f"[{second}.000000] ")
+
+    assert changes(analyze(log_text(BYSTANDER) + at_limit), limits_mib)[0] == change
