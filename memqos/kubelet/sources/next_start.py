@@ -131,6 +131,11 @@ def rank(
     return not lacks_config, is_enabled, is_self_configured, "kubelet-arg" in flags, has_arguments
 
 
+def may_be_leftover(launcher: str, service: Service) -> bool:
+    """Return whether a k3s or RKE2 is disabled, so that another installer may start kubelet."""
+    return launcher in ("k3s", "rke2") and service.unit is not None and not service.is_enabled
+
+
 def may_start(usual: Service, cgroup: str, owner: Service) -> bool:
     """Return whether a launcher's usual unit can have started a kubelet in `owner`'s cgroup."""
     if not owner.name or re.search("[0-9a-f]{12}", cgroup):  # a login session or a container

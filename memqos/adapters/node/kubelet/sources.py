@@ -73,6 +73,7 @@ from memqos.kubelet.sources.next_start import (
     compare,
     find_launcher,
     k0s_flags,
+    may_be_leftover,
     recheck,
     runs_without_config,
 )
@@ -342,8 +343,7 @@ def _installed_sources(host: Host, launcher: str, service: Service) -> _Sources 
         return _kubelet_sources(host, service)
     if launcher in ("k3s", "rke2") and "kubelet-arg" in service.flags:
         return _installed_rancher_sources(host, launcher, service)
-    may_be_leftover = launcher in ("k3s", "rke2") and service.unit and not service.is_enabled
-    return _default_sources(host, "" if may_be_leftover else launcher)
+    return _default_sources(host, "" if may_be_leftover(launcher, service) else launcher)
 
 
 def _kubelet_sources(host: Host, service: Service) -> _Sources | None:
