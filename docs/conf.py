@@ -11,7 +11,7 @@ import click
 
 from hack.public_api import CORE_FUNCTIONS, PUBLIC_MODULES, public_constructor, public_members
 from memqos import __version__
-from memqos.rules.catalog import RULE_GROUPS
+from memqos.reporting.rules.catalog import RULE_GROUPS
 from memqos_cli.main import COMMANDS, cli
 
 
@@ -181,7 +181,7 @@ def setup(app: Any) -> None:
 
 
 shutil.rmtree(GENERATED, ignore_errors=True)
-shutil.copytree(HERE.parent / "memqos" / "rules" / "pages", GENERATED / "codes")
+shutil.copytree(HERE.parent / "memqos" / "reporting" / "rules" / "pages", GENERATED / "codes")
 write_rules(GENERATED / "codes")
 write_commands(GENERATED / "commands")
 write_api(GENERATED / "api")

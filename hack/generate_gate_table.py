@@ -9,9 +9,9 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
+from memqos.base.versions import VERIFIED_KUBELETS
 from memqos.kubelet._gate_table import KNOWN_GATES
-from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance.compare import Oracle
 
 

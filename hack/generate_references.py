@@ -8,7 +8,7 @@ from typing import Any
 
 from hack.list_interface import ROOT
 from hack.public_api import CORE_FUNCTIONS, INPUTS, exports, public_members
-from memqos.rules.catalog import RULE_GROUPS
+from memqos.reporting.rules.catalog import RULE_GROUPS
 from memqos_cli.main import COMMAND_GROUPS
 
 

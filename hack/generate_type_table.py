@@ -16,7 +16,7 @@ import textwrap
 from functools import cache
 from pathlib import Path
 
-from memqos.versions import NEWEST_KUBELET, VERIFIED_KUBELETS
+from memqos.base.versions import NEWEST_KUBELET, VERIFIED_KUBELETS
 
 
 TARGET = Path(__file__).parents[1] / "memqos" / "kubelet" / "sources" / "_type_table.py"

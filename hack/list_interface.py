@@ -15,7 +15,7 @@ import click
 from hack.public_api import exports, public_constructor, public_members
 from memqos import core
 from memqos.adapters.package_data import code_texts
-from memqos.rules.catalog import RULES
+from memqos.reporting.rules.catalog import RULES
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.options.plugin import PLUGIN_OPTIONS
 from memqos_cli.plugin import status
@@ -60,7 +60,7 @@ def metrics() -> Iterator[str]:
 
 def schemas() -> Iterator[str]:
     """List the constraints of each JSON Schema."""
-    for path in ROOT.glob("memqos/schemas/*.json"):
+    for path in ROOT.glob("memqos/reporting/schemas/*.json"):
         yield from _constraints(f"schema {path.stem}", json.loads(path.read_text("utf-8")))
 
 

@@ -11,22 +11,11 @@ Only the members that ``docs/api.md`` lists are public.
 
 from typing import TYPE_CHECKING
 
-from memqos._util import load_on_demand
+from memqos.base._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.advice import (
-        KERNEL_COMMAND_LINE,
-        KUBELET_CONFIGURATION,
-        NODE,
-        Advice,
-        AdviceType,
-        Command,
-        Edit,
-        MissingInput,
-        SkippedCheck,
-        Step,
-    )
+    from memqos.base.qos import QOSClass, ReservationPolicy
     from memqos.cgroup.tree import CgroupFiles, CgroupTree
     from memqos.core import (
         Candidate,
@@ -50,7 +39,6 @@ if TYPE_CHECKING:
         parse_iomem,
         select_victim,
     )
-    from memqos.findings import Evidence, Finding, Location, Note, Report, Status
     from memqos.formats.client_objects import ClientObject
     from memqos.kubelet.config import KubeletConfig
     from memqos.kubelet.sources.loader import parse_kubelet
@@ -75,8 +63,20 @@ if TYPE_CHECKING:
     from memqos.memory_qos.sizes import parse_quantity
     from memqos.oom.config import OOMConfig, parse_oom_config
     from memqos.oom.selection import VictimSelection
-    from memqos.qos import QOSClass, ReservationPolicy
-    from memqos.rules import Severity
+    from memqos.reporting.advice import (
+        KERNEL_COMMAND_LINE,
+        KUBELET_CONFIGURATION,
+        NODE,
+        Advice,
+        AdviceType,
+        Command,
+        Edit,
+        MissingInput,
+        SkippedCheck,
+        Step,
+    )
+    from memqos.reporting.findings import Evidence, Finding, Location, Note, Report, Status
+    from memqos.reporting.rules import Severity
 
 
 __all__ = [
@@ -167,14 +167,12 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "advice": "Advice AdviceType Command Edit KERNEL_COMMAND_LINE KUBELET_CONFIGURATION "
-            "MissingInput NODE SkippedCheck Step",
+            "base.qos": "QOSClass ReservationPolicy",
             "cgroup.tree": "CgroupFiles CgroupTree",
             "core": "Candidate ClauseValue CompiledExpression ContainerMemory DriftResult "
             "Eligibility ImageStatus KernelImage OOMClass OOMPolicy ScoredCandidate Segment "
             "Selection TalosRules TriggerResult compare_drift container_memory evaluate_trigger "
             "parse_iomem select_victim",
-            "findings": "Evidence Finding Location Note Report Status",
             "formats.client_objects": "ClientObject",
             "kubelet.config": "KubeletConfig",
             "kubelet.sources.loader": "parse_kubelet",
@@ -199,7 +197,9 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "memory_qos.sizes": "parse_quantity",
             "oom.config": "OOMConfig parse_oom_config",
             "oom.selection": "VictimSelection",
-            "qos": "QOSClass ReservationPolicy",
-            "rules": "Severity",
+            "reporting.advice": "Advice AdviceType Command Edit KERNEL_COMMAND_LINE "
+            "KUBELET_CONFIGURATION MissingInput NODE SkippedCheck Step",
+            "reporting.findings": "Evidence Finding Location Note Report Status",
+            "reporting.rules": "Severity",
         },
     )

@@ -111,7 +111,7 @@ def test_every_module_has_a_layer() -> None:
 
 
 def test_diagram_shows_the_layers_in_the_enforced_order() -> None:
-    diagram = snippet("docs/architecture.md", "what the core needs")
+    diagram = snippet("docs/architecture.md", "models of the inputs")
     levels = {
         name: level
         for level, layer in enumerate(contracts()["layers"]["layers"])

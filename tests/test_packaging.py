@@ -84,7 +84,7 @@ def test_wheel_contains_every_module_and_schema(names: frozenset[str]) -> None:
         for pattern in ("*.py", "*.json")
         for path in (base / package).rglob(pattern)
     }
-    schemas = {name for name in sources if name.startswith("memqos/schemas/")}
+    schemas = {name for name in sources if name.startswith("memqos/reporting/schemas/")}
 
     assert schemas != set()
     assert {name for name in names if name.endswith((".py", ".json"))} == sources

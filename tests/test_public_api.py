@@ -194,7 +194,7 @@ def test_concurrent_calls_give_the_same_results_as_sequential_ones(tmp_path: Pat
 def test_import_loads_no_subsystem_or_dependency(tmp_path: Path) -> None:
     modules = run_python(tmp_path, "-c", "import sys, memqos; print(*sys.modules)").split()
     own_modules = {name for name in modules if name.startswith("memqos.")}
-    assert own_modules == {"memqos._util", "memqos.errors"}
+    assert own_modules == {"memqos.base", "memqos.base._util", "memqos.errors"}
     assert {"attrs", "celpy", "click", "yaml"}.isdisjoint(modules)
 
 
@@ -202,8 +202,8 @@ def test_import_loads_no_subsystem_or_dependency(tmp_path: Path) -> None:
     ("call", "limit"),
     [
         ("parse_iomem('01000000-03bfffff : Kernel code')", 10),
-        ("compare_drift({0: 1}, {0: 2})", 10),
-        ("container_memory(qos_class='Burstable', limit_bytes=4096)", 10),
+        ("compare_drift({0: 1}, {0: 2})", 11),
+        ("container_memory(qos_class='Burstable', limit_bytes=4096)", 11),
         ("evaluate_trigger({'d_qos_memory_full_total': {}, 'qos_memory_full_avg10': {}})", 25),
         ("select_victim([memqos.Candidate('web', 'Burstable', 1)])", 25),
     ],
@@ -212,5 +212,5 @@ def test_core_function_loads_few_modules(tmp_path: Path, call: str, limit: int) 
     code = f"import sys, memqos; memqos.{call}; print(*sys.modules)"
     modules = run_python(tmp_path, "-c", code).split()
     assert len([name for name in modules if name.partition(".")[0] == "memqos"]) <= limit
-    for package in ("findings", "formats", "kubelet", "manifests", "rules"):
+    for package in ("formats", "kubelet", "manifests", "reporting"):
         assert f"memqos.{package}" not in modules

@@ -1,4 +1,4 @@
-"""Exit codes shared by all commands. ``memqos/rules/pages/exit-status.md`` describes them."""
+"""Exit codes shared by all commands. The page ``exit-status.md`` of the rules describes them."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ from importlib import import_module
 import click
 
 from memqos import __version__
-from memqos.wording import did_you_mean, nearest
+from memqos.base.wording import did_you_mean, nearest
 from memqos_cli.output.help import CONTEXT_SETTINGS, GroupedCommand
 
 

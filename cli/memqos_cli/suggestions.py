@@ -6,7 +6,7 @@ import re
 
 import click
 
-from memqos.wording import did_you_mean, format_names, nearest
+from memqos.base.wording import did_you_mean, format_names, nearest
 from memqos_cli.main import COMMANDS, TYPO_SIMILARITY, cli
 from memqos_cli.options.common import argument_hint
 from memqos_cli.options.named_files import suggest_command

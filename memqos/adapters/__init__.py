@@ -10,7 +10,7 @@
 
 from typing import TYPE_CHECKING
 
-from memqos._util import load_on_demand
+from memqos.base._util import load_on_demand
 
 
 if TYPE_CHECKING:

@@ -23,8 +23,15 @@ from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_lo
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
-from memqos.advice import MissingInput, MissingInputError
-from memqos.doctor.areas import (
+from memqos.base.distributions import TALOS
+from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.kubelet.config import require_settings
+from memqos.manifests.pod import Pod
+from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.findings import Note, Report
+from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
+from memqos.triage.doctor.areas import (
     Area,
     AreaName,
     cgroups_area,
@@ -34,21 +41,20 @@ from memqos.doctor.areas import (
     unreadable_area,
     with_process_age,
 )
-from memqos.doctor.diagnosis import NodeDiagnosis
-from memqos.doctor.kills import NO_KERNEL_LOG, KillRecords, analyze_kills, oom_area, was_log_read
-from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.findings import Note, Report
-from memqos.kubelet.config import require_settings
-from memqos.kubelet.distribution_table import TALOS
-from memqos.manifests.pod import Pod
-from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.node_audit import AuditInput
-from memqos.suppressions import ANNOTATIONS, Suppressions
+from memqos.triage.doctor.diagnosis import NodeDiagnosis
+from memqos.triage.doctor.kills import (
+    NO_KERNEL_LOG,
+    KillRecords,
+    analyze_kills,
+    oom_area,
+    was_log_read,
+)
+from memqos.triage.node_audit import AuditInput
 
 
 if TYPE_CHECKING:
-    from memqos.postmortem.parsing.parser import ParsedLog
-    from memqos.postmortem.parsing.pod_statuses import PodObjects
+    from memqos.triage.postmortem.parsing.parser import ParsedLog
+    from memqos.triage.postmortem.parsing.pod_statuses import PodObjects
 
 
 # Every kill that reaches the kernel log has one of these words.
@@ -212,7 +218,7 @@ def _read_log(host: Host, file: str | None, source: str) -> ParsedLog | None:
         text = read_kernel_log(host)
         if not _MENTIONS_KILL.search(text.lower()):
             return None
-    from memqos.postmortem.parsing.parser import parse_log  # noqa: PLC0415 - slow to import
+    from memqos.triage.postmortem.parsing.parser import parse_log  # noqa: PLC0415 - slow to import
 
     try:
         log = parse_log(text)

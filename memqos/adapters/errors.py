@@ -5,9 +5,9 @@ from __future__ import annotations
 import errno
 import os
 
-from memqos.advice import MissingInput
 from memqos.errors import HostIOError, MemqosError
-from memqos.findings import Note
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Note
 
 
 def describe_error(error: MemqosError) -> Note:

@@ -12,9 +12,9 @@ from typing import Any
 
 from attrs import frozen
 
-from memqos.findings import Rule
-from memqos.rules import RuleGroup
-from memqos.rules.catalog import RULE_GROUPS, RULES
+from memqos.reporting.findings import Rule
+from memqos.reporting.rules import RuleGroup
+from memqos.reporting.rules.catalog import RULE_GROUPS, RULES
 
 
 # A Markdown autolink.
@@ -51,10 +51,12 @@ class CodeText:
 def code_texts() -> tuple[CodeText, ...]:
     """Return the explanations of all codes, grouped by family.
 
-    A family is a group of rules, or the outcomes in one file of ``memqos/rules/pages``. A code
-    can be in several families.
+    A family is a group of rules, or the outcomes in one file of ``reporting/rules/pages``. A
+    code can be in several families.
     """
-    pages = sorted(files("memqos.rules").joinpath("pages").iterdir(), key=lambda page: page.name)
+    pages = sorted(
+        files("memqos.reporting.rules").joinpath("pages").iterdir(), key=lambda page: page.name
+    )
     outcomes = (
         text
         for page in pages
@@ -109,7 +111,7 @@ _SHARED = "_shared"
 
 def schema_kinds() -> tuple[str, ...]:
     """List the kinds of output document that have a JSON Schema."""
-    names = (entry.name for entry in files("memqos").joinpath("schemas").iterdir())
+    names = (entry.name for entry in files("memqos.reporting").joinpath("schemas").iterdir())
     kinds = {name.removesuffix(".json") for name in names if name.endswith(".json")}
     return tuple(sorted(kinds - {_SHARED}))
 
@@ -128,6 +130,6 @@ def schema_text(kind: str) -> str:
 
 
 def _read_schema(name: str) -> dict[str, Any]:
-    text = files("memqos").joinpath("schemas").joinpath(f"{name}.json").read_text("utf-8")
-    schema: dict[str, Any] = json.loads(text)
+    path = files("memqos.reporting").joinpath("schemas").joinpath(f"{name}.json")
+    schema: dict[str, Any] = json.loads(path.read_text("utf-8"))
     return schema

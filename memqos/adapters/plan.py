@@ -17,9 +17,8 @@ from memqos.adapters.node.kubelet.flags import find_root_dir
 from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
-from memqos.advice import MissingInput, MissingInputError
+from memqos.base.versions import DEFAULT_KUBELET
 from memqos.errors import HostIOError, InputError
-from memqos.findings import Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.cpu_manager import infer_reserved_cpu
@@ -31,8 +30,9 @@ from memqos.memory_qos.plan.pipeline import finish_plan
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
 from memqos.memory_qos.plan.usage import NodeUsage, unread_usage
 from memqos.memory_qos.plan.what_if import WhatIf, mark_existing
-from memqos.suppressions import ANNOTATIONS, Suppressions
-from memqos.versions import DEFAULT_KUBELET
+from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.findings import Report
+from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
 
 
 @frozen(kw_only=True)

@@ -15,9 +15,7 @@ from memqos.adapters.node.kubelet.config import find_last_flag, find_last_key
 from memqos.adapters.repository.boundary import is_file_inside, repository_root
 from memqos.adapters.repository.helm import CHART_FILE
 from memqos.adapters.repository.kustomize import KustomizationLoader, Patch
-from memqos.advice import MissingInput
 from memqos.errors import HostIOError, InputError
-from memqos.findings import Finding, Location, Note, Report, expand_findings
 from memqos.formats.documents import Document, parse_documents
 from memqos.formats.fields import lookup, member
 from memqos.manifests.amounts import ResourcesBlock
@@ -26,7 +24,9 @@ from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import MEMORY_REQUEST, Workload
 from memqos.memory_qos.plan.pod_edits import container_to_edit
-from memqos.rules.memory_qos import REQUEST_ABOVE_ALLOCATABLE
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Finding, Location, Note, Report, expand_findings
+from memqos.reporting.rules.memory_qos import REQUEST_ABOVE_ALLOCATABLE
 
 
 _AMOUNT_FIELD = re.compile(r"resources\.(requests|limits)\.(cpu|memory)$")

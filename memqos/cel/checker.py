@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable
 from typing import Any, Final
 
+from memqos.base.wording import nearest
 from memqos.cel import hints
 from memqos.cel.errors import CompileError, UnsupportedError
 from memqos.cel.patterns import check_pattern
@@ -46,7 +47,6 @@ from memqos.cel.types import (
     common_type,
     map_of,
 )
-from memqos.wording import nearest
 
 
 #: celpy needs about 10 stack frames per level, of Python's default of 1,000.

@@ -16,9 +16,9 @@ from typing import Any, Final
 from celpy.celtypes import BoolType, DoubleType, IntType, ListType, StringType, UintType
 from celpy.evaluation import CELEvalError, base_functions
 
+from memqos.base.duration import parse_duration
 from memqos.cel.patterns import matches
 from memqos.cel.signatures import ORDERINGS
-from memqos.duration import parse_duration
 from memqos.errors import InputError
 
 

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from memqos.qos import QOSClass
+from memqos.base.qos import QOSClass
 
 
 #: The standard mount point.

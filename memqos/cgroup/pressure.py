@@ -7,7 +7,7 @@ from functools import lru_cache
 
 from attrs import frozen
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 from memqos.errors import InputError
 
 

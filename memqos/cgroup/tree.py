@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from attrs import evolve, field, frozen
 
-from memqos.arguments import (
+from memqos.base.arguments import (
     plain_int,
     plain_optional_int,
     plain_scalar,
@@ -18,7 +18,7 @@ from memqos.arguments import (
 )
 from memqos.cgroup.paths import MOUNT, is_below
 from memqos.errors import InputError
-from memqos.findings import Note
+from memqos.reporting.findings import Note
 
 
 Value = TypeVar("Value")

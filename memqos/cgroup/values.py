@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from functools import lru_cache
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 from memqos.errors import InputError
 
 

@@ -29,7 +29,7 @@ The packages above it read those inputs, call these rules and explain the result
 
 from typing import TYPE_CHECKING
 
-from memqos._util import load_on_demand
+from memqos.base._util import load_on_demand
 
 
 if TYPE_CHECKING:

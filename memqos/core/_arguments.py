@@ -7,18 +7,18 @@ from __future__ import annotations
 
 from typing import TypeVar
 
-from memqos._util import StrEnum
-from memqos.arguments import plain_scalar, require_type, require_unsigned
-from memqos.errors import InputError
-from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
-from memqos.quantity import MAX_INT64
-from memqos.versions import (
+from memqos.base._util import StrEnum
+from memqos.base.arguments import plain_scalar, require_type, require_unsigned
+from memqos.base.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
+from memqos.base.quantity import MAX_INT64
+from memqos.base.versions import (
     DEFAULT_KUBELET,
     Feature,
     first_kubelet,
     kubelet_has,
     parse_version_argument,
 )
+from memqos.errors import InputError
 
 
 _Choice = TypeVar("_Choice", bound=StrEnum)

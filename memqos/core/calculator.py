@@ -10,7 +10,9 @@ from typing import Literal
 
 from attrs import frozen
 
-from memqos.arguments import require_page_size
+from memqos.base.arguments import require_page_size
+from memqos.base.qos import QOSClass, ReservationPolicy
+from memqos.base.versions import Feature, kubelet_has
 from memqos.core._arguments import (
     validate_choice,
     validate_factor,
@@ -20,8 +22,6 @@ from memqos.core._arguments import (
     validate_version,
 )
 from memqos.errors import InputError
-from memqos.qos import QOSClass, ReservationPolicy
-from memqos.versions import Feature, kubelet_has
 
 
 _MIN, _LOW = "memory.min", "memory.low"

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from attrs import frozen
 
-from memqos.arguments import require_type
+from memqos.base.arguments import require_type
 from memqos.core._arguments import validate_unsigned
 from memqos.errors import InputError
 

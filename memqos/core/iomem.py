@@ -7,8 +7,8 @@ from typing import ClassVar
 
 from attrs import field, frozen
 
-from memqos._util import StrEnum, parse_int
-from memqos.arguments import (
+from memqos.base._util import StrEnum, parse_int
+from memqos.base.arguments import (
     plain_int,
     plain_optional_int,
     plain_scalar,

@@ -10,7 +10,7 @@ from functools import cache
 
 from attrs import field, frozen
 
-from memqos.arguments import plain_scalar, require_type
+from memqos.base.arguments import plain_scalar, require_type
 from memqos.cel.errors import CompileError
 from memqos.core.expression import CompiledExpression, OOMClass, compile_ranking, compile_trigger
 from memqos.errors import InputError

@@ -11,7 +11,8 @@ from typing import Any
 
 from attrs import frozen
 
-from memqos.arguments import require_type
+from memqos.base.arguments import require_type
+from memqos.base.wording import nearest
 from memqos.cel.errors import EvaluationError
 from memqos.core.expression import (
     NEVER_NS,
@@ -23,7 +24,6 @@ from memqos.core.expression import (
 from memqos.core.policy import OOMPolicy, policy_or_default
 from memqos.core.victim import to_oom_class
 from memqos.errors import InputError
-from memqos.wording import nearest
 
 
 @frozen

@@ -11,13 +11,13 @@ from typing import Literal
 
 from attrs import evolve, field, frozen
 
-from memqos._util import StrEnum
-from memqos.arguments import plain_optional_int, plain_scalar, require_type, require_unsigned
+from memqos.base._util import StrEnum
+from memqos.base.arguments import plain_optional_int, plain_scalar, require_type, require_unsigned
+from memqos.base.qos import QOSClass
 from memqos.cel.errors import EvaluationError
 from memqos.core.expression import OOMClass
 from memqos.core.policy import OOMPolicy, policy_or_default
 from memqos.errors import InputError
-from memqos.qos import QOSClass
 
 
 _ClassName = Literal["BestEffort", "Besteffort", "Burstable", "Guaranteed", "Podruntime", "System"]

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from functools import cache, lru_cache
 
-from memqos._util import StrEnum
+from memqos.base._util import StrEnum
+from memqos.base.wording import nearest
 from memqos.errors import InputError
 from memqos.formats._api_table import API_TYPES
 from memqos.formats.fields import is_field_name, member
-from memqos.wording import nearest
 
 
 #: The keys that lead to the pod spec in each built-in kind of workload.

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Protocol, Union
 
-from memqos.arguments import plain_scalar
+from memqos.base.arguments import plain_scalar
 from memqos.errors import InputError
 from memqos.formats.documents import Document, parse_documents
 from memqos.formats.fields import MAX_DEPTH

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 from memqos.errors import InputError
 
 

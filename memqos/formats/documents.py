@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 from attrs import evolve, frozen
 
-from memqos.arguments import plain_scalar
+from memqos.base.arguments import plain_scalar
 from memqos.errors import InputError, YAMLSyntaxError
 from memqos.formats.fields import MAX_DEPTH
 from memqos.formats.json_stream import JSONError, JSONLines, JSONStream, JSONValue

@@ -11,9 +11,9 @@ import re
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
+from memqos.base.quantity import Quantity, parse_quantity
 from memqos.errors import InputError, QuantityError, TemplateError
-from memqos.quantity import Quantity, parse_quantity
 
 
 #: The deepest nesting that a document may have.

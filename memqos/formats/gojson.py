@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from json import JSONDecodeError, JSONDecoder, JSONEncoder
 from typing import NoReturn, Union
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 from memqos.errors import InputError, JSONSyntaxError
 
 

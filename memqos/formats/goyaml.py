@@ -18,7 +18,7 @@ from typing import Any
 import yaml
 from yaml import AliasEvent, MappingEndEvent, MappingStartEvent, ScalarEvent, SequenceEndEvent
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 from memqos.errors import DuplicateKeyError, InputError, YAMLKeyError, YAMLSyntaxError
 from memqos.formats.fields import HELM_HINT, MAX_DEPTH, SIZE_HINT, is_field_name, split_path
 

@@ -20,7 +20,7 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 from memqos.formats.timestamps import format_timestamp
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 
 
 #: The page size that is assumed if the node's is unknown.

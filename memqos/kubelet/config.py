@@ -9,8 +9,10 @@ from typing import Any
 
 from attrs import Factory, evolve, field, fields_dict, frozen
 
+from memqos.base.distributions import TALOS, UPSTREAM, Distribution
+from memqos.base.quantity import Quantity, bytes_quantity, parse_quantity
+from memqos.base.versions import NEWEST_KUBELET, TalosVersion
 from memqos.errors import InputError, QuantityError, redact
-from memqos.findings import Location, Note
 from memqos.formats import fields
 from memqos.formats.api_fields import (
     FieldValidation,
@@ -18,10 +20,8 @@ from memqos.formats.api_fields import (
     require_known,
     unknown_fields,
 )
-from memqos.kubelet.distribution_table import TALOS, UPSTREAM, Distribution
 from memqos.kubelet.faults import DecodeFault, FlagFault, NextStart
-from memqos.quantity import Quantity, bytes_quantity, parse_quantity
-from memqos.versions import NEWEST_KUBELET, TalosVersion
+from memqos.reporting.findings import Location, Note
 
 
 QOS_GATE = "MemoryQoS"

@@ -9,20 +9,20 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.advice import KUBELET_CONFIGURATION, Advice, Edit, Step
-from memqos.findings import Finding, Report
-from memqos.kubelet.config import FIELDS, KubeletConfig
-from memqos.kubelet.distribution_table import (
+from memqos.base.distributions import (
     TALOS,
     UPSTREAM,
     Distribution,
     first_recognized,
 )
+from memqos.base.wording import join_words
+from memqos.kubelet.config import FIELDS, KubeletConfig
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import is_drop_in
-from memqos.rules.kubelet import DECODING_ERRORS, FLAG_INVALID
-from memqos.wording import join_words
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Edit, Step
+from memqos.reporting.findings import Finding, Report
+from memqos.reporting.rules.kubelet import DECODING_ERRORS, FLAG_INVALID
 
 
 #: Observed with ``kubeadm upgrade node`` 1.34.

@@ -8,12 +8,12 @@ from typing import Final
 
 from attrs import frozen
 
-from memqos._util import StrEnum
+from memqos.base._util import StrEnum
+from memqos.base.versions import VERIFIED_KUBELETS
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
-from memqos.serialize import pick
-from memqos.versions import VERIFIED_KUBELETS
+from memqos.reporting.serialize import pick
 
 
 #: The oldest minor version for which the field types and the rules for drop-ins are known.

@@ -10,11 +10,11 @@ from functools import cache, lru_cache
 
 from attrs import field, frozen
 
-from memqos.findings import Note
+from memqos.base.versions import LAST_WITHOUT_KEP_6232, OTHER_KUBELETS, may_have_kep_6232
+from memqos.base.wording import format_names, nearest
 from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.kubelet.config import KubeletConfig
-from memqos.versions import LAST_WITHOUT_KEP_6232, OTHER_KUBELETS, may_have_kep_6232
-from memqos.wording import format_names, nearest
+from memqos.reporting.findings import Note
 
 
 _OLDEST = min(KNOWN_GATES)

@@ -14,7 +14,7 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 
 
 _TICKS_PER_SECOND = 100  # USER_HZ on every architecture that Kubernetes supports

@@ -7,12 +7,12 @@ from collections.abc import Mapping
 
 from attrs import evolve, frozen
 
-from memqos.advice import KUBELET_CONFIGURATION, Advice, Command, Edit, Step
+from memqos.base.distributions import TALOS, UPSTREAM, Distribution, first_recognized
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.distribution_table import TALOS, UPSTREAM, Distribution, first_recognized
 from memqos.kubelet.edits import current_reservation, fields_to_set_as_flags
 from memqos.kubelet.sources.flags import flag_name, format_flag
-from memqos.rules.kubelet import STATIC_CAUTION
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Command, Edit, Step
+from memqos.reporting.rules.kubelet import STATIC_CAUTION
 
 
 _TALOS_CAUTION = (

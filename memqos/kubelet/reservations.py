@@ -11,7 +11,16 @@ from typing import Final
 
 from attrs import evolve
 
-from memqos.advice import MissingInput, MissingInputError
+from memqos.base.quantity import (
+    Quantity,
+    QuantityFormat,
+    bytes_quantity,
+    is_hugepages,
+    nearest_quantity,
+    parse_quantity,
+)
+from memqos.base.versions import Feature, first_kubelet, kubelet_has
+from memqos.base.wording import intended_name
 from memqos.errors import InputError, QuantityError
 from memqos.kubelet.config import (
     RESERVABLE,
@@ -20,16 +29,7 @@ from memqos.kubelet.config import (
     reservation_bytes,
     unknown_reservations,
 )
-from memqos.quantity import (
-    Quantity,
-    QuantityFormat,
-    bytes_quantity,
-    is_hugepages,
-    nearest_quantity,
-    parse_quantity,
-)
-from memqos.versions import Feature, first_kubelet, kubelet_has
-from memqos.wording import intended_name
+from memqos.reporting.advice import MissingInput, MissingInputError
 
 
 #: What Talos reserves while ``systemReserved`` has no entries, besides memory.

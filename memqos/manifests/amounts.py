@@ -10,6 +10,7 @@ from typing import Any, Optional
 
 from attrs import evolve, frozen
 
+from memqos.base.wording import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.api_fields import has_type
@@ -17,7 +18,6 @@ from memqos.formats.documents import Document, parse_documents
 from memqos.manifests.names import is_object_name
 from memqos.manifests.pod import Pod
 from memqos.manifests.rendering import has_template_syntax, is_template_error
-from memqos.wording import nearest
 
 
 SIDES = ("requests", "limits")

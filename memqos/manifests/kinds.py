@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from memqos.wording import nearest
+from memqos.base.wording import nearest
 
 
 _CORE = ""

@@ -9,7 +9,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from memqos._util import StrEnum
+from memqos.base._util import StrEnum
 from memqos.formats.api_fields import POD_SPECS
 from memqos.formats.fields import lookup
 

@@ -9,7 +9,6 @@ from collections.abc import Set as AbstractSet
 from attrs import Factory, evolve, frozen
 
 from memqos.errors import FileKind, UnexpectedManifestsError
-from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.admission import LimitRangeItem, default_requests
 from memqos.manifests.amounts import ResourcesBlock
@@ -17,6 +16,7 @@ from memqos.manifests.chart import Template
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod, Resources
 from memqos.manifests.workload import Workload
+from memqos.reporting.findings import Note, Report
 
 
 @frozen(kw_only=True)

@@ -8,9 +8,8 @@ from typing import NamedTuple, SupportsIndex
 
 from attrs import asdict, evolve, field, frozen
 
-from memqos._util import parse_int
-from memqos.advice import MissingInput
-from memqos.arguments import (
+from memqos.base._util import parse_int
+from memqos.base.arguments import (
     plain_int,
     plain_optional_int,
     plain_scalar,
@@ -21,12 +20,13 @@ from memqos.arguments import (
     require_type,
     require_unsigned,
 )
+from memqos.base.quantity import format_bytes, is_hugepages
+from memqos.base.wording import format_names
 from memqos.errors import InputError
-from memqos.findings import Note
 from memqos.formats import fields
 from memqos.manifests.names import node_argument, parse_name
-from memqos.quantity import format_bytes, is_hugepages
-from memqos.wording import format_names
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Note
 
 
 def _plain_pools(

@@ -1,6 +1,6 @@
 """The pod model, with the rules for effective requests, limits and QoS class.
 
-Amounts are in 10^-9 units, like `memqos.quantity.Quantity.nanos`. Use `to_bytes` to convert them.
+Amounts are in 10^-9 units, like `Quantity.nanos`. Use `to_bytes` to convert them.
 Source: the packages component-helpers/resource and kubectl/pkg/util/qos.
 """
 
@@ -12,12 +12,12 @@ from operator import attrgetter
 
 from attrs import evolve, fields, frozen
 
-from memqos._util import StrEnum
+from memqos.base._util import StrEnum
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import MAX_INT64, NANO
+from memqos.base.versions import DEFAULT_KUBELET, Feature, kubelet_has
 from memqos.manifests.affinity import ANY_NODE, NODE_NAME_FIELD, NodeRequirement, NodeTerms
 from memqos.manifests.owners import STATIC_POD
-from memqos.qos import QOSClass
-from memqos.quantity import MAX_INT64, NANO
-from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has
 
 
 class ContainerRole(StrEnum):
@@ -286,11 +286,6 @@ def _as_non_mirror_pod(pod: Pod) -> Pod:
     if pod.owner_kind == STATIC_POD:
         pod = evolve(pod, owner=None, owner_kind=None)
     return evolve(pod, uid=pod.mirror_uid or None, mirror_uid=None)
-
-
-def object_path(path: str) -> str:
-    """Return the ``Kind/namespace/name`` in a `Pod.path`, which all definitions share."""
-    return path.partition("@")[0]
 
 
 def to_bytes(nanos: int | None) -> int:

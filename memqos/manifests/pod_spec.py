@@ -9,6 +9,9 @@ from typing import Any, TypeVar, cast
 
 from attrs import evolve
 
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import is_hugepages
+from memqos.base.wording import nearest
 from memqos.errors import InputError, RequestAboveLimitError, UnrenderedError
 from memqos.formats import fields
 from memqos.manifests.affinity import parse_node_affinity
@@ -29,9 +32,6 @@ from memqos.manifests.pod import (
     to_bytes,
 )
 from memqos.manifests.resource_lists import Requirements, ResourceList
-from memqos.qos import QOSClass
-from memqos.quantity import is_hugepages
-from memqos.wording import nearest
 
 
 NULL_AMOUNT_HINT = (

@@ -10,9 +10,10 @@ from typing import NamedTuple
 
 from attrs import Factory, define, evolve, field, frozen
 
-from memqos.arguments import require_optional
+from memqos.base.arguments import require_optional
+from memqos.base.quantity import NANO
+from memqos.base.wording import counted
 from memqos.errors import FileKind, InputError
-from memqos.findings import Note
 from memqos.formats import fields
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
 from memqos.formats.client_objects import ManifestInput
@@ -37,8 +38,7 @@ from memqos.manifests.pod import Container, Pod, Resources, ignore_false_mirrors
 from memqos.manifests.pod_spec import may_record_kill, namespace_of, resource_errors
 from memqos.manifests.resolve import admit_valid
 from memqos.manifests.workload import Workload, identify, origin_of, parse_workload
-from memqos.quantity import NANO
-from memqos.wording import counted
+from memqos.reporting.findings import Note
 
 
 _MAX_LISTED = 5

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-from memqos._util import StrEnum
-from memqos.advice import Advice, Command, Step, fix
+from memqos.base._util import StrEnum
+from memqos.base.wording import sentence
 from memqos.errors import (
     InputError,
     MemqosError,
@@ -14,10 +14,10 @@ from memqos.errors import (
     YAMLKeyError,
     YAMLSyntaxError,
 )
-from memqos.findings import Finding, Location
 from memqos.manifests.kustomization import KUSTOMIZATIONS
-from memqos.rules.manifests import NOT_RENDERED
-from memqos.wording import sentence
+from memqos.reporting.advice import Advice, Command, Step, fix
+from memqos.reporting.findings import Finding, Location
+from memqos.reporting.rules.manifests import NOT_RENDERED
 
 
 #: Not a complete command, because without the user's options it would plan another node.

@@ -10,9 +10,9 @@ from typing import TypeVar
 
 from attrs import evolve, frozen
 
-from memqos.advice import MissingInput, SkippedCheck, fix
+from memqos.base.versions import DEFAULT_KUBELET
+from memqos.base.wording import counted, format_names
 from memqos.errors import FileKind, InputError, RequestAboveLimitError
-from memqos.findings import Finding, Location, Note, Report, Rule, Severity
 from memqos.manifests.admission import LimitRangeItem, admit_pod, default_requests
 from memqos.manifests.amounts import resembles_resources
 from memqos.manifests.manifest_set import ManifestSet
@@ -20,9 +20,9 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import NO_RESOURCES, Pod, owner_path
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT
 from memqos.manifests.workload import Workload, accepting_annotation
-from memqos.rules.manifests import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
-from memqos.versions import DEFAULT_KUBELET
-from memqos.wording import counted, format_names
+from memqos.reporting.advice import MissingInput, SkippedCheck, fix
+from memqos.reporting.findings import Finding, Location, Note, Report, Rule, Severity
+from memqos.reporting.rules.manifests import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 
 
 #: A node about which nothing is known.

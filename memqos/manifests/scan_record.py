@@ -8,9 +8,8 @@ from typing import NamedTuple
 
 from attrs import Factory, define, evolve
 
-from memqos.advice import MissingInput, SkippedCheck
+from memqos.base.wording import counted, format_names, join_words
 from memqos.errors import InputError, MemqosError, redact_urls
-from memqos.findings import Finding, Note, Report
 from memqos.formats.documents import Document
 from memqos.manifests.chart import lacks_name
 from memqos.manifests.rendering import (
@@ -21,7 +20,8 @@ from memqos.manifests.rendering import (
     not_rendered,
     target_kind,
 )
-from memqos.wording import counted, format_names, join_words
+from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.findings import Finding, Note, Report
 
 
 class SkipReason(Enum):

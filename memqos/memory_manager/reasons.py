@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from memqos._util import StrEnum
-from memqos.findings import Finding
+from memqos.base._util import StrEnum
+from memqos.reporting.findings import Finding
 
 
 class Verdict(StrEnum):

@@ -6,7 +6,10 @@ import re
 
 from attrs import evolve
 
-from memqos.advice import (
+from memqos.cgroup.paths import MOUNT, find_pod
+from memqos.manifests.names import is_object_name, node_argument
+from memqos.memory_qos.model import KERNEL_DEFAULTS
+from memqos.reporting.advice import (
     KERNEL_COMMAND_LINE,
     KUBELET_CONFIGURATION,
     Advice,
@@ -15,11 +18,8 @@ from memqos.advice import (
     Step,
     fix,
 )
-from memqos.cgroup.paths import MOUNT, find_pod
-from memqos.findings import Report
-from memqos.manifests.names import is_object_name, node_argument
-from memqos.memory_qos.model import KERNEL_DEFAULTS
-from memqos.rules.memory_qos import EVICTS_PODS
+from memqos.reporting.findings import Report
+from memqos.reporting.rules.memory_qos import EVICTS_PODS
 
 
 #: Observed with runc 1.1.5 and systemd 252.

@@ -8,14 +8,15 @@ from typing import Any, Final
 
 from attrs import evolve, field, frozen
 
-from memqos._util import parse_int
-from memqos.advice import MissingInput
+from memqos.base._util import parse_int
+from memqos.base.distributions import recognize_config
+from memqos.base.qos import ALPHA_FACTOR
+from memqos.base.versions import kubelet_warning
+from memqos.base.wording import counted, format_names
 from memqos.errors import InputError, MemqosError
-from memqos.findings import Finding, Note, Report, Severity, group_notes
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.config import find_misspelled_fields, with_source
-from memqos.kubelet.distribution_table import recognize_config
 from memqos.kubelet.edits import edited_fields, place_fixes
 from memqos.kubelet.sources.configz import parse_configz
 from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay
@@ -36,16 +37,15 @@ from memqos.memory_qos.plan.usage_checks import (
 )
 from memqos.memory_qos.plan.what_if import mark_existing
 from memqos.memory_qos.updates import When
-from memqos.qos import ALPHA_FACTOR
-from memqos.rules import memory_qos as rules
-from memqos.serialize import document, pick
-from memqos.suppressions import (
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Finding, Note, Report, Severity, group_notes
+from memqos.reporting.rules import memory_qos as rules
+from memqos.reporting.serialize import document, pick
+from memqos.reporting.suppressions import (
     Suppressions,
     parse_ignore_annotations,
     suppress,
 )
-from memqos.versions import kubelet_warning
-from memqos.wording import counted, format_names
 
 
 _NO_SOURCE: Final = Document(None, 1, 1, lambda _path: None)

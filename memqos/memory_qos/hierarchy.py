@@ -9,6 +9,8 @@ from functools import lru_cache
 
 from attrs import evolve, frozen
 
+from memqos.base.qos import QOSClass
+from memqos.base.wording import format_names, nearest
 from memqos.cgroup.paths import (
     QOS_CGROUPS,
     is_kubepods,
@@ -17,11 +19,9 @@ from memqos.cgroup.paths import (
     parse_stray_name,
 )
 from memqos.errors import InputError
-from memqos.findings import Finding
 from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
-from memqos.qos import QOSClass
-from memqos.wording import format_names, nearest
+from memqos.reporting.findings import Finding
 
 
 #: Prefix of the roles in the subtree that the gate NodeSystemPartition adds after 1.37.

@@ -7,17 +7,17 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
-from memqos.findings import Report, Severity
+from memqos.base.qos import QOSClass, ReservationPolicy
 from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.updates import When
-from memqos.qos import QOSClass, ReservationPolicy
-from memqos.rules import kubelet as kubelet_rules
-from memqos.rules.memory_qos import THROTTLED_WITHOUT_SWAP
-from memqos.serialize import document, pick
+from memqos.reporting.findings import Report, Severity
+from memqos.reporting.rules import kubelet as kubelet_rules
+from memqos.reporting.rules.memory_qos import THROTTLED_WITHOUT_SWAP
+from memqos.reporting.serialize import document, pick
 
 
 KUBEPODS = "kubepods"

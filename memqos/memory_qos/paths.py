@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from memqos._util import StrEnum
-from memqos.qos import QOSClass
+from memqos.base._util import StrEnum
+from memqos.base.qos import QOSClass
 
 
 class Driver(StrEnum):

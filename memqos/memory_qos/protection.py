@@ -16,7 +16,7 @@ from memqos.cgroup.paths import parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_size
 from memqos.errors import InputError
-from memqos.serialize import pick
+from memqos.reporting.serialize import pick
 
 
 @frozen

@@ -1,7 +1,7 @@
 """Convert quantities to the sizes in bytes that the public functions take."""
 
-from memqos import quantity
-from memqos.arguments import require_type
+from memqos.base import quantity
+from memqos.base.arguments import require_type
 
 
 def parse_quantity(text: str) -> int:

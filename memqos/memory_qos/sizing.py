@@ -12,14 +12,14 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos.advice import Advice, fix
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import MAX_INT64, NANO, bytes_quantity, format_bytes
 from memqos.manifests.names import is_object_name, is_pod_reference
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, pod_limit, to_bytes
 from memqos.memory_qos.advice import change_unit
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
-from memqos.qos import QOSClass
-from memqos.quantity import MAX_INT64, NANO, bytes_quantity, format_bytes
-from memqos.rules.postmortem import MEMORY_MAX_CAUTION
+from memqos.reporting.advice import Advice, fix
+from memqos.reporting.rules.postmortem import MEMORY_MAX_CAUTION
 
 
 FEWER_PODS_FIT = "After this change, fewer pods will fit on the node."

@@ -5,6 +5,8 @@ Source: kubelet's cm/helpers.go and kuberuntime_container_linux.go.
 
 from __future__ import annotations
 
+from memqos.base.qos import QOSClass
+from memqos.base.versions import Feature, kubelet_has
 from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import (
@@ -17,8 +19,6 @@ from memqos.manifests.pod import (
     to_bytes,
 )
 from memqos.memory_qos.config import MemoryQOSConfig
-from memqos.qos import QOSClass
-from memqos.versions import Feature, kubelet_has
 
 
 def pod_swap_max(config: MemoryQOSConfig, node: NodeFacts, pod: Pod, qos: QOSClass) -> str | None:

@@ -15,8 +15,8 @@ changes. tests/conformance/test_resize.py verifies this.
 
 from __future__ import annotations
 
-from memqos._util import StrEnum
-from memqos.versions import Feature, kubelet_has
+from memqos.base._util import StrEnum
+from memqos.base.versions import Feature, kubelet_has
 
 
 class When(StrEnum):

@@ -11,7 +11,7 @@ from typing import Any
 
 from attrs import frozen
 
-from memqos._util import StrEnum, parse_int
+from memqos.base._util import StrEnum, parse_int
 from memqos.core.expression import (
     NEVER_NS,
     SINCE_TRIGGER,
@@ -24,7 +24,7 @@ from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.formats.timestamps import parse_timestamp
 from memqos.oom.handler import Cycle, CycleOutcome, explain_trigger
-from memqos.serialize import plain
+from memqos.reporting.serialize import plain
 
 
 #: The maximum number of records in a log, as in Talos.

@@ -11,13 +11,15 @@ from typing import Final
 
 from attrs import asdict, evolve, frozen
 
-from memqos._util import parse_int
-from memqos.arguments import require_type
+from memqos.base._util import parse_int
+from memqos.base.arguments import require_type
+from memqos.base.quantity import MAX_INT64, format_bytes
+from memqos.base.versions import TalosFeature, parse_talos_version, talos_has
+from memqos.base.wording import format_names, sentence
 from memqos.cgroup.paths import MOUNT, TALOS_WORKLOADS, parent_of
 from memqos.cgroup.tree import CgroupTree, TreeFiles
 from memqos.core.victim import Candidate, ScoredCandidate, select_victim
 from memqos.errors import InputError
-from memqos.findings import Finding, Note, Report
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.layout import (
@@ -28,10 +30,8 @@ from memqos.oom.layout import (
     missing_cgroup_warnings,
 )
 from memqos.oom.selection import VictimSelection, ranking_report
-from memqos.quantity import MAX_INT64, format_bytes
-from memqos.rules import oom as rules
-from memqos.versions import TalosFeature, parse_talos_version, talos_has
-from memqos.wording import format_names, sentence
+from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.rules import oom as rules
 
 
 _NO_PEAK = "the ranking depends on memory.peak, which this node lacks (it needs Linux 5.19)"

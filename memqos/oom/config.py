@@ -11,20 +11,26 @@ from typing import Any
 
 from attrs import Factory, evolve, frozen
 
-from memqos.advice import fix
-from memqos.arguments import (
+from memqos.base.arguments import (
     plain_optional_int,
     plain_scalar,
     require_optional,
     require_type,
     require_unsigned,
 )
+from memqos.base.duration import parse_duration
+from memqos.base.versions import (
+    DEFAULT_TALOS,
+    TalosFeature,
+    assumed_talos_version,
+    parse_talos_version,
+    talos_has,
+)
+from memqos.base.wording import nearest, sentence
 from memqos.cel.errors import CompileError, UnsupportedError
 from memqos.core.expression import CompiledExpression, compile_ranking, compile_trigger
 from memqos.core.policy import DEFAULT_RANKING, OOMPolicy, TalosRules
-from memqos.duration import parse_duration
 from memqos.errors import InputError
-from memqos.findings import Evidence, Finding, Note, Report
 from memqos.formats import fields
 from memqos.oom.config_loader import (
     EXPRESSIONS,
@@ -39,15 +45,9 @@ from memqos.oom.config_loader import (
     set_expressions,
 )
 from memqos.oom.talos_versions import talos_rules, version_notes
-from memqos.rules.oom import INVALID_CONFIG, UNSUPPORTED_EXPRESSION
-from memqos.versions import (
-    DEFAULT_TALOS,
-    TalosFeature,
-    assumed_talos_version,
-    parse_talos_version,
-    talos_has,
-)
-from memqos.wording import nearest, sentence
+from memqos.reporting.advice import fix
+from memqos.reporting.findings import Evidence, Finding, Note, Report
+from memqos.reporting.rules.oom import INVALID_CONFIG, UNSUPPORTED_EXPRESSION
 
 
 DEFAULT_INTERVAL_NS = 500_000_000

@@ -7,6 +7,7 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
+from memqos.base.versions import OLDEST_TALOS, assumed_talos_version, parse_talos_version
 from memqos.cel.signatures import SIGNATURES
 from memqos.core.expression import (
     CLASSES,
@@ -17,12 +18,11 @@ from memqos.core.expression import (
     Variable,
 )
 from memqos.errors import InputError
-from memqos.findings import Finding, Location, Report
 from memqos.oom.config import ConfigError, OOMConfig, UnsupportedExpressionError, parse_oom_config
 from memqos.oom.config_loader import field_lines
 from memqos.oom.lint import lint_config
-from memqos.serialize import document
-from memqos.versions import OLDEST_TALOS, assumed_talos_version, parse_talos_version
+from memqos.reporting.findings import Finding, Location, Report
+from memqos.reporting.serialize import document
 
 
 @frozen(kw_only=True)
@@ -75,7 +75,7 @@ def check_config(
 ) -> ConfigCheck:
     """Validate an OOMConfig as Talos does, and warn about risky expressions.
 
-    Source: the ``OOMConfig`` document of Talos; each rule in `memqos.rules.oom` names its own.
+    Source: the ``OOMConfig`` document of Talos; each rule names its own.
 
     >>> [finding.code for finding in check_config({"sampleInterval": "5m"}).report.findings]
     ['interval-extreme']

@@ -8,12 +8,12 @@ from typing import Any
 
 from attrs import frozen
 
+from memqos.base.wording import nearest
 from memqos.errors import InputError
-from memqos.findings import Note
 from memqos.formats.documents import parse_documents
 from memqos.formats.fields import is_field_name, lookup
 from memqos.formats.talos import active_resources, installer_tag, is_machine_resource
-from memqos.wording import nearest
+from memqos.reporting.findings import Note
 
 
 KIND = "OOMConfig"

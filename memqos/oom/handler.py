@@ -7,18 +7,18 @@ from typing import Any
 
 from attrs import Factory, evolve, frozen
 
-from memqos._util import StrEnum
+from memqos.base._util import StrEnum
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import has_mglru
 from memqos.core.expression import NEVER_NS, CompiledExpression
 from memqos.core.policy import DEFAULT_TRIGGER
 from memqos.core.trigger import ClauseValue, clause_values, trigger_fires
 from memqos.core.victim import Candidate, Selection, select_victim
-from memqos.findings import Note, Status
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig
 from memqos.oom.layout import Layout, Members, children, detect_layout, expand_selectors
 from memqos.oom.variables import CollectError, Variables, derivative_baseline, is_psi_missing
+from memqos.reporting.findings import Note, Status
 
 
 class CycleOutcome(StrEnum):

@@ -10,12 +10,13 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos.advice import fix
-from memqos.arguments import require_type
+from memqos.base.arguments import require_type
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import counted, join_words
 from memqos.core.expression import OOMClass
 from memqos.core.victim import Candidate, Eligibility, ScoredCandidate, score_candidate
 from memqos.errors import InputError
-from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import (
     ContainerRole,
     Pod,
@@ -30,11 +31,10 @@ from memqos.oom.config import OOMConfig, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.talos_versions import upgrade_target
-from memqos.qos import QOSClass
-from memqos.quantity import format_bytes
-from memqos.rules import oom as rules
-from memqos.serialize import document, pick
-from memqos.wording import counted, join_words
+from memqos.reporting.advice import fix
+from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.rules import oom as rules
+from memqos.reporting.serialize import document, pick
 
 
 _CLASSES = {

@@ -8,12 +8,12 @@ from functools import lru_cache
 
 from attrs import evolve, frozen
 
-from memqos.advice import MissingInput, MissingInputError
 from memqos.cgroup.paths import is_kubepods
 from memqos.cgroup.tree import TreeFiles
 from memqos.core.expression import OOMClass
 from memqos.errors import InputError
-from memqos.findings import Note
+from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.findings import Note
 
 
 #: Pairs of a cgroup path and its class.

@@ -9,19 +9,19 @@ from math import inf
 
 from attrs import evolve
 
-from memqos.advice import fix, no_action
 from memqos.cel.errors import EvaluationError
 from memqos.core.expression import NEVER_NS, CompiledExpression, OOMClass
 from memqos.core.policy import DEFAULT_RANKING, TalosRules
 from memqos.core.victim import Candidate, ScoredCandidate, score_candidate
-from memqos.findings import Finding, Rule, Severity
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.talos_versions import upgrade_target
 from memqos.oom.variables import Variables
-from memqos.rules import oom as rules
+from memqos.reporting.advice import fix, no_action
+from memqos.reporting.findings import Finding, Rule, Severity
+from memqos.reporting.rules import oom as rules
 
 
 _MIN_INTERVAL_NS = 100_000_000
@@ -47,7 +47,7 @@ _ranking_warning = partial(_warning, RANKING_FIELD)
 def lint_config(config: OOMConfig) -> Iterator[Finding]:
     """Check a valid OOM configuration for risky expressions.
 
-    Source: each rule in `memqos.rules.oom` names its own.
+    Source: each rule in `memqos.reporting.rules.oom` names its own.
 
     Args:
         config: The result of `parse_oom_config`.

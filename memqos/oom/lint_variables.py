@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from memqos.findings import Finding
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
-from memqos.rules import oom as rules
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import oom as rules
 
 
 # Up to 1.14.0-rc.1, Talos does not store the previous sample of these.

@@ -10,8 +10,9 @@ from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos.advice import MissingInput
-from memqos.arguments import require_type
+from memqos.base.arguments import require_type
+from memqos.base.quantity import MAX_INT64
+from memqos.base.wording import counted
 from memqos.cgroup.paths import MOUNT, is_below
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import MGLRU, has_mglru
@@ -19,7 +20,6 @@ from memqos.core.expression import CompiledExpression, OOMClass
 from memqos.core.trigger import ClauseValue, clause_values
 from memqos.core.victim import Candidate, ScoredCandidate, Selection
 from memqos.errors import InputError
-from memqos.findings import Note, Report
 from memqos.formats import fields
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.candidates import NO_GUARDS, Guards, guarded_candidates, peak_warnings
@@ -27,8 +27,8 @@ from memqos.oom.config import OOMConfig
 from memqos.oom.handler import Cycle, CycleOutcome, initial_cycle, run_cycle
 from memqos.oom.layout import Layout, class_sources, detect_layout, missing_cgroup_warnings
 from memqos.oom.variables import needs_psi
-from memqos.quantity import MAX_INT64
-from memqos.wording import counted
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Note, Report
 
 
 # Larger than any real clock value.

@@ -8,18 +8,18 @@ from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos.advice import MissingInput
+from memqos.base.versions import DEFAULT_TALOS
+from memqos.base.wording import counted
 from memqos.core.expression import CompiledExpression, OOMClass
 from memqos.errors import InputError
-from memqos.findings import Note, Report
 from memqos.oom.action_log import ActionRecord, evaluate_actions, logged_values
 from memqos.oom.config import OOMConfig, single_expression_note
 from memqos.oom.handler import Cycle, CycleOutcome, explain_trigger
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.recording import ReplaySummary, Step, summarize
-from memqos.serialize import document, pick
-from memqos.versions import DEFAULT_TALOS
-from memqos.wording import counted
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Note, Report
+from memqos.reporting.serialize import document, pick
 
 
 #: The error for a change that only affects the choice of the victim.

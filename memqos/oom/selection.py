@@ -8,11 +8,11 @@ from typing import Any
 from attrs import frozen
 
 from memqos.core.victim import ScoredCandidate, Selection
-from memqos.findings import Note, Report
 from memqos.oom.config import OOMConfig, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.lint_variables import lint_variables
-from memqos.serialize import document, pick
+from memqos.reporting.findings import Note, Report
+from memqos.reporting.serialize import document, pick
 
 
 @frozen(kw_only=True)

@@ -7,16 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from memqos.core.expression import OOMClass
-from memqos.core.policy import DEFAULT_TRIGGER, TalosRules
-from memqos.findings import Note
-from memqos.versions import (
+from memqos.base.versions import (
     TalosFeature,
     assumed_talos_version,
     parse_talos_version,
     talos_has,
     talos_warning,
 )
+from memqos.core.expression import OOMClass
+from memqos.core.policy import DEFAULT_TRIGGER, TalosRules
+from memqos.reporting.findings import Note
 
 
 _GROWTH, _AVERAGE, _WAIT = DEFAULT_TRIGGER.split(" &&\n")

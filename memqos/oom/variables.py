@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from attrs import Factory, field, frozen
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 from memqos.cgroup.pressure import pressure_fields
 from memqos.cgroup.tree import TreeFiles
 from memqos.core.expression import NEVER_NS, SINCE_TRIGGER, SIZE_FILES, TRIGGER_NAMES, OOMClass

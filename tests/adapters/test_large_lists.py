@@ -15,7 +15,7 @@ from memqos.formats import documents, goyaml, json_stream
 from memqos.manifests import workload
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import ReadOptions
-from memqos.postmortem.parsing.api_objects import nodes_by_address, parse_api_objects
+from memqos.triage.postmortem.parsing.api_objects import nodes_by_address, parse_api_objects
 
 
 @pytest.fixture(autouse=True)

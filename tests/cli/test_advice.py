@@ -15,12 +15,12 @@ from attrs import evolve
 
 from memqos import validate_checkpoint
 from memqos.adapters.node.checkpoint.reader import read_validation_input
-from memqos.advice import KUBELET_CONFIGURATION
 from memqos.cgroup.paths import find_pod
 from memqos.errors import MemqosError
 from memqos.kubelet.config import FIELDS, parse_kubelet_config
 from memqos.manifests.pod import owner_path
 from memqos.memory_qos.inputs import pods_to_audit
+from memqos.reporting.advice import KUBELET_CONFIGURATION
 from tests.support.cases import CASES, case_directories, load_case
 from tests.support.examples import EXAMPLES, check_command
 from tests.support.program import memqos

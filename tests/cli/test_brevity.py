@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from memqos.advice import Edit, MissingInput, SkippedCheck, Step, fix
-from memqos.findings import Finding, Note, Report
-from memqos.rules.memory_qos import MIN_EQUALS_MAX
+from memqos.reporting.advice import Edit, MissingInput, SkippedCheck, Step, fix
+from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.notes import print_notes
 from memqos_cli.output.report import report_text

@@ -7,9 +7,9 @@ import pytest
 from attrs import evolve
 
 from memqos.errors import InputError, NodeRequestError
-from memqos.findings import Status
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.cluster import ClusterStatus, Proposal, cluster_status
+from memqos.reporting.findings import Status
 from memqos_cli.output.memory_qos.cluster import STATUS_HINTS, status_screen
 from memqos_cli.output.model import Output
 from memqos_cli.output.report import report_text

@@ -13,7 +13,7 @@ import pytest
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.distribution import read_distribution
-from memqos.kubelet.distribution_table import DISTRIBUTIONS
+from memqos.base.distributions import DISTRIBUTIONS
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.cluster import Proposal, cluster_status
 from tests.support.examples import EXAMPLES

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from memqos.base.versions import NEWEST_KUBELET
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.state import CheckpointContent
-from memqos.versions import NEWEST_KUBELET
 from tests.support.kubelet_1_38 import configure
 from tests.support.program import memqos
 from tests.support.releases import NEXT_RELEASE

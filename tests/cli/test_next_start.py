@@ -10,8 +10,8 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.checkpoint.access import find_unit
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.records import NEXT_START_RECORD
-from memqos.advice import Command, Step, fix
 from memqos.kubelet.validation.next_start import question_deletion
+from memqos.reporting.advice import Command, Step, fix
 from tests.support import installations as nodes
 from tests.support.installations import FLAGS, Edit, Layout, write_node
 from tests.support.program import memqos

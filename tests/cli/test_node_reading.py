@@ -8,14 +8,14 @@ from unittest.mock import patch
 
 import pytest
 
-from memqos import node_audit
 from memqos.adapters import plan
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node import audit
 from memqos.adapters.node.kubelet import config as kubelet_config
 from memqos.kubelet.config import KubeletConfig, same_settings
 from memqos.memory_manager.startup import reading
-from memqos.rules.kubelet import CONFIG_DIR_MISSING
+from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING
+from memqos.triage import node_audit
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.nodes import HEAD, configure, resize, write_files

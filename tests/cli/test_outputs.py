@@ -9,7 +9,7 @@ import click
 import pytest
 import yaml
 
-from memqos.rules.skipped import describe_check
+from memqos.reporting.rules.skipped import describe_check
 from memqos_cli.main import COMMANDS, cli
 from tests.support.cgroups import captured, write_tree
 from tests.support.input_formats import INPUTS, OOM_CONFIG, PODS, REPORTS, ROOT

@@ -17,12 +17,12 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.audit import read_audit_input
 from memqos.adapters.node.checkpoint.reader import ReadOptions, read_node_inputs
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.advice import KUBELET_CONFIGURATION
+from memqos.base.versions import NEWEST_KUBELET, parse_version_argument
 from memqos.errors import MemqosError
-from memqos.findings import Note
 from memqos.kubelet.sources.overrides import is_drop_in
 from memqos.manifests.node import NodeFacts
-from memqos.versions import NEWEST_KUBELET, parse_version_argument
+from memqos.reporting.advice import KUBELET_CONFIGURATION
+from memqos.reporting.findings import Note
 from tests.support.cases import CASES, case_directories, load_case
 from tests.support.examples import EXAMPLES
 from tests.support.nodes import HEAD

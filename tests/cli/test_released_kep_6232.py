@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from memqos import versions
-from memqos.versions import LAST_WITHOUT_KEP_6232, Feature
+from memqos.base import versions
+from memqos.base.versions import LAST_WITHOUT_KEP_6232, Feature
 from tests.conformance.queries import vector_queries
 from tests.support.conformance import memqos_response
 from tests.support.fixes import first_fix

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from memqos.versions import NEWEST_KUBELET
+from memqos.base.versions import NEWEST_KUBELET
 from tests.support.program import CommandResult, memqos
 
 

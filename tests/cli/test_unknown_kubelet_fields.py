@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.versions import NEWEST_KUBELET
+from memqos.base.versions import NEWEST_KUBELET
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos

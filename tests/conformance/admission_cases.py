@@ -16,6 +16,7 @@ from typing import Any
 
 from attrs import astuple, frozen
 
+from memqos.base.versions import VERIFIED_KUBELETS
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES
 from memqos.memory_manager.checkpoint.encoder import encode_v1
@@ -28,7 +29,6 @@ from memqos.memory_manager.policy.assignments import (
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, default_state
 from memqos.memory_manager.policy.numa_admission import admit_container
 from memqos.memory_manager.state import Block, CheckpointContent
-from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance.build import build_admission
 
 

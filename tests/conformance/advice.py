@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from random import Random
 from typing import Any
 
-from memqos.advice import KUBELET_CONFIGURATION, NODE
+from memqos.base.quantity import parse_quantity
 from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.kubelet.validation.rejections import stand_ins
@@ -19,7 +19,7 @@ from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_qos.model import Plan
-from memqos.quantity import parse_quantity
+from memqos.reporting.advice import KUBELET_CONFIGURATION, NODE
 from tests.conformance.queries import Query, random_cgroups, random_gates
 from tests.support.conformance import plan_query
 from tests.support.vectors import machine_of

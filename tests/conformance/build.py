@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, VERIFIED_KUBELETS
+from memqos.base.versions import DEFAULT_KUBELET, NEWEST_KUBELET, VERIFIED_KUBELETS
 
 
 HERE = Path(__file__).parent

@@ -24,8 +24,8 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from itertools import chain
 
+from memqos.base.versions import VERIFIED_KUBELETS
 from memqos.errors import MemqosError
-from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance import manager_cases
 from tests.conformance.advice import memory_manager_advice, memory_qos_advice
 from tests.conformance.build import (

@@ -8,9 +8,9 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from memqos.base.versions import VERIFIED_KUBELETS
 from memqos.memory_manager.checkpoint.checksum import fnv1a_32
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
-from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance.build import UnavailableError, build_cpu_loader
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 from random import Random
 from typing import Any, TypeAlias
 
-from memqos.quantity import parse_quantity
-from memqos.versions import Feature, kubelet_has
+from memqos.base.quantity import parse_quantity
+from memqos.base.versions import Feature, kubelet_has
 
 
 sys.path.insert(0, str(Path(__file__).parents[2]))

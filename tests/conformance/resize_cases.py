@@ -10,7 +10,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from memqos.versions import VERIFIED_KUBELETS
+from memqos.base.versions import VERIFIED_KUBELETS
 from tests.conformance.compare import Oracle
 
 

@@ -9,11 +9,11 @@ import pytest
 import yaml
 
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.advice import fix
+from memqos.base.distributions import TALOS
 from memqos.kubelet.config import same_settings
-from memqos.kubelet.distribution_table import TALOS
 from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation
 from memqos.kubelet.validation.talos import PROTECTED_FIELDS
+from memqos.reporting.advice import fix
 from tests.support.cases import CASES
 from tests.support.program import memqos
 from tests.support.snippets import snippet

@@ -14,10 +14,11 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
-from memqos import duration, parse_iomem, parse_manifests, parse_oom_config, quantity
+from memqos import parse_iomem, parse_manifests, parse_oom_config
 from memqos.adapters.fs.archive import Archive, Listing
 from memqos.adapters.oom.reader import read_history
 from memqos.adapters.repository.kustomize import KustomizationLoader
+from memqos.base import duration, quantity
 from memqos.cgroup.listing import table_to_listing
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.values import parse_flat, parse_size
@@ -49,7 +50,7 @@ from memqos.memory_manager.reports.kubelet_log import explain_log
 from memqos.memory_qos.plan.usage import parse_summary
 from memqos.oom.action_log import parse_actions
 from memqos.oom.recording import replay
-from memqos.postmortem.report import explain_text
+from memqos.triage.postmortem.report import explain_text
 from tests.support.cel_vectors import outcome
 from tests.support.expressions import INPUTS, random_case
 from tests.support.program import memqos

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.postmortem.report import explain_text
+from memqos.triage.postmortem.report import explain_text
 from tests.support.guest import Guest
 from tests.support.oom_logs import PROVOKED_CAUSES, certain_causes
 

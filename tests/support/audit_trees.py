@@ -4,10 +4,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
-from memqos.findings import Finding, expand_findings
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
 from memqos.memory_qos.hierarchy import name_cgroups
+from memqos.reporting.findings import Finding, expand_findings
 
 
 MIB = 1 << 20

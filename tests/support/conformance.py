@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from functools import reduce
 from typing import Any, TypeAlias
 
+from memqos.base.quantity import parse_quantity
 from memqos.core.iomem import parse_iomem
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
 from memqos.kubelet.sources.fragment import apply_overlay
@@ -26,7 +27,6 @@ from memqos.memory_qos.config import resolve_config
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import draft_plan
-from memqos.quantity import parse_quantity
 from tests.support.vectors import machine_of
 
 

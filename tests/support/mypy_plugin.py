@@ -22,7 +22,9 @@ def _reject_text(context: FunctionContext) -> Type:
     if is_ours and not context.api.path.endswith("/_util.py"):
         for kind in context.arg_types[0] if context.arg_types else ():
             if _is_text(kind):
-                context.api.fail("int() of a string; use memqos._util.parse_int", context.context)
+                context.api.fail(
+                    "int() of a string; use memqos.base._util.parse_int", context.context
+                )
     return context.default_return_type
 
 

@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from memqos.errors import InputError
-from memqos.postmortem.explanations import KillExplanation
-from memqos.postmortem.report import explain_text
+from memqos.triage.postmortem.explanations import KillExplanation
+from memqos.triage.postmortem.report import explain_text
 
 
 MIB = 1 << 20

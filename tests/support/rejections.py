@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config, with_source
 from memqos.kubelet.edits import edited_fields
+from memqos.reporting.findings import Finding
 
 
 def config_of(settings: Mapping[str, Any], **source: Any) -> KubeletConfig:

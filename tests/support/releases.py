@@ -1,6 +1,6 @@
 """Versions that stay newer than memqos when a release is added."""
 
-from memqos.versions import NEWEST_KUBELET, NEWEST_TALOS
+from memqos.base.versions import NEWEST_KUBELET, NEWEST_TALOS
 
 
 NEXT_RELEASE = f"1.{NEWEST_KUBELET + 1}"

@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 
 import pytest
 
+from memqos.base.quantity import Quantity, bytes_quantity
 from memqos.core.iomem import KernelImage, parse_iomem
 from memqos.kubelet.config import MemoryReservation
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
@@ -17,7 +18,6 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailur
 from memqos.memory_manager.policy.config import MemoryManagerConfig, check_reserved_memory
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode
 from memqos.memory_manager.state import CheckpointContent
-from memqos.quantity import Quantity, bytes_quantity
 
 
 Case: TypeAlias = "Mapping[str, Any]"

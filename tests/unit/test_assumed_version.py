@@ -3,7 +3,7 @@
 import pytest
 
 from memqos import plan_cgroups, validate_checkpoint
-from memqos.advice import MissingInput
+from memqos.reporting.advice import MissingInput
 from tests.support.static_node import static_node
 
 

@@ -7,7 +7,7 @@ from enum import Enum
 from hack.public_api import exports
 from memqos import plan_cgroups
 from memqos.adapters import audit_node, validate_node
-from memqos.advice import Advice
+from memqos.reporting.advice import Advice
 from tests.support.examples import EXAMPLES
 
 

@@ -12,8 +12,8 @@ from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.node.audit import read_audit_input
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.formats.api_fields import FieldValidation
-from memqos.rules.kubelet import REJECTED
-from memqos.rules.memory_qos import AUDIT, PLAN
+from memqos.reporting.rules.kubelet import REJECTED
+from memqos.reporting.rules.memory_qos import AUDIT, PLAN
 from memqos_cli.options.cgroup import (
     SelectorOptions,
     recursiveprot_option,

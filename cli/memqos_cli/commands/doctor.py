@@ -6,13 +6,13 @@ import click
 
 from memqos.adapters.doctor import diagnose_node
 from memqos.adapters.fs.host import Host
-from memqos.doctor.diagnosis import summarize_deleted_pods
 from memqos.errors import MemqosError
-from memqos.rules.kubelet import PROCESS, REJECTED
-from memqos.rules.memory_manager import CHECKPOINT, REBOOT
-from memqos.rules.memory_qos import AUDIT, PLAN
-from memqos.rules.postmortem import CAUSES
-from memqos.suppressions import ANNOTATIONS, Suppressions
+from memqos.reporting.rules.kubelet import PROCESS, REJECTED
+from memqos.reporting.rules.memory_manager import CHECKPOINT, REBOOT
+from memqos.reporting.rules.memory_qos import AUDIT, PLAN
+from memqos.reporting.rules.postmortem import CAUSES
+from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
+from memqos.triage.doctor.diagnosis import summarize_deleted_pods
 from memqos_cli.installation import standalone_program
 from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (

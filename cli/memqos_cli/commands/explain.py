@@ -7,8 +7,8 @@ import os
 import click
 
 from memqos.adapters.package_data import CodeText, code_texts
+from memqos.base.wording import did_you_mean
 from memqos.memory_manager.reports.kubelet_log import is_kubelet_log
-from memqos.wording import did_you_mean
 from memqos_cli.options.common import verbosity_options
 from memqos_cli.options.defaults import SettingsCommand
 from memqos_cli.options.named_files import suggest_command

@@ -10,11 +10,11 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import InputError
-from memqos.findings import Report
 from memqos.kubelet.reservation_advice import KubeletSetup
-from memqos.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
-from memqos.postmortem.report import explain_text
-from memqos.rules.postmortem import CAUSES
+from memqos.reporting.findings import Report
+from memqos.reporting.rules.postmortem import CAUSES
+from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
+from memqos.triage.postmortem.report import explain_text
 from memqos_cli.options.common import (
     explaining_argument,
     filenames_option,

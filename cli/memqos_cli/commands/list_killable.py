@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from memqos.adapters.oom.killable import check_manifests
-from memqos.rules.oom import KILLABLE, LINT
+from memqos.reporting.rules.oom import KILLABLE, LINT
 from memqos_cli.options.common import (
     filenames_option,
     pass_source,

@@ -14,7 +14,7 @@ from memqos.adapters.node.cgroup.readings import find_copied_mount, is_snapshot,
 from memqos.cgroup.tree import CgroupTree
 from memqos.memory_qos.canary.report import MeasuredEvents
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.rules.memory_qos import AUDIT
+from memqos.reporting.rules.memory_qos import AUDIT
 from memqos_cli.options.cgroup import SelectorOptions, selector_options
 from memqos_cli.options.common import (
     cgroup_root_option,

@@ -6,14 +6,14 @@ import click
 from attrs import evolve
 
 from memqos.adapters.plan import read_plan_input
-from memqos.findings import Note, Report
 from memqos.formats.api_fields import FieldValidation
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.what_if import UnsupportedSettingError, WhatIf
-from memqos.rules.kubelet import REJECTED
-from memqos.rules.memory_qos import PLAN
-from memqos.suppressions import Suppressions
+from memqos.reporting.findings import Note, Report
+from memqos.reporting.rules.kubelet import REJECTED
+from memqos.reporting.rules.memory_qos import PLAN
+from memqos.reporting.suppressions import Suppressions
 from memqos_cli.options.common import (
     KubeletVersion,
     file_option,

@@ -17,8 +17,8 @@ from memqos.adapters.node.snapshot import (
     write_archive,
 )
 from memqos.adapters.process import exit_on_signals
+from memqos.base.wording import counted
 from memqos.errors import HostIOError, InputError
-from memqos.wording import counted
 from memqos_cli.options.common import (
     file_option,
     require_one_stdin,

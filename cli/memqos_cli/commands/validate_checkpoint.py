@@ -12,8 +12,8 @@ from memqos.errors import InputError
 from memqos.memory_manager.reports.scenarios import Scenarios, what_if
 from memqos.memory_manager.reports.validation import CheckpointContents
 from memqos.memory_manager.startup.prediction import NothingCheckedError, OtherMachineError
-from memqos.rules.kubelet import REJECTED
-from memqos.rules.memory_manager import CHECKPOINT, REBOOT
+from memqos.reporting.rules.kubelet import REJECTED
+from memqos.reporting.rules.memory_manager import CHECKPOINT, REBOOT
 from memqos_cli.installation import standalone_program
 from memqos_cli.options.common import verbosity_options
 from memqos_cli.options.kubelet import (

@@ -15,9 +15,9 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.oom.watch_loop import reload_config, watch
 from memqos.adapters.oom.watcher import PATHS, Watcher, find_mount
 from memqos.adapters.process import SignalClock, lock_memory, notify
+from memqos.base.versions import DEFAULT_TALOS
 from memqos.oom.candidates import Guards
 from memqos.oom.handler import trigger_status
-from memqos.versions import DEFAULT_TALOS
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.options.common import (
     cgroup_root_option,

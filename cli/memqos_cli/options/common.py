@@ -18,15 +18,15 @@ from memqos.adapters.fs.files import has_unread_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.fs.roots import open_host
-from memqos.duration import parse_duration
-from memqos.errors import HostIOError, InputError
-from memqos.formats.api_fields import FieldValidation
-from memqos.quantity import parse_quantity
-from memqos.versions import (
+from memqos.base.duration import parse_duration
+from memqos.base.quantity import parse_quantity
+from memqos.base.versions import (
     DEFAULT_KUBELET,
     parse_kubelet_version,
 )
-from memqos.wording import did_you_mean
+from memqos.base.wording import did_you_mean
+from memqos.errors import HostIOError, InputError
+from memqos.formats.api_fields import FieldValidation
 from memqos_cli.options.defaults import apply_settings
 from memqos_cli.options.source import find_source
 from memqos_cli.output.progress import disable_progress

@@ -16,9 +16,9 @@ from attrs import field, frozen
 from click.core import ParameterSource
 
 from memqos.adapters.fs.files import files_below, read_input
+from memqos.base.wording import did_you_mean
 from memqos.errors import InputError, MemqosError
 from memqos.formats import fields
-from memqos.wording import did_you_mean
 from memqos_cli.options.source import find_source
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import note
@@ -191,7 +191,7 @@ def _note_settings(ctx: click.Context, settings: CLIDefaults) -> None:
 
 def _own_codes(selectors: Any, option: click.Option) -> list[str]:
     """Drop the codes that only other commands report, because all commands share the setting."""
-    from memqos.rules.catalog import RULES  # noqa: PLC0415  # slow to import
+    from memqos.reporting.rules.catalog import RULES  # noqa: PLC0415  # slow to import
 
     choices = getattr(option.type, "choices", ())
     return [name for name in selectors if name in choices or name not in RULES]

@@ -19,11 +19,11 @@ from memqos.adapters.node.checkpoint.reader import (
 )
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.memory import IOMEM
+from memqos.base.wording import did_you_mean, sentence
 from memqos.errors import InputError
 from memqos.kubelet.sources.flags import parse_flag
 from memqos.memory_manager.reasons import UnknownReason
 from memqos.memory_manager.startup.prediction import UnknownVerdictError
-from memqos.wording import did_you_mean, sentence
 from memqos_cli.options.common import (
     INPUT_PATH,
     combine,

@@ -7,7 +7,7 @@ from functools import partial
 
 import click
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 from memqos_cli.options.common import parsed_with
 
 

@@ -19,7 +19,7 @@ from memqos.errors import (
     UnexpectedManifestsError,
     WrongFileError,
 )
-from memqos.findings import Note
+from memqos.reporting.findings import Note
 from memqos_cli.options.common import passed_parameters
 from memqos_cli.options.defaults import SettingsCommand
 

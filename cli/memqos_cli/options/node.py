@@ -9,9 +9,9 @@ import click
 from attrs import evolve, frozen
 
 from memqos.adapters.manifests import load_manifests
+from memqos.base.quantity import is_hugepages, parse_quantity
 from memqos.errors import InputError
 from memqos.manifests.node import NodeChoice, NodeFacts
-from memqos.quantity import is_hugepages, parse_quantity
 from memqos_cli.options.common import (
     file_option,
     kubelet_version_option,

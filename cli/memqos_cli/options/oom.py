@@ -14,6 +14,7 @@ import click
 from attrs import asdict, frozen
 
 from memqos.adapters.fs.files import read_input
+from memqos.base.versions import DEFAULT_TALOS, assumed_talos_version, parse_talos_version
 from memqos.errors import InputError
 from memqos.oom.candidates import Guards
 from memqos.oom.config import (
@@ -26,7 +27,6 @@ from memqos.oom.config import (
 )
 from memqos.oom.config_check import ConfigCheck, check_config
 from memqos.oom.layout import LAYOUTS, detect_layout
-from memqos.versions import DEFAULT_TALOS, assumed_talos_version, parse_talos_version
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.options.common import (
     Command,

@@ -12,7 +12,7 @@ from typing import Final
 import click
 from attrs import frozen
 
-from memqos.duration import parse_duration
+from memqos.base.duration import parse_duration
 from memqos.errors import InputError
 
 

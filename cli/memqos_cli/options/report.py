@@ -11,9 +11,9 @@ from attrs import evolve
 
 from memqos.adapters.errors import describe_error
 from memqos.errors import MemqosError
-from memqos.findings import Report, Severity
-from memqos.rules import RuleGroup
-from memqos.serialize import document
+from memqos.reporting.findings import Report, Severity
+from memqos.reporting.rules import RuleGroup
+from memqos.reporting.serialize import document
 from memqos_cli.options.common import VERBOSE, Command, option_group, output_option
 from memqos_cli.options.named_files import FileCommand
 from memqos_cli.options.source import find_source

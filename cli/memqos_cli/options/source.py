@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import click
 
-from memqos.findings import Note
+from memqos.reporting.findings import Note
 
 
 class Source(NamedTuple):

@@ -16,14 +16,14 @@ from memqos.adapters.fs.files import (
     read_input,
     write_atomically,
 )
-from memqos.baseline import Baseline, baseline_document, parse_baseline
+from memqos.base.wording import counted
 from memqos.errors import InputError
-from memqos.findings import Result, Status
 from memqos.formats.documents import parse_documents
-from memqos.rules.memory_qos import CODES
-from memqos.serialize import API_VERSION
-from memqos.suppressions import Suppressions, parse_ignore_rules
-from memqos.wording import counted
+from memqos.reporting.baseline import Baseline, baseline_document, parse_baseline
+from memqos.reporting.findings import Result, Status
+from memqos.reporting.rules.memory_qos import CODES
+from memqos.reporting.serialize import API_VERSION
+from memqos.reporting.suppressions import Suppressions, parse_ignore_rules
 from memqos_cli.options.common import option_group
 from memqos_cli.options.defaults import SETTINGS_FILE, read_settings
 from memqos_cli.options.source import find_source

@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
+from memqos.base.qos import ReservationPolicy
 from memqos.errors import InputError
 from memqos.memory_qos.plan.what_if import WhatIf
-from memqos.qos import ReservationPolicy
 from memqos_cli.options.common import option_group
 
 

@@ -11,7 +11,10 @@ from typing import Final
 from attrs import evolve
 
 from memqos.adapters.errors import describe_error
-from memqos.advice import (
+from memqos.base.wording import clause, counted, join_words
+from memqos.errors import MemqosError
+from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
+from memqos.reporting.advice import (
     KERNEL_COMMAND_LINE,
     NODE,
     Advice,
@@ -22,11 +25,8 @@ from memqos.advice import (
     SkippedCheck,
     Step,
 )
-from memqos.errors import MemqosError
-from memqos.findings import Note
-from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
-from memqos.rules.skipped import describe_check
-from memqos.wording import clause, counted, join_words
+from memqos.reporting.findings import Note
+from memqos.reporting.rules.skipped import describe_check
 from memqos_cli.output.terminal import color, escape, fill
 
 

@@ -13,10 +13,10 @@ from xml.etree import ElementTree as ET
 from attrs import evolve
 
 from memqos import __version__
-from memqos.advice import MissingInput
-from memqos.findings import Finding, Location, Report, Rule, Severity
-from memqos.rules.manifests import NOT_RENDERED
-from memqos.wording import counted, format_names
+from memqos.base.wording import counted, format_names
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Finding, Location, Report, Rule, Severity
+from memqos.reporting.rules.manifests import NOT_RENDERED
 from memqos_cli.output.advice import advice_text, note_text, skipped_lines, suppressed_text
 from memqos_cli.output.screen import file_location, sentence
 from memqos_cli.output.terminal import printable, utc

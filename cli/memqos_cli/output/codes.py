@@ -7,9 +7,9 @@ from itertools import groupby
 
 from memqos.adapters.package_data import CodeText
 from memqos.manifests.workload import accepting_annotation
-from memqos.rules.catalog import RULES
-from memqos.rules.manifests import INVALID_IGNORE, INVALID_WORKLOAD, NOT_RENDERED
-from memqos.rules.memory_qos import PLAN
+from memqos.reporting.rules.catalog import RULES
+from memqos.reporting.rules.manifests import INVALID_IGNORE, INVALID_WORKLOAD, NOT_RENDERED
+from memqos.reporting.rules.memory_qos import PLAN
 from memqos_cli.output.screen import labeled, paragraph, sections
 from memqos_cli.output.terminal import color
 

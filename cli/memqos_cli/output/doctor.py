@@ -8,16 +8,16 @@ from textwrap import wrap
 
 from attrs import evolve
 
-from memqos.advice import MissingInput, fix
 from memqos.cgroup.paths import parent_of
-from memqos.doctor.areas import Area
-from memqos.doctor.diagnosis import NodeDiagnosis
-from memqos.findings import Finding, Status
 from memqos.manifests.pod import Pod, workloads_by_pod
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.sizing import limit_daemon
-from memqos.rules.memory_manager import STAYS_DOWN
+from memqos.reporting.advice import MissingInput, fix
+from memqos.reporting.findings import Finding, Status
+from memqos.reporting.rules.memory_manager import STAYS_DOWN
+from memqos.triage.doctor.areas import Area
+from memqos.triage.doctor.diagnosis import NodeDiagnosis
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.headline import status_label
 from memqos_cli.output.memory_qos.findings import describe_finding

@@ -1,4 +1,4 @@
-"""Render the documents of `memqos.serialize` as JSON or YAML."""
+"""Render the documents of `memqos.reporting.serialize` as JSON or YAML."""
 
 from __future__ import annotations
 

@@ -6,12 +6,12 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 
 from attrs import evolve
 
-from memqos.advice import KUBELET_CONFIGURATION, Advice, Step, fix
+from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod
-from memqos.findings import Finding
 from memqos.kubelet.edits import INSTALLER_CAUTION
-from memqos.rules.manifests import INVALID_WORKLOAD
-from memqos.wording import counted
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step, fix
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules.manifests import INVALID_WORKLOAD
 from memqos_cli.output.advice import advice_text, brief_advice, steps_text
 from memqos_cli.output.model import Describe, Output, Screen
 from memqos_cli.output.replicas import group_by

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
-from memqos.findings import Finding, Report, Severity, Status
+from memqos.reporting.findings import Finding, Report, Severity, Status
 from memqos_cli.output.findings import by_severity
 from memqos_cli.output.model import Screen
 from memqos_cli.output.screen import sentence

@@ -9,7 +9,7 @@ from time import time as now
 from attrs import Factory, evolve, frozen
 
 from memqos.errors import HostIOError
-from memqos.findings import Finding, Note, Report, Severity
+from memqos.reporting.findings import Finding, Note, Report, Severity
 
 
 CI_FORMATS = ("junit", "sarif", "github")

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from attrs import evolve
 
-from memqos.advice import MissingInput
-from memqos.findings import Note
-from memqos.wording import counted, join_words
+from memqos.base.wording import counted, join_words
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Note
 from memqos_cli.output.advice import note_texts
 from memqos_cli.output.terminal import QUIET, note
 

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import TypeVar
 
-from memqos.findings import Finding, Severity
-from memqos.wording import counted
+from memqos.base.wording import counted
+from memqos.reporting.findings import Finding, Severity
 from memqos_cli.output.screen import paragraph, sections, sentence
 
 

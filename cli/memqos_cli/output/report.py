@@ -10,9 +10,17 @@ from typing import NoReturn
 from attrs import evolve
 from click.exceptions import Exit
 
-from memqos.advice import MissingInput
-from memqos.findings import AmendedResult, Finding, Location, Report, Result, Severity, Status
-from memqos.wording import counted, join_words
+from memqos.base.wording import counted, join_words
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import (
+    AmendedResult,
+    Finding,
+    Location,
+    Report,
+    Result,
+    Severity,
+    Status,
+)
 from memqos_cli.exit_codes import BY_STATUS
 from memqos_cli.output import document
 from memqos_cli.output.advice import (

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable
 
 from attrs import evolve
 
-from memqos.findings import Finding
+from memqos.base.wording import format_names
 from memqos.manifests.rendering import Cause
-from memqos.rules.manifests import NOT_RENDERED
-from memqos.wording import format_names
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules.manifests import NOT_RENDERED
 
 
 _TARGETS_PER_CAUSE = 3

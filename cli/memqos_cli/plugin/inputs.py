@@ -19,12 +19,12 @@ from memqos.adapters.cluster.reader_pod import (
     remove_pod,
 )
 from memqos.adapters.fs.roots import open_piped
+from memqos.base.wording import counted
 from memqos.errors import HostIOError, MemqosError
-from memqos.findings import Note
 from memqos.kubelet.sources.configz import parse_configz
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.manifests.node import NodeFacts, parse_node
-from memqos.wording import counted
+from memqos.reporting.findings import Note
 from memqos_cli.options.plugin import (
     COMMAND_INPUTS,
     CONNECTION_OPTIONS,

@@ -14,14 +14,14 @@ from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.findings import Note, Report
 from memqos.kubelet.sources.fragment import merge_patch
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos.memory_qos.plan.usage import NodeUsage, parse_summary
-from memqos.rules.kubelet import REJECTED
-from memqos.rules.memory_qos import PLAN
+from memqos.reporting.findings import Note, Report
+from memqos.reporting.rules.kubelet import REJECTED
+from memqos.reporting.rules.memory_qos import PLAN
 from memqos_cli.options.common import (
     KubeletVersion,
     duration_option,

@@ -18,10 +18,10 @@ from urllib.parse import quote, urlencode
 
 from attrs import field, frozen
 
-from memqos._util import parse_int
 from memqos.adapters.fs.files import host_io_error
-from memqos.advice import MissingFileError, MissingInput
+from memqos.base._util import parse_int
 from memqos.errors import HostIOError, NodeRequestError
+from memqos.reporting.advice import MissingFileError, MissingInput
 
 
 _PAGE_SIZE: Final = 500

@@ -8,7 +8,7 @@ from typing import Union
 
 from memqos.adapters.fs.files import decode_log, open_file, read_input
 from memqos.adapters.fs.host import Host
-from memqos.arguments import require_type
+from memqos.base.arguments import require_type
 from memqos.errors import HostIOError, WrongFileError
 
 

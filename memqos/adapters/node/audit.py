@@ -26,13 +26,11 @@ from memqos.adapters.node.memory import (
     read_checkpoint,
 )
 from memqos.adapters.node.startup_fixes import complete_fixes
-from memqos.advice import MissingInput, MissingInputError
-from memqos.arguments import require_booleans
+from memqos.base.arguments import require_booleans
+from memqos.base.distributions import first_recognized
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import MemqosError
-from memqos.findings import Report
 from memqos.kubelet.config import KubeletConfig, require_settings
-from memqos.kubelet.distribution_table import first_recognized
 from memqos.kubelet.edits import place_fixes
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
@@ -43,8 +41,10 @@ from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS
-from memqos.node_audit import AuditInput
-from memqos.suppressions import Suppressions
+from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.findings import Report
+from memqos.reporting.suppressions import Suppressions
+from memqos.triage.node_audit import AuditInput
 
 
 def read_audit_input(

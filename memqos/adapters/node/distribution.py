@@ -7,8 +7,7 @@ import re
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import read_kernel
 from memqos.adapters.node.records import DISTRIBUTION_RECORD
-from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.distribution_table import (
+from memqos.base.distributions import (
     DISTRIBUTIONS,
     MARKERS,
     UPSTREAM,
@@ -16,7 +15,8 @@ from memqos.kubelet.distribution_table import (
     first_recognized,
     recognize,
 )
-from memqos.versions import TalosVersion, match_talos_version
+from memqos.base.versions import TalosVersion, match_talos_version
+from memqos.kubelet.config import KubeletConfig
 
 
 def read_distribution(host: Host, config: KubeletConfig | None = None) -> Distribution:

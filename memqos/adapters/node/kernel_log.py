@@ -8,8 +8,8 @@ from contextlib import suppress
 
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, host_io_error
 from memqos.adapters.fs.host import Host
-from memqos.advice import MissingFileError, MissingInput
 from memqos.errors import HostIOError
+from memqos.reporting.advice import MissingFileError, MissingInput
 
 
 KMSG = "dev/kmsg"

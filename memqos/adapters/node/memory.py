@@ -7,12 +7,11 @@ import os
 import re
 from contextlib import suppress
 
-from memqos._util import parse_int
 from memqos.adapters.fs.files import read_file, read_input
 from memqos.adapters.fs.host import Host, explain_placeholder
 from memqos.adapters.fs.roots import ARCHIVES, MAX_STREAM_BYTES, open_host, open_piped
 from memqos.adapters.node.records import NOT_COLLECTED_RECORD
-from memqos.advice import MissingFileError, MissingInput
+from memqos.base._util import parse_int
 from memqos.core import KernelImage, parse_iomem
 from memqos.core.iomem import strip_line_prefixes
 from memqos.errors import FileKind, HostIOError, InputError, WrongFileError
@@ -23,6 +22,7 @@ from memqos.memory_manager.policy.machine import (
     parse_mem_total,
     parse_numa_node,
 )
+from memqos.reporting.advice import MissingFileError, MissingInput
 
 
 CHECKPOINT = "var/lib/kubelet/memory_manager_state"

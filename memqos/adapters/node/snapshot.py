@@ -80,17 +80,17 @@ from memqos.adapters.node.records import (
     VERSION_RECORD,
 )
 from memqos.adapters.node.swap import SWAPS
+from memqos.base.distributions import OPENSHIFT, UPSTREAM, first_recognized
 from memqos.core import parse_iomem
 from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.findings import Note, Report
-from memqos.kubelet.distribution_table import OPENSHIFT, UPSTREAM, first_recognized
 from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, encode_faults
 from memqos.kubelet.sources.distribution_formats import openshift_reservations
 from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import Overrides, encode_overrides, used_fields
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
-from memqos.serialize import document, pick
+from memqos.reporting.findings import Note, Report
+from memqos.reporting.serialize import document, pick
 
 
 _Fault = TypeVar("_Fault", DecodeFault, FlagFault, EditedFlag)

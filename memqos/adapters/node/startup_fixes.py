@@ -8,13 +8,13 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.config_files import ConfigFiles
-from memqos.advice import Advice
+from memqos.base.distributions import UPSTREAM, Distribution, first_recognized
 from memqos.errors import MemqosError
-from memqos.findings import Finding, Report
-from memqos.kubelet.distribution_table import UPSTREAM, Distribution, first_recognized
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation.next_start import explain_failures
 from memqos.kubelet.validation.rejections import stand_ins
+from memqos.reporting.advice import Advice
+from memqos.reporting.findings import Finding, Report
 
 
 def complete_fixes(

@@ -19,8 +19,8 @@ from pathlib import PurePosixPath
 
 from attrs import frozen
 
-from memqos._util import parse_int
 from memqos.adapters.fs.files import host_io_error, read_file
+from memqos.base._util import parse_int
 from memqos.cgroup.paths import MOUNT
 from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionOutcome

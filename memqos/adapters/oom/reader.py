@@ -25,7 +25,6 @@ from memqos.adapters.node.cgroup.tree import (
     reject_empty_files,
     require_cgroups,
 )
-from memqos.advice import MissingInput, MissingInputError
 from memqos.cgroup.paths import is_kubepods
 from memqos.cgroup.tree import CgroupTree, TreeFiles
 from memqos.errors import HostIOError, InputError
@@ -36,6 +35,7 @@ from memqos.oom.config import OOMConfig, parse_oom_config
 from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Layout, detect_layout, expand_selectors
 from memqos.oom.recording import Sample, parse_sample
 from memqos.oom.selection import VictimSelection
+from memqos.reporting.advice import MissingInput, MissingInputError
 
 
 _MAX_FILE_BYTES = 64 * 1024

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from memqos.adapters.oom.reader import RecordingLimits, read_history
 from memqos.adapters.oom.recorder import rotated_path
 from memqos.errors import InputError
-from memqos.findings import Note
 from memqos.oom.config import OOMConfig
 from memqos.oom.recording import Sample, Step
 from memqos.oom.replay_results import (
@@ -18,6 +17,7 @@ from memqos.oom.replay_results import (
     collect_replay,
     replay_actions,
 )
+from memqos.reporting.findings import Note
 
 
 def replay_file(

@@ -12,8 +12,8 @@ from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos.adapters.oom.watcher import Watcher
 from memqos.adapters.process import SignalClock, has_watchdog, notify
 from memqos.errors import InputError, MemqosError
-from memqos.findings import Note
 from memqos.oom.config import ConfigError, OOMConfig, describe_problem
+from memqos.reporting.findings import Note
 
 
 def watch(

@@ -11,12 +11,12 @@ from attrs import define, field
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.adapters.oom.watcher import Observation
+from memqos.base.wording import counted
 from memqos.errors import MemqosError
-from memqos.findings import Note
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.handler import Cycle, CycleOutcome
 from memqos.oom.recording import Sample
-from memqos.wording import counted
+from memqos.reporting.findings import Note
 
 
 # The minimum time between textfile updates, unless there is an action to report.

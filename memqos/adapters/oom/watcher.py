@@ -28,7 +28,6 @@ from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import MGLRU
 from memqos.core.victim import Candidate, ScoredCandidate, Selection, select_victim
 from memqos.errors import HostIOError, InputError
-from memqos.findings import Note
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.action_log import ActionOutcome, ActionRecord, trigger_context
 from memqos.oom.candidates import Guards, guarded_candidates, peak_warnings, unknown_uid_warnings
@@ -43,6 +42,7 @@ from memqos.oom.handler import (
 )
 from memqos.oom.layout import CgroupSelector, Layout, missing_cgroup_warnings
 from memqos.oom.variables import trigger_inputs
+from memqos.reporting.findings import Note
 
 
 _MEMINFO = "proc/meminfo"

@@ -12,13 +12,12 @@ from threading import Event
 
 from attrs import evolve, frozen
 
-from memqos._util import parse_int
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.boundary import is_file_inside, require_inside
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import Workspace, open_workspace
+from memqos.base._util import parse_int
 from memqos.errors import InputError, MemqosError
-from memqos.findings import Location
 from memqos.formats.documents import Document, iterate_documents
 from memqos.formats.fields import lookup, member
 from memqos.manifests.chart import (
@@ -30,6 +29,7 @@ from memqos.manifests.chart import (
     require_unique_fields,
 )
 from memqos.manifests.rendering import Cause, RenderError, ToolError
+from memqos.reporting.findings import Location
 
 
 CHART_FILE = "Chart.yaml"

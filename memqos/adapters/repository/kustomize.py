@@ -17,7 +17,6 @@ from memqos.adapters.repository.boundary import is_file_inside, is_inside, requi
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import COPY, Workspace, open_workspace
 from memqos.errors import InputError, MemqosError, redact_urls
-from memqos.findings import Location
 from memqos.formats.documents import Document, iterate_documents, parse_documents
 from memqos.manifests.kustomization import (
     KUSTOMIZATIONS,
@@ -41,6 +40,7 @@ from memqos.manifests.rendering import (
     is_template_error,
 )
 from memqos.manifests.workload import pop_origin
+from memqos.reporting.findings import Location
 
 
 _MAX_DEPTH = 50

@@ -29,8 +29,8 @@ from memqos.adapters.repository.discovery import Inventory
 from memqos.adapters.repository.helm import Chart
 from memqos.adapters.repository.kustomize import Kustomization, Patch
 from memqos.adapters.repository.tools import POLL_SECONDS
+from memqos.base.wording import join_words
 from memqos.errors import InputError, MemqosError
-from memqos.findings import Report
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup
 from memqos.manifests.file_roles import (
@@ -58,7 +58,7 @@ from memqos.manifests.scan_record import (
     output_failure,
     scan_report,
 )
-from memqos.wording import join_words
+from memqos.reporting.findings import Report
 
 
 _MAX_PARALLEL_TOOLS = 8

@@ -9,6 +9,7 @@ from typing import Final
 
 from attrs import evolve
 
+from memqos.base.versions import parse_kubelet_version
 from memqos.errors import InputError
 from memqos.formats.fields import lookup
 from memqos.kubelet.sources.distribution_formats import (
@@ -18,7 +19,6 @@ from memqos.kubelet.sources.distribution_formats import (
     parse_rancher_arguments,
 )
 from memqos.kubelet.sources.fragment import ConfigFragment
-from memqos.versions import parse_kubelet_version
 
 
 class _Tool(Enum):

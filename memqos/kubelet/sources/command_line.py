@@ -14,8 +14,8 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
+from memqos.base.versions import REMOVED_FLAGS
 from memqos.errors import InputError
-from memqos.findings import Location
 from memqos.formats import fields
 from memqos.kubelet.faults import EditedFlag, FlagFault, FlagProblem, NextStart
 from memqos.kubelet.sources.flags import (
@@ -32,8 +32,8 @@ from memqos.kubelet.sources.flags import (
     similar_flag,
 )
 from memqos.kubelet.sources.systemd import Unit
-from memqos.serialize import pick
-from memqos.versions import REMOVED_FLAGS
+from memqos.reporting.findings import Location
+from memqos.reporting.serialize import pick
 
 
 READ_FLAGS: Final = (*PATH_FLAGS, *FLAGS)

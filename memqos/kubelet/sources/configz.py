@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from memqos.base.qos import ALPHA_FACTOR
+from memqos.base.versions import Feature, kubelet_has
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.kubelet.feature_gates import is_upstream_gate
 from memqos.kubelet.sources.fragment import ConfigFragment
-from memqos.qos import ALPHA_FACTOR
-from memqos.versions import Feature, kubelet_has
 
 
 def parse_configz(response: object, minor_version: int | None) -> ConfigFragment:

@@ -12,6 +12,8 @@ from typing import Any, Final, Optional
 
 from attrs import evolve, frozen
 
+from memqos.base.distributions import EKS, OPENSHIFT, TALOS, recognize_config
+from memqos.base.quantity import NANO, bytes_quantity, nearest_quantity
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.api_fields import (
@@ -20,7 +22,6 @@ from memqos.formats.api_fields import (
 )
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import require_kubelet_fields
-from memqos.kubelet.distribution_table import EKS, OPENSHIFT, TALOS, recognize_config
 from memqos.kubelet.reservations import TALOS_MEMORY, TALOS_RESERVED
 from memqos.kubelet.sources.flags import (
     config_paths,
@@ -39,7 +40,6 @@ from memqos.kubelet.sources.fragment import (
 )
 from memqos.kubelet.sources.talos_patch import DELETE, DIRECTIVE, TalosPatchError, has_directive
 from memqos.kubelet.sources.unread import settings_in_data
-from memqos.quantity import NANO, bytes_quantity, nearest_quantity
 
 
 #: EKS calculates kubeReserved from the instance type, and merges evictionHard with its own.

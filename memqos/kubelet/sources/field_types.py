@@ -12,15 +12,15 @@ from typing import Any, Final, NamedTuple
 
 from attrs import Factory, define, evolve
 
-from memqos._util import parse_int
-from memqos.duration import parse_duration
+from memqos.base._util import parse_int
+from memqos.base.duration import parse_duration
+from memqos.base.quantity import parse_quantity
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.kubelet.config import FIELDS
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
 from memqos.kubelet.sources._type_table import KUBELET_TYPES
 from memqos.kubelet.sources.fragment import KIND, ConfigFragment
-from memqos.quantity import parse_quantity
 
 
 LIST: Final = "[]"

@@ -9,13 +9,13 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
+from memqos.base.quantity import parse_quantity
+from memqos.base.wording import nearest
 from memqos.errors import InputError, UnrenderedError
 from memqos.formats.api_fields import has_known_field
 from memqos.formats.fields import is_field_name, is_template, require_literal
 from memqos.kubelet.config import eviction_threshold_bytes
-from memqos.quantity import parse_quantity
-from memqos.wording import nearest
 
 
 #: The values of each flag, by its name without the dashes.

@@ -7,6 +7,8 @@ from typing import Any, Final
 
 from attrs import Factory, evolve, fields_dict, frozen
 
+from memqos.base.distributions import first_recognized, recognize_config
+from memqos.base.wording import clause
 from memqos.errors import InputError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.fields import lookup, mapping, require_literal
@@ -18,11 +20,9 @@ from memqos.kubelet.config import (
     parse_kubelet_config,
     with_source,
 )
-from memqos.kubelet.distribution_table import first_recognized, recognize_config
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
 from memqos.kubelet.sources.talos_patch import TalosPatchError, merge_talos_patch
 from memqos.kubelet.sources.unread import NamedSetting
-from memqos.wording import clause
 
 
 API_VERSION: Final = "kubelet.config.k8s.io/v1beta1"

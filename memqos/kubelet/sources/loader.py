@@ -17,6 +17,8 @@ from typing import Any, Final
 
 from attrs import evolve
 
+from memqos.base.versions import match_talos_version
+from memqos.base.wording import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.api_fields import UnknownFieldError, has_known_field
@@ -43,8 +45,6 @@ from memqos.kubelet.sources.fragment import (
 )
 from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.kubelet.sources.unread import first_setting, settings_in_data
-from memqos.versions import match_talos_version
-from memqos.wording import nearest
 
 
 _FLAGS_ONLY_NOTE: Final = (

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
+from memqos.base.versions import REMOVED_FLAGS
 from memqos.errors import MemqosError
 from memqos.kubelet.faults import EditedFlag, FlagFault, NextStart
 from memqos.kubelet.sources.command_line import (
@@ -33,7 +34,6 @@ from memqos.kubelet.sources.flags import (
     split_flags,
 )
 from memqos.kubelet.sources.systemd import Unit
-from memqos.versions import REMOVED_FLAGS
 
 
 KUBEADM_CONFIG: Final = f"{DEFAULT_ROOT_DIR}/config.yaml"

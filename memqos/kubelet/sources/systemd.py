@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 from memqos.errors import InputError
 from memqos.kubelet.sources.flags import MAX_COMMAND_LENGTH, split_flags, split_words
 

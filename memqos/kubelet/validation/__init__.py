@@ -6,7 +6,8 @@ from collections.abc import Iterator, Mapping
 
 from attrs import evolve
 
-from memqos.findings import Finding, Report, Severity
+from memqos.base.versions import DEFAULT_KUBELET, NEWEST_KUBELET
+from memqos.base.wording import intended_name
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import (
     DRIFT_TOLERANCE_GATE,
@@ -30,9 +31,8 @@ from memqos.kubelet.validation.policy_options import policy_option_errors
 from memqos.kubelet.validation.rejections import decide, with_corrections
 from memqos.kubelet.validation.talos import talos_warnings
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
-from memqos.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
-from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET
-from memqos.wording import intended_name
+from memqos.reporting.findings import Finding, Report, Severity
+from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
 
 
 __all__ = [

@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from memqos.findings import Finding, Rule
+from memqos.base.versions import Feature, kubelet_has
+from memqos.base.wording import intended_name, sentence
 from memqos.kubelet.config import RESERVABLE, KubeletConfig
 from memqos.kubelet.reservations import needs_binary_units, repair_reservation, reservation_error
 from memqos.kubelet.validation.choices import ENFORCE_KEYS
 from memqos.kubelet.validation.rejections import decide, describe_entries, reject
-from memqos.rules import kubelet as rules
-from memqos.versions import Feature, kubelet_has
-from memqos.wording import intended_name, sentence
+from memqos.reporting.findings import Finding, Rule
+from memqos.reporting.rules import kubelet as rules
 
 
 _RESERVATION_FORM = 'cpu: 500m, memory: 1Gi, ephemeral-storage: 10Gi or pid: "1000"'

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from memqos.base.qos import ReservationPolicy
+from memqos.base.versions import NEWEST_KUBELET
+from memqos.base.wording import format_names
 from memqos.errors import InputError, redact
-from memqos.findings import Note
 from memqos.kubelet.config import EVICTION_SIGNALS, KubeletConfig
-from memqos.qos import ReservationPolicy
-from memqos.versions import NEWEST_KUBELET
-from memqos.wording import format_names
+from memqos.reporting.findings import Note
 
 
 MEMORY_POLICIES = ("None", "Static")

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from memqos.base.quantity import Quantity, parse_quantity
+from memqos.base.versions import NEWEST_KUBELET
+from memqos.base.wording import intended_name, nearest
 from memqos.errors import InputError
-from memqos.findings import Finding
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import RESERVABLE, KubeletConfig, with_source
 from memqos.kubelet.validation.choices import CPU_POLICIES
 from memqos.kubelet.validation.rejections import RESERVED_CPU, reject, reject_choice
-from memqos.quantity import Quantity, parse_quantity
-from memqos.rules import kubelet as rules
-from memqos.versions import NEWEST_KUBELET
-from memqos.wording import intended_name, nearest
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import kubelet as rules
 
 
 #: Source: ``policy_options.go`` in kubelet's CPU Manager.

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from memqos.advice import MissingInput, SkippedCheck, fix
-from memqos.findings import Finding, Location, Note, Report
+from memqos.base.versions import REMOVED_FLAGS
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault, FlagFault, FlagProblem
 from memqos.kubelet.sources.flags import flag_form
 from memqos.kubelet.validation.talos import talos_errors
-from memqos.rules.kubelet import CONFIG_UNDECODABLE, FLAG_INVALID
-from memqos.versions import REMOVED_FLAGS
+from memqos.reporting.advice import MissingInput, SkippedCheck, fix
+from memqos.reporting.findings import Finding, Location, Note, Report
+from memqos.reporting.rules.kubelet import CONFIG_UNDECODABLE, FLAG_INVALID
 
 
 RELOAD_SYSTEMD = "Then run 'systemctl daemon-reload'."

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from memqos.duration import parse_duration
+from memqos.base.duration import parse_duration
+from memqos.base.quantity import nearest_quantity
+from memqos.base.wording import intended_name, sentence
 from memqos.errors import InputError
-from memqos.findings import Finding
 from memqos.kubelet.config import (
     EVICTION_SIGNALS,
     KubeletConfig,
@@ -15,9 +16,8 @@ from memqos.kubelet.config import (
 )
 from memqos.kubelet.reservations import needs_binary_units
 from memqos.kubelet.validation.rejections import REPORTS, describe_entries, reject
-from memqos.quantity import nearest_quantity
-from memqos.rules import kubelet as rules
-from memqos.wording import intended_name, sentence
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import kubelet as rules
 
 
 _AMOUNT_FORM = "memory.available: 500Mi or nodefs.available: 10%"

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
-from memqos.advice import Step
+from memqos.base.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
+from memqos.base.versions import Feature, first_kubelet, kubelet_has
+from memqos.base.wording import intended_name, nearest
 from memqos.errors import redact
-from memqos.findings import Finding
 from memqos.formats.fields import number_text
 from memqos.kubelet.config import QOS_GATE, KubeletConfig
 from memqos.kubelet.edits import edited_fields
@@ -17,10 +18,9 @@ from memqos.kubelet.feature_gates import (
     resolve_gates,
 )
 from memqos.kubelet.validation.rejections import REPORTS, decide, reject
-from memqos.qos import ALPHA_FACTOR, GATED_POLICIES, ReservationPolicy
-from memqos.rules import kubelet as rules
-from memqos.versions import Feature, first_kubelet, kubelet_has
-from memqos.wording import intended_name, nearest
+from memqos.reporting.advice import Step
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import kubelet as rules
 
 
 POLICY_GATE = "NodeMemoryReservationPolicy"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from memqos.advice import MissingInput, MissingInputError
+from memqos.base.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
+from memqos.base.wording import intended_name, join_words, sentence
 from memqos.errors import redact
-from memqos.findings import Finding, Location
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     RESERVABLE,
@@ -31,9 +31,9 @@ from memqos.kubelet.validation.rejections import (
     reject_choice,
     state_caution,
 )
-from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
-from memqos.rules import kubelet as rules
-from memqos.wording import intended_name, join_words, sentence
+from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.findings import Finding, Location
+from memqos.reporting.rules import kubelet as rules
 
 
 _MEMORY = "memory"

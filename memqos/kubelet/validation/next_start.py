@@ -7,15 +7,15 @@ from typing import Any
 
 from attrs import evolve
 
-from memqos.advice import Advice, MissingInput, SkippedCheck, fix
-from memqos.findings import Finding, Location, Note, Report
+from memqos.base.wording import join_words
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import EditedFlag, NextStart
 from memqos.kubelet.sources.command_line import READ_FLAGS, flag_setting
 from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS, flag_form, parse_flag
 from memqos.kubelet.validation.decoding import RELOAD_CAUTION, RELOAD_SYSTEMD
-from memqos.rules.memory_manager import FLAG_EDITED
-from memqos.wording import join_words
+from memqos.reporting.advice import Advice, MissingInput, SkippedCheck, fix
+from memqos.reporting.findings import Finding, Location, Note, Report
+from memqos.reporting.rules.memory_manager import FLAG_EDITED
 
 
 _RELOAD = "if you edited the unit or a drop-in, run 'systemctl daemon-reload' before the restart"

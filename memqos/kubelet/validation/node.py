@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from memqos.findings import Finding
+from memqos.base.quantity import bytes_quantity, format_bytes
+from memqos.base.versions import Feature, kubelet_has
 from memqos.kubelet.config import KubeletConfig, smaller_reservations
 from memqos.kubelet.reservations import (
     allocatable_reservation,
@@ -17,9 +18,8 @@ from memqos.kubelet.reservations import (
 from memqos.kubelet.validation.allocatable import enforceable_keys
 from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
 from memqos.kubelet.validation.rejections import reject
-from memqos.quantity import bytes_quantity, format_bytes
-from memqos.rules import kubelet as rules
-from memqos.versions import Feature, kubelet_has
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import kubelet as rules
 
 
 def capacity_errors(

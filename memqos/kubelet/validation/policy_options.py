@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
+from memqos.base.quantity import parse_quantity
+from memqos.base.versions import Feature, kubelet_has
+from memqos.base.wording import intended_name, nearest
 from memqos.errors import QuantityError
-from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.validation.rejections import ManagerError, describe_entries, reject
-from memqos.quantity import parse_quantity
-from memqos.rules import kubelet as rules
-from memqos.versions import Feature, kubelet_has
-from memqos.wording import intended_name, nearest
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import kubelet as rules
 
 
 OPTIONS_FIELD = "memoryManagerPolicyOptions"

@@ -7,7 +7,12 @@ from typing import NamedTuple
 
 from attrs import evolve, field, frozen
 
-from memqos.advice import (
+from memqos.base.versions import DEFAULT_KUBELET
+from memqos.base.wording import intended_name, join_words, sentence
+from memqos.kubelet.config import ConfigSource, KubeletConfig
+from memqos.kubelet.edits import edited_fields
+from memqos.kubelet.validation.choices import new_values
+from memqos.reporting.advice import (
     KUBELET_CONFIGURATION,
     Advice,
     Edit,
@@ -16,13 +21,8 @@ from memqos.advice import (
     Step,
     fix,
 )
-from memqos.findings import Finding, Note, Report, Rule
-from memqos.kubelet.config import ConfigSource, KubeletConfig
-from memqos.kubelet.edits import edited_fields
-from memqos.kubelet.validation.choices import new_values
-from memqos.rules.kubelet import MANAGER_POLICY_INVALID
-from memqos.versions import DEFAULT_KUBELET
-from memqos.wording import intended_name, join_words, sentence
+from memqos.reporting.findings import Finding, Note, Report, Rule
+from memqos.reporting.rules.kubelet import MANAGER_POLICY_INVALID
 
 
 CPU_CHECKPOINT = "cpu_manager_state"

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from memqos.advice import fix
-from memqos.findings import Finding, Note, Report, Severity
+from memqos.base.versions import NEWEST_KUBELET, talos_kubernetes
+from memqos.base.wording import join_words, nearest
 from memqos.formats.fields import is_field_name
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import OLDEST_DECODER
@@ -19,9 +19,9 @@ from memqos.kubelet.sources.field_types import LIST, struct_fields
 from memqos.kubelet.sources.fragment import KIND
 from memqos.kubelet.sources.talos_patch import DELETE
 from memqos.kubelet.validation.policy_options import OPTIONS_FIELD
-from memqos.rules.kubelet import CONFIG_UNDECODABLE, UNKNOWN_KUBELET_FIELD
-from memqos.versions import NEWEST_KUBELET, talos_kubernetes
-from memqos.wording import join_words, nearest
+from memqos.reporting.advice import fix
+from memqos.reporting.findings import Finding, Note, Report, Severity
+from memqos.reporting.rules.kubelet import CONFIG_UNDECODABLE, UNKNOWN_KUBELET_FIELD
 
 
 PROTECTED_FIELDS: Final = (

@@ -5,15 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
+from memqos.base.versions import NEWEST_KUBELET, Feature, kubelet_has
+from memqos.base.wording import sentence
 from memqos.errors import redact
-from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES, TOPOLOGY_SCOPES
 from memqos.kubelet.validation.rejections import describe_entries, reject, reject_choice
-from memqos.rules import kubelet as rules
-from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
-from memqos.wording import sentence
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import kubelet as rules
 
 
 DEFAULT_NUMA_LIMIT = 8

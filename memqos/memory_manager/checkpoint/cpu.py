@@ -11,11 +11,11 @@ from typing import Final
 
 from attrs import evolve, frozen
 
+from memqos.base.versions import Feature, kubelet_has
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.cpu_list import parse_cpu_list
 from memqos.memory_manager.checkpoint.checksum import data_checksum, fnv1a_32
-from memqos.versions import Feature, kubelet_has
 
 
 #: The Go type name that kubelet hashes. It also accepts the name with a version suffix.

@@ -6,12 +6,12 @@ import json
 import re
 from itertools import islice
 
+from memqos.base.versions import NEWEST_KUBELET
 from memqos.errors import FileKind, InputError, JSONSyntaxError, WrongFileError
 from memqos.formats.compression import is_tar
 from memqos.formats.gojson import Object, fold, parse
 from memqos.formats.terminal import strip_colors
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
-from memqos.versions import NEWEST_KUBELET
 
 
 _FIELDS = {"policyname", "machinestate", "podentries"}

@@ -9,7 +9,8 @@ from contextlib import suppress
 
 from attrs import evolve, frozen
 
-from memqos._util import StrEnum
+from memqos.base._util import StrEnum
+from memqos.base.versions import Feature, kubelet_has
 from memqos.errors import JSONSyntaxError
 from memqos.formats.gojson import Object, Value, fold, parse
 from memqos.memory_manager.checkpoint.checksum import (
@@ -19,7 +20,6 @@ from memqos.memory_manager.checkpoint.checksum import (
 )
 from memqos.memory_manager.checkpoint.decoder import Decoded, decode
 from memqos.memory_manager.state import CheckpointContent
-from memqos.versions import Feature, kubelet_has
 
 
 class Format(StrEnum):

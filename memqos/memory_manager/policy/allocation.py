@@ -9,7 +9,7 @@ from attrs import frozen
 
 from memqos.memory_manager.policy.assignments import assignments
 from memqos.memory_manager.state import CheckpointContent, NUMANodeState
-from memqos.serialize import pick, plain
+from memqos.reporting.serialize import pick, plain
 
 
 @frozen(kw_only=True)

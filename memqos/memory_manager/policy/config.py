@@ -6,11 +6,11 @@ from collections.abc import Iterable, Mapping
 
 from attrs import evolve, field, frozen
 
-from memqos._util import StrEnum
-from memqos.advice import MissingInput, MissingInputError
+from memqos.base._util import StrEnum
+from memqos.base.quantity import Quantity, is_hugepages, parse_quantity
+from memqos.base.versions import DEFAULT_KUBELET, LAST_WITHOUT_KEP_6232, Feature, kubelet_has
 from memqos.core.iomem import KernelImage
 from memqos.errors import InputError
-from memqos.findings import Note, Report
 from memqos.kubelet.config import KubeletConfig, MemoryReservation, unknown_reservations
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.reservations import allocatable_reservation
@@ -27,8 +27,8 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailur
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map
-from memqos.quantity import Quantity, is_hugepages, parse_quantity
-from memqos.versions import DEFAULT_KUBELET, LAST_WITHOUT_KEP_6232, Feature, kubelet_has
+from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.findings import Note, Report
 
 
 POD_LEVEL_GATE = "PodLevelResourceManagers"

@@ -7,19 +7,19 @@ from collections.abc import Mapping
 
 from attrs import field, frozen
 
-from memqos._util import parse_int
-from memqos.advice import MissingInput, MissingInputError
-from memqos.arguments import (
+from memqos.base._util import parse_int
+from memqos.base.arguments import (
     plain_int,
     plain_scalar,
     require_booleans,
     require_items,
     require_unsigned,
 )
+from memqos.base.quantity import bytes_quantity
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.memory_manager.state import MEMORY, UINT64, MachineState, MemoryTable, NUMANodeState
-from memqos.quantity import bytes_quantity
+from memqos.reporting.advice import MissingInput, MissingInputError
 
 
 _MEM_TOTAL = r"MemTotal:\s*([0-9]+) kB"

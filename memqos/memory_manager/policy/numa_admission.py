@@ -13,17 +13,17 @@ from typing import Final
 
 from attrs import evolve, frozen
 
-from memqos._util import StrEnum
-from memqos.advice import MissingInput
+from memqos.base._util import StrEnum
+from memqos.base.quantity import bytes_quantity, is_hugepages, parse_quantity
+from memqos.base.versions import DEFAULT_KUBELET, Feature, kubelet_has
 from memqos.errors import InputError
-from memqos.findings import Note
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES
 from memqos.kubelet.validation.cpu_manager import has_cpu_option
 from memqos.memory_manager.policy.allocation import Allocation, Holding, NUMAUsage
 from memqos.memory_manager.state import MEMORY
-from memqos.quantity import bytes_quantity, is_hugepages, parse_quantity
-from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Note
 
 
 # Like kubelet, this module enumerates subsets of the NUMA nodes, which takes exponential time.

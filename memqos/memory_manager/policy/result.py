@@ -6,8 +6,8 @@ from typing import Union
 
 from attrs import field, frozen
 
-from memqos.advice import SkippedCheck
-from memqos.findings import Finding, Note
+from memqos.base.quantity import format_bytes, format_change, is_hugepages
+from memqos.base.wording import counted, sentence
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadFailure, LoadFailureKind
 from memqos.memory_manager.policy.assignments import AssignmentFailure
@@ -23,10 +23,10 @@ from memqos.memory_manager.reasons import (
     Verdict,
 )
 from memqos.memory_manager.state import MachineState, memory_map
-from memqos.quantity import format_bytes, format_change, is_hugepages
-from memqos.rules import kubelet as kubelet_rules
-from memqos.rules import memory_manager as rules
-from memqos.wording import counted, sentence
+from memqos.reporting.advice import SkippedCheck
+from memqos.reporting.findings import Finding, Note
+from memqos.reporting.rules import kubelet as kubelet_rules
+from memqos.reporting.rules import memory_manager as rules
 
 
 STARTING = (Verdict.EXACT, Verdict.TOLERATED)

@@ -11,6 +11,7 @@ from typing import Optional
 
 from attrs import evolve, frozen
 
+from memqos.base.quantity import is_hugepages
 from memqos.core.drift import compare_drift
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.state import (
@@ -20,7 +21,6 @@ from memqos.memory_manager.state import (
     NUMANodeState,
     memory_map,
 )
-from memqos.quantity import is_hugepages
 
 
 Cells = tuple[int, ...]

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from memqos.base.versions import Feature, kubelet_has
 from memqos.core.drift import compare_drift
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.validation.memory_manager import policy_error
@@ -40,7 +41,6 @@ from memqos.memory_manager.policy.state_comparison import (
 )
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.state import CheckpointContent, MachineState, memory_map, memory_totals
-from memqos.versions import Feature, kubelet_has
 
 
 _NO_TOLERANCE = Tolerance(0, ToleranceSource.UNSET)

@@ -7,11 +7,16 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import Factory, evolve, field, frozen
 
-from memqos._util import StrEnum
-from memqos.advice import AdviceType, MissingInputError
-from memqos.arguments import require_type
+from memqos.base._util import StrEnum
+from memqos.base.arguments import require_type
+from memqos.base.quantity import (
+    bytes_quantity,
+    format_bytes,
+    format_change,
+    is_hugepages,
+)
+from memqos.base.wording import join_words, sentence
 from memqos.core.iomem import ImageStatus, KernelImage
-from memqos.findings import Finding
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation.next_start import deleted_flags
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
@@ -65,14 +70,9 @@ from memqos.memory_manager.startup.prediction import (
 )
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_manager.state import MEMORY, memory_map
-from memqos.quantity import (
-    bytes_quantity,
-    format_bytes,
-    format_change,
-    is_hugepages,
-)
-from memqos.rules.memory_manager import CPU_MANAGER_STATE
-from memqos.wording import join_words, sentence
+from memqos.reporting.advice import AdviceType, MissingInputError
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules.memory_manager import CPU_MANAGER_STATE
 
 
 # Correcting one setting can reveal an error in another.

@@ -7,7 +7,8 @@ from typing import Any
 
 from attrs import evolve
 
-from memqos.findings import Finding
+from memqos.base.quantity import bytes_quantity
+from memqos.base.versions import Feature, kubelet_has
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
@@ -52,8 +53,7 @@ from memqos.memory_manager.remediation.tolerances import usual_tolerance
 from memqos.memory_manager.startup.other_managers import check_cpu_settings, check_numa_limit
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate, uses_kep_6232
 from memqos.memory_manager.state import MEMORY
-from memqos.quantity import bytes_quantity
-from memqos.versions import Feature, kubelet_has
+from memqos.reporting.findings import Finding
 
 
 # The same as kubelet's default hard eviction threshold.

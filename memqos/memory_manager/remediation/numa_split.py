@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from attrs import evolve
 
+from memqos.base.quantity import bytes_quantity
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
@@ -17,7 +18,6 @@ from memqos.kubelet.reservations import split_evenly
 from memqos.memory_manager.policy.config import node_reservation
 from memqos.memory_manager.policy.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.state import MEMORY
-from memqos.quantity import bytes_quantity
 
 
 _MIB = 1024 * 1024

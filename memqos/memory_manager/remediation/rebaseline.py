@@ -8,7 +8,10 @@ from __future__ import annotations
 
 from attrs import evolve, field, frozen
 
-from memqos.arguments import require_type
+from memqos.base.arguments import require_type
+from memqos.base.quantity import format_bytes
+from memqos.base.versions import NEWEST_KUBELET, Feature, kubelet_has
+from memqos.base.wording import format_names
 from memqos.memory_manager.checkpoint.encoder import (
     encode_v1,
     encode_v2,
@@ -23,9 +26,6 @@ from memqos.memory_manager.reasons import SIZE_DIFFERS, Reason, Verdict
 from memqos.memory_manager.startup.prediction import require_verdict
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate, with_coverage
 from memqos.memory_manager.state import MachineState
-from memqos.quantity import format_bytes
-from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
-from memqos.wording import format_names
 
 
 _ENCODERS = {Format.V1: encode_v1, Format.V2: encode_v2, Format.V3: encode_v3}

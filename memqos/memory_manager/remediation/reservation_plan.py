@@ -7,19 +7,11 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos.advice import (
-    KUBELET_CONFIGURATION,
-    Advice,
-    Edit,
-    MissingInput,
-    MissingInputError,
-    SkippedCheck,
-    Step,
-    fix,
-)
-from memqos.arguments import require_type
+from memqos.base.arguments import require_type
+from memqos.base.quantity import format_bytes
+from memqos.base.versions import DEFAULT_KUBELET, NEWEST_KUBELET, kubelet_warning
+from memqos.base.wording import sentence
 from memqos.errors import InputError
-from memqos.findings import Finding, Note, Report
 from memqos.kubelet.config import KubeletConfig, config_notes, require_settings
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates, unverified_gates
 from memqos.kubelet.reservations import unknown_total
@@ -49,12 +41,20 @@ from memqos.memory_manager.startup.validate import (
     seen_state_files,
     uses_kep_6232,
 )
-from memqos.quantity import format_bytes
-from memqos.rules import memory_manager as rules
-from memqos.rules.kubelet import GATE_INVALID
-from memqos.serialize import document, pick
-from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, kubelet_warning
-from memqos.wording import sentence
+from memqos.reporting.advice import (
+    KUBELET_CONFIGURATION,
+    Advice,
+    Edit,
+    MissingInput,
+    MissingInputError,
+    SkippedCheck,
+    Step,
+    fix,
+)
+from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.rules import memory_manager as rules
+from memqos.reporting.rules.kubelet import GATE_INVALID
+from memqos.reporting.serialize import document, pick
 
 
 _NO_CONFIG = Note(

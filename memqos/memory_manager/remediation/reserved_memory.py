@@ -8,7 +8,8 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos.advice import MissingInput, SkippedCheck
+from memqos.base.quantity import format_bytes
+from memqos.base.versions import DEFAULT_KUBELET
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, same_settings
 from memqos.kubelet.sources.fragment import DEFAULT_EVICTION_HARD
@@ -43,8 +44,7 @@ from memqos.memory_manager.remediation.numa_split import (
 )
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_manager.state import MEMORY, CheckpointContent
-from memqos.quantity import format_bytes
-from memqos.versions import DEFAULT_KUBELET
+from memqos.reporting.advice import MissingInput, SkippedCheck
 
 
 @frozen

@@ -8,8 +8,8 @@ from typing import Any
 
 from attrs import Factory, evolve, frozen
 
-from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
-from memqos.kubelet.distribution_table import TALOS, UPSTREAM, BootService, Distribution, Rollout
+from memqos.base.distributions import TALOS, UPSTREAM, BootService, Distribution, Rollout
+from memqos.base.quantity import bytes_quantity
 from memqos.kubelet.edits import INSTALLER_CAUTION, with_rollout_caution
 from memqos.kubelet.sources.flags import flag_name, format_flag
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
@@ -18,8 +18,8 @@ from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.talos import Method, TalosNode
 from memqos.memory_manager.startup.validate import ValidationInput, is_draft
-from memqos.quantity import bytes_quantity
-from memqos.rules.memory_qos import EVICTS_PODS
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
+from memqos.reporting.rules.memory_qos import EVICTS_PODS
 
 
 _DRAIN_OPTIONS = (

@@ -11,7 +11,8 @@ from enum import Enum, auto
 
 from attrs import evolve, frozen
 
-from memqos.findings import Finding
+from memqos.base.versions import TalosFeature, TalosVersion, talos_has
+from memqos.base.wording import join_words
 from memqos.kubelet.config import same_settings
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
@@ -19,9 +20,8 @@ from memqos.memory_manager.policy.config import recorded_reservations
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.numa_split import configured_reservations
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
-from memqos.rules.memory_manager import TALOS_DELETES_CHECKPOINT
-from memqos.versions import TalosFeature, TalosVersion, talos_has
-from memqos.wording import join_words
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules.memory_manager import TALOS_DELETES_CHECKPOINT
 
 
 _RECORDED_FIELDS = frozenset({"memoryManagerPolicy", "reservedMemory"})

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from memqos.base.quantity import bytes_quantity
 from memqos.core.iomem import KernelImage, omits_kernel
 from memqos.memory_manager.policy.config import Tolerance, ToleranceSource, resolve_tolerance
 from memqos.memory_manager.startup.validate import ValidationInput
-from memqos.quantity import bytes_quantity
 
 
 #: Every automatic tolerance includes this much, whatever the size of the kernel is.

@@ -13,9 +13,10 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos._util import parse_int
-from memqos.advice import MissingInput, MissingInputError, SkippedCheck
-from memqos.arguments import require_type
+from memqos.base._util import parse_int
+from memqos.base.arguments import require_type
+from memqos.base.quantity import format_bytes, format_change
+from memqos.base.versions import REMOVED_FLAGS, Feature, first_kubelet
 from memqos.core.iomem import KernelImage
 from memqos.errors import InputError, redact_urls
 from memqos.formats.log_envelope import blank_quoted_objects, is_in_json_string
@@ -42,8 +43,7 @@ from memqos.memory_manager.startup.drift_cause import (
     is_crash_kernel_loss,
 )
 from memqos.memory_manager.state import MEMORY
-from memqos.quantity import format_bytes, format_change
-from memqos.versions import REMOVED_FLAGS, Feature, first_kubelet
+from memqos.reporting.advice import MissingInput, MissingInputError, SkippedCheck
 
 
 _HEADER = re.compile(

@@ -7,13 +7,13 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos.advice import fix
-from memqos.findings import Finding, Note, Report, Severity
+from memqos.base.wording import sentence
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.reports.validation import CheckpointValidation, validation_fields
-from memqos.rules import memory_manager as rules
-from memqos.serialize import document, pick
-from memqos.wording import sentence
+from memqos.reporting.advice import fix
+from memqos.reporting.findings import Finding, Note, Report, Severity
+from memqos.reporting.rules import memory_manager as rules
+from memqos.reporting.serialize import document, pick
 
 
 @frozen(kw_only=True)

@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.advice import MissingInput
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.reasons import UnknownReason
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
@@ -17,6 +16,7 @@ from memqos.memory_manager.startup.prediction import (
     startup_uncertainty,
 )
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
+from memqos.reporting.advice import MissingInput
 
 
 _REASONS: Mapping[MissingInput | None, UnknownReason] = {

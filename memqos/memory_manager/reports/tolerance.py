@@ -8,9 +8,9 @@ from typing import Any
 from attrs import frozen
 
 from memqos.core.iomem import KernelImage, why_size_is_unknown
-from memqos.findings import Finding, Note, Report
-from memqos.rules import memory_manager as rules
-from memqos.serialize import document, pick
+from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.rules import memory_manager as rules
+from memqos.reporting.serialize import document, pick
 
 
 @frozen

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from attrs import evolve, field, frozen
 
-from memqos.advice import KUBELET_CONFIGURATION, Edit, MissingInput, SkippedCheck, Step, fix
+from memqos.base.quantity import bytes_quantity, format_bytes
+from memqos.base.wording import sentence
 from memqos.core.iomem import KernelImage
-from memqos.findings import Finding, Location, Note, Report
 from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes
 from memqos.kubelet.edits import place_fix, place_fixes
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates
@@ -60,11 +60,18 @@ from memqos.memory_manager.startup.validate import (
     ValidationInput,
     seen_state_files,
 )
-from memqos.quantity import bytes_quantity, format_bytes
-from memqos.rules import memory_manager as rules
-from memqos.rules.kubelet import CONFIG_DIR_MISSING, FLAG_INVALID, GATE_INVALID
-from memqos.serialize import document, pick
-from memqos.wording import sentence
+from memqos.reporting.advice import (
+    KUBELET_CONFIGURATION,
+    Edit,
+    MissingInput,
+    SkippedCheck,
+    Step,
+    fix,
+)
+from memqos.reporting.findings import Finding, Location, Note, Report
+from memqos.reporting.rules import memory_manager as rules
+from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING, FLAG_INVALID, GATE_INVALID
+from memqos.reporting.serialize import document, pick
 
 
 if TYPE_CHECKING:

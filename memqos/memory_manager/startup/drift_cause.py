@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from memqos.base.quantity import format_bytes
 from memqos.core.iomem import KernelImage
 from memqos.memory_manager.policy.result import NodeDrift
-from memqos.quantity import format_bytes
 
 
 #: Early allocations differ between boots: by a few pages, or by 1Mi with a different kernel.

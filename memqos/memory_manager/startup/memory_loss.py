@@ -9,10 +9,10 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
+from memqos.base.quantity import format_bytes
 from memqos.core.iomem import KernelImage
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_manager.state import memory_totals
-from memqos.quantity import format_bytes
 
 
 #: Total memory varies slightly between boots, even with the same hardware and kernel.

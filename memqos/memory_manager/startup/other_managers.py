@@ -11,9 +11,8 @@ from typing import Final
 
 from attrs import evolve
 
-from memqos.advice import MissingInput, SkippedCheck, fix
+from memqos.base.versions import Feature, first_kubelet
 from memqos.errors import InputError
-from memqos.findings import Finding, Note, Report
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.validation.cpu_manager import (
@@ -39,9 +38,10 @@ from memqos.kubelet.validation.rejections import (
 )
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
 from memqos.memory_manager.checkpoint.cpu import CPUState, is_first_format, parse_cpu_state
-from memqos.rules.kubelet import CGROUP_V1_REFUSED, NUMA_NODE_LIMIT, SWAP_REFUSED
-from memqos.rules.memory_manager import CPU_MANAGER_STATE
-from memqos.versions import Feature, first_kubelet
+from memqos.reporting.advice import MissingInput, SkippedCheck, fix
+from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.rules.kubelet import CGROUP_V1_REFUSED, NUMA_NODE_LIMIT, SWAP_REFUSED
+from memqos.reporting.rules.memory_manager import CPU_MANAGER_STATE
 
 
 #: What is wrong with a ``cpu_manager_state`` in format v1.

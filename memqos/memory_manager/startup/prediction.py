@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from memqos.advice import MissingInput, MissingInputError
-from memqos.arguments import require_booleans, require_type
-from memqos.findings import Note
+from memqos.base.arguments import require_booleans, require_type
+from memqos.base.quantity import is_hugepages
+from memqos.base.versions import DEFAULT_KUBELET, OLDER_KUBELETS, OTHER_KUBELETS
 from memqos.kubelet.config import KubeletConfig, require_settings, unknown_reservations
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation.choices import require_known_policy
@@ -22,8 +22,8 @@ from memqos.memory_manager.policy.result import STARTING, ValidationResult
 from memqos.memory_manager.reasons import ConfigRejection, Reason, UnknownReason
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate, with_coverage
 from memqos.memory_manager.state import memory_map
-from memqos.quantity import is_hugepages
-from memqos.versions import DEFAULT_KUBELET, OLDER_KUBELETS, OTHER_KUBELETS
+from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.findings import Note
 
 
 class UnknownVerdictError(MissingInputError):

@@ -6,13 +6,13 @@ from collections.abc import Iterator, Sequence
 
 from attrs import evolve, frozen
 
-from memqos.advice import MissingInput
 from memqos.errors import InputError
-from memqos.findings import Note
 from memqos.memory_manager.policy.config import recorded_machine
 from memqos.memory_manager.startup.memory_loss import memory_loss_warnings
 from memqos.memory_manager.startup.prediction import choose_version, require_matching_machine
 from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Note
 
 
 _LOCAL_MACHINE = Note(

@@ -6,13 +6,13 @@ import re
 from itertools import groupby
 from typing import NamedTuple
 
-from memqos.findings import Finding
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, effective_gates, resolve_gates
 from memqos.kubelet.validation import validate_config
 from memqos.kubelet.validation.rejections import VALIDATION_STAGES, stand_ins
 from memqos.memory_manager.policy.config import POD_LEVEL_GATE
+from memqos.reporting.findings import Finding
 
 
 #: The name of an entry that is about memory, or may be meant to be.

@@ -13,8 +13,7 @@ from typing import Any, SupportsIndex
 
 from attrs import evolve, field, frozen
 
-from memqos.advice import MissingInput, SkippedCheck
-from memqos.arguments import (
+from memqos.base.arguments import (
     plain_int,
     plain_optional_int,
     plain_scalar,
@@ -22,9 +21,17 @@ from memqos.arguments import (
     require_optional,
     require_type,
 )
+from memqos.base.versions import (
+    Feature,
+    assumes_kep_6232,
+    kubelet_has,
+    kubelet_warning,
+    may_have_kep_6232,
+    parse_version_argument,
+    unsupported_config,
+)
 from memqos.core.iomem import KernelImage
 from memqos.errors import InputError
-from memqos.findings import Finding, Note
 from memqos.kubelet.config import KubeletConfig, config_notes
 from memqos.kubelet.feature_gates import (
     DRIFT_TOLERANCE_GATE,
@@ -65,16 +72,9 @@ from memqos.memory_manager.startup.other_managers import (
 )
 from memqos.memory_manager.startup.unrelated_errors import Correction, correct_unrelated
 from memqos.memory_manager.state import CheckpointContent, MachineState
-from memqos.rules.kubelet import FLAG_INVALID, NUMA_NODE_LIMIT
-from memqos.versions import (
-    Feature,
-    assumes_kep_6232,
-    kubelet_has,
-    kubelet_warning,
-    may_have_kep_6232,
-    parse_version_argument,
-    unsupported_config,
-)
+from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.findings import Finding, Note
+from memqos.reporting.rules.kubelet import FLAG_INVALID, NUMA_NODE_LIMIT
 
 
 #: The name of the check that compares the reservations with the node's memory.

@@ -8,16 +8,15 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
-from memqos.advice import MissingInput, MissingInputError, SkippedCheck, fix
-from memqos.arguments import require_booleans, require_optional, require_type
+from memqos.base.arguments import require_booleans, require_optional, require_type
+from memqos.base.distributions import TALOS, UPSTREAM, Distribution
+from memqos.base.wording import counted
 from memqos.cgroup.paths import is_below
 from memqos.cgroup.tree import CgroupTree, tree_notes
 from memqos.cgroup.values import MAX
 from memqos.errors import InputError
-from memqos.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.distribution_table import TALOS, UPSTREAM, Distribution
 from memqos.kubelet.edits import place_fixes
 from memqos.kubelet.validation import misspellings
 from memqos.manifests.clients import NodeInput, as_node
@@ -80,10 +79,11 @@ from memqos.memory_qos.plan.planner import (
 )
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection, effective_protection
-from memqos.rules import memory_qos as rules
-from memqos.serialize import document, pick
-from memqos.suppressions import suppress_for_pods
-from memqos.wording import counted
+from memqos.reporting.advice import MissingInput, MissingInputError, SkippedCheck, fix
+from memqos.reporting.findings import Finding, Note, Report, Severity, expand_findings
+from memqos.reporting.rules import memory_qos as rules
+from memqos.reporting.serialize import document, pick
+from memqos.reporting.suppressions import suppress_for_pods
 
 
 _GATE_OFF = KubeletConfig(feature_gates={"MemoryQoS": False})

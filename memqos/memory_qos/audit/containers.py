@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
-from memqos._util import StrEnum
+from memqos.base._util import StrEnum
 from memqos.cgroup.paths import parent_of
-from memqos.findings import Finding, Severity, expand_findings
 from memqos.memory_qos.audit.auditor import Audit, AuditedContainer
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.updates import When
-from memqos.rules import memory_qos as rules
+from memqos.reporting.findings import Finding, Severity, expand_findings
+from memqos.reporting.rules import memory_qos as rules
 
 
 class ContainerStatus(StrEnum):

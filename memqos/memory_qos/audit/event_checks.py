@@ -7,11 +7,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from attrs import evolve, frozen
 
-from memqos.advice import Advice, AdviceType, Command, Step, fix, no_action, workaround
+from memqos.base.distributions import UPSTREAM, Distribution
+from memqos.base.quantity import bytes_quantity, format_bytes
+from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod, is_below, parent_of
 from memqos.cgroup.values import MAX
-from memqos.findings import Finding, Rule, Severity, merge_findings
-from memqos.kubelet.distribution_table import UPSTREAM, Distribution
 from memqos.kubelet.reservation_advice import KubeletSetup
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup, with_reset
@@ -20,9 +20,9 @@ from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.sizing import limit_daemon
-from memqos.quantity import bytes_quantity, format_bytes
-from memqos.rules import memory_qos as rules
-from memqos.wording import counted
+from memqos.reporting.advice import Advice, AdviceType, Command, Step, fix, no_action, workaround
+from memqos.reporting.findings import Finding, Rule, Severity, merge_findings
+from memqos.reporting.rules import memory_qos as rules
 
 
 #: The stall percentages at which KEP-2570 reports significant throttling and suspects a livelock.

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos._util import StrEnum
+from memqos.base._util import StrEnum
 from memqos.cgroup.pressure import Pressure, parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat, parse_size
@@ -19,7 +19,7 @@ from memqos.errors import InputError
 from memqos.formats.timestamps import format_timestamp
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import KUBEPODS
-from memqos.serialize import pick
+from memqos.reporting.serialize import pick
 
 
 # Copying a large tree takes time, so a stall can be somewhat longer than the recorded window.

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from attrs import evolve, frozen
 
+from memqos.base.qos import QOSClass
 from memqos.cgroup.paths import parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat, parse_size
@@ -28,7 +29,6 @@ from memqos.memory_qos.model import (
 from memqos.memory_qos.paths import reserved_path
 from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection, protect
-from memqos.qos import QOSClass
 
 
 PROTECTION = ("memory.min", "memory.low")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from memqos.advice import MissingInput, SkippedCheck
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
+from memqos.reporting.advice import MissingInput, SkippedCheck
 
 
 _PRESSURE = "memory.pressure"

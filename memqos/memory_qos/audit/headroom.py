@@ -7,11 +7,13 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix, workaround
+from memqos.base.distributions import TALOS, UPSTREAM
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import bytes_quantity, format_bytes
+from memqos.base.wording import join_words
 from memqos.cgroup.paths import is_below, parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat, parse_size
-from memqos.findings import Finding, Report, Severity
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.kubelet.config import (
     ALLOCATABLE_AVAILABLE,
@@ -19,7 +21,6 @@ from memqos.kubelet.config import (
     KubeletConfig,
     eviction_threshold_bytes,
 )
-from memqos.kubelet.distribution_table import TALOS, UPSTREAM
 from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation, setup_of
 from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedNode
@@ -27,11 +28,18 @@ from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.model import KUBEPODS
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.sizing import NODE_SERVICE, limit_daemon
-from memqos.qos import QOSClass
-from memqos.quantity import bytes_quantity, format_bytes
-from memqos.rules import memory_qos as rules
-from memqos.serialize import pick
-from memqos.wording import join_words
+from memqos.reporting.advice import (
+    Advice,
+    Command,
+    MissingInput,
+    SkippedCheck,
+    Step,
+    fix,
+    workaround,
+)
+from memqos.reporting.findings import Finding, Report, Severity
+from memqos.reporting.rules import memory_qos as rules
+from memqos.reporting.serialize import pick
 
 
 # An eviction signal is close to its threshold within this share of the node's capacity.

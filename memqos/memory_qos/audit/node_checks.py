@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from memqos.advice import Command, Step, no_action, workaround
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import counted
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import MAX
-from memqos.findings import Finding, Severity
 from memqos.kubelet.reservation_advice import change_reservation
 from memqos.memory_qos.advice import enable_cgroup_v2, while_drained
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
@@ -16,9 +16,9 @@ from memqos.memory_qos.audit.headroom import kubelet_setup
 from memqos.memory_qos.hierarchy import stray_containers
 from memqos.memory_qos.plan.node_checks import kernel_livelock
 from memqos.memory_qos.plan.pod_edits import edit_memory
-from memqos.quantity import format_bytes
-from memqos.rules import memory_qos as rules
-from memqos.wording import counted
+from memqos.reporting.advice import Command, Step, no_action, workaround
+from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.rules import memory_qos as rules
 
 
 _REMOUNT = ("mount", "-o", "remount,nsdelegate,memory_recursiveprot", "none", MOUNT)

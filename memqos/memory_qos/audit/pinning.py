@@ -7,15 +7,15 @@ from typing import SupportsIndex
 
 from attrs import field, frozen
 
-from memqos.advice import MissingInput, SkippedCheck, fix
-from memqos.arguments import plain_int, plain_scalar
+from memqos.base.arguments import plain_int, plain_scalar
+from memqos.base.qos import QOSClass
 from memqos.cgroup.values import MAX
-from memqos.findings import Finding, Report, Severity
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.qos import QOSClass
-from memqos.rules import memory_qos as rules
+from memqos.reporting.advice import MissingInput, SkippedCheck, fix
+from memqos.reporting.findings import Finding, Report, Severity
+from memqos.reporting.rules import memory_qos as rules
 
 
 def _plain_ids(ids: Iterable[SupportsIndex]) -> frozenset[int]:

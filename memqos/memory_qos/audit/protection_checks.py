@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from memqos.advice import Advice, fix, no_action
+from memqos.base.qos import ADVISED_RATIO
+from memqos.base.quantity import format_bytes
 from memqos.cgroup.values import MAX
-from memqos.findings import Finding, Severity
 from memqos.manifests.pod import is_resizing
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
@@ -18,9 +18,9 @@ from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.memory_qos.plan.pod_checks import lower_min, node_wide_fix, use_soft_policy
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
-from memqos.qos import ADVISED_RATIO
-from memqos.quantity import format_bytes
-from memqos.rules import memory_qos as rules
+from memqos.reporting.advice import Advice, fix, no_action
+from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.rules import memory_qos as rules
 
 
 _LOWER_REQUESTS = edit_memory(

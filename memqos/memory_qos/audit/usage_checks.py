@@ -7,13 +7,13 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from memqos.advice import fix, no_action
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat
 from memqos.core.calculator import memory_high
-from memqos.findings import Finding, Severity
 from memqos.kubelet.reservation_advice import change_reservation
 from memqos.manifests.pod import to_bytes
 from memqos.memory_qos.audit.event_checks import (
@@ -31,10 +31,10 @@ from memqos.memory_qos.hierarchy import CgroupNames, identify
 from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
 from memqos.memory_qos.plan.usage_checks import limit_with_headroom
 from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
-from memqos.quantity import format_bytes
-from memqos.rules import memory_qos as rules
-from memqos.rules.postmortem import OUTSIDE_POD
-from memqos.wording import counted
+from memqos.reporting.advice import fix, no_action
+from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.rules import memory_qos as rules
+from memqos.reporting.rules.postmortem import OUTSIDE_POD
 
 
 # A cgroup thrashes if it has read back this multiple of its limit. Streaming reads nothing twice.

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from memqos.advice import Advice, Command, Step, fix, workaround
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import counted
 from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
-from memqos.findings import Evidence, Finding, Rule, Severity
 from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.advice import INPUT_MAY_BE_WRONG, list_resets, with_reset
 from memqos.memory_qos.audit.event_checks import raise_memory_high
@@ -27,9 +27,9 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.usage import cgroup_usage
 from memqos.memory_qos.plan.values import page_floor
 from memqos.memory_qos.updates import When, describe_event, update_event
-from memqos.quantity import format_bytes
-from memqos.rules import memory_qos as rules
-from memqos.wording import counted
+from memqos.reporting.advice import Advice, Command, Step, fix, workaround
+from memqos.reporting.findings import Evidence, Finding, Rule, Severity
+from memqos.reporting.rules import memory_qos as rules
 
 
 #: The `Finding.cause` of all values that the configuration does not set. They are one problem.

@@ -6,14 +6,14 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from memqos.advice import fix
-from memqos.findings import Finding, Severity, expand_findings
+from memqos.base.versions import DEFAULT_KUBELET, VERIFIED_KUBELETS
+from memqos.base.wording import counted
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BURSTABLE
-from memqos.rules import memory_qos as rules
-from memqos.versions import DEFAULT_KUBELET, VERIFIED_KUBELETS
-from memqos.wording import counted
+from memqos.reporting.advice import fix
+from memqos.reporting.findings import Finding, Severity, expand_findings
+from memqos.reporting.rules import memory_qos as rules
 
 
 _MISMATCHES = rules.STALE | {

@@ -9,13 +9,13 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos._util import StrEnum
-from memqos.advice import MissingInput, SkippedCheck
+from memqos.base._util import StrEnum
+from memqos.base.quantity import format_bytes
 from memqos.errors import InputError
 from memqos.memory_qos.audit.events import Window
 from memqos.memory_qos.canary.measurement import POD_LEVEL, ContainerSample, Measurement
-from memqos.quantity import format_bytes
-from memqos.serialize import pick
+from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.serialize import pick
 
 
 #: Rates, requests and limits within this fraction of the larger value count as equal.

@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from attrs import evolve, frozen
 
-from memqos.advice import MissingInput, SkippedCheck
 from memqos.cgroup.paths import is_below
 from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import MAX
@@ -22,7 +21,8 @@ from memqos.memory_qos.audit.events import (
 )
 from memqos.memory_qos.audit.gaps import skipped_for_gaps
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.rules import memory_qos as rules
+from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.rules import memory_qos as rules
 
 
 #: The container name for events that the kernel counted only for the pod as a whole.

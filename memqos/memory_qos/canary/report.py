@@ -7,11 +7,10 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos.arguments import require_type
+from memqos.base.arguments import require_type
 from memqos.cgroup.paths import is_below
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
-from memqos.findings import Note, Report
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.advice import for_talos
 from memqos.memory_qos.audit.event_checks import event_findings
@@ -24,7 +23,8 @@ from memqos.memory_qos.canary.comparison import (
 )
 from memqos.memory_qos.canary.measurement import Measurement, measure_workloads
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
-from memqos.serialize import document, pick
+from memqos.reporting.findings import Note, Report
+from memqos.reporting.serialize import document, pick
 
 
 _COUNTER_FILES = frozenset({"memory.events", "memory.events.local", "memory.pressure"})

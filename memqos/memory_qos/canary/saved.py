@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from memqos.base.quantity import MAX_INT64
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.formats.timestamps import parse_timestamp
 from memqos.memory_qos.audit.events import Window
 from memqos.memory_qos.canary.measurement import ContainerSample, Measurement
-from memqos.quantity import MAX_INT64
 
 
 _EXPECTED = "expected the JSON output of one memqos measure-events run (kind: EventDeltas)"

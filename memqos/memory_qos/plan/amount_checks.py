@@ -10,10 +10,12 @@ from typing import Any, NamedTuple
 
 from attrs import evolve
 
-from memqos.advice import KUBELET_CONFIGURATION, Edit, Step, fix
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import bytes_quantity, parse_quantity
+from memqos.base.versions import NEWEST_KUBELET
+from memqos.base.wording import format_names, sentence
 from memqos.core.calculator import request_protection
 from memqos.errors import QuantityError
-from memqos.findings import Evidence, Finding, Location, Rule, Severity, expand_findings
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.amounts import SIDES, ResourcesBlock, intended_side
 from memqos.manifests.chart import Template, is_named_after
@@ -31,10 +33,14 @@ from memqos.memory_qos.plan.pod_checks import (
     node_wide_fix,
 )
 from memqos.memory_qos.plan.pod_edits import container_to_edit
-from memqos.qos import QOSClass
-from memqos.quantity import bytes_quantity, parse_quantity
-from memqos.rules.manifests import INVALID_EMBEDDED_YAML, INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
-from memqos.rules.memory_qos import (
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Edit, Step, fix
+from memqos.reporting.findings import Evidence, Finding, Location, Rule, Severity, expand_findings
+from memqos.reporting.rules.manifests import (
+    INVALID_EMBEDDED_YAML,
+    INVALID_WORKLOAD,
+    UNKNOWN_RESOURCES_FIELD,
+)
+from memqos.reporting.rules.memory_qos import (
     INIT_PEAK,
     LIMIT_TOO_SMALL,
     MIN_EQUALS_MAX,
@@ -42,8 +48,6 @@ from memqos.rules.memory_qos import (
     REQUEST_ABOVE_ALLOCATABLE,
     REQUEST_NEAR_LIMIT,
 )
-from memqos.versions import NEWEST_KUBELET
-from memqos.wording import format_names, sentence
 
 
 _REQUEST, _LIMIT = ((side, "memory") for side in SIDES)

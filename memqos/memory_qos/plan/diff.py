@@ -10,10 +10,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import evolve
 
-from memqos._util import parse_int
-from memqos.advice import Advice, Step, fix
+from memqos.base._util import parse_int
+from memqos.base.quantity import MAX_INT64, format_bytes
+from memqos.base.wording import counted
 from memqos.cgroup.values import parse_size
-from memqos.findings import Finding, Rule
 from memqos.kubelet.config import eviction_threshold_bytes, unknown_reservations
 from memqos.kubelet.edits import edited_fields
 from memqos.memory_qos.advice import configure, list_resets, while_drained
@@ -26,9 +26,9 @@ from memqos.memory_qos.model import (
     PlanChange,
 )
 from memqos.memory_qos.updates import When, describe_event, update_event
-from memqos.quantity import MAX_INT64, format_bytes
-from memqos.rules import memory_qos as rules
-from memqos.wording import counted
+from memqos.reporting.advice import Advice, Step, fix
+from memqos.reporting.findings import Finding, Rule
+from memqos.reporting.rules import memory_qos as rules
 
 
 def behavior_change(old: Plan, new: Plan) -> BehaviorChange:

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
-from memqos._util import parse_int
-from memqos.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix, no_action
-from memqos.findings import Finding, Report, Rule, Severity
+from memqos.base._util import parse_int
+from memqos.base.quantity import format_bytes
+from memqos.base.versions import Feature, kubelet_has
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation import cpu_and_topology_errors, manager_errors, validate_config
@@ -30,17 +30,17 @@ from memqos.kubelet.validation.rejections import (
 )
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod, node_terms, object_path, pod_request, to_bytes
+from memqos.manifests.pod import Pod, node_terms, pod_request, to_bytes
 from memqos.memory_qos.advice import configure, enable_cgroup_v2, while_drained
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
 from memqos.memory_qos.plan.pod_checks import fits_node
 from memqos.memory_qos.plan.swap_checks import stall_findings, unused_swap_findings
 from memqos.memory_qos.plan.values import counts_on_node
-from memqos.quantity import format_bytes
-from memqos.rules import kubelet as kubelet_rules
-from memqos.rules import memory_qos as rules
-from memqos.versions import Feature, kubelet_has
+from memqos.reporting.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix, no_action
+from memqos.reporting.findings import Finding, Report, Rule, Severity, object_path
+from memqos.reporting.rules import kubelet as kubelet_rules
+from memqos.reporting.rules import memory_qos as rules
 
 
 # Alpha feature gates whose cgroups and values are not modeled.

@@ -7,10 +7,8 @@ from typing import Literal
 
 from attrs import evolve
 
-from memqos.advice import Advice
-from memqos.arguments import require_booleans
+from memqos.base.arguments import require_booleans
 from memqos.errors import InputError
-from memqos.findings import Finding, Report
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import place_fix
 from memqos.kubelet.feature_gates import unchecked_upgrade
@@ -25,9 +23,11 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED
 from memqos.memory_qos.plan.summary import summarize_change
 from memqos.memory_qos.plan.targets import plan_targets
-from memqos.rules import memory_qos as rules
-from memqos.rules.kubelet import UNKNOWN_KUBELET_FIELD
-from memqos.suppressions import Suppressions, suppress_for_pods
+from memqos.reporting.advice import Advice
+from memqos.reporting.findings import Finding, Report
+from memqos.reporting.rules import memory_qos as rules
+from memqos.reporting.rules.kubelet import UNKNOWN_KUBELET_FIELD
+from memqos.reporting.suppressions import Suppressions, suppress_for_pods
 
 
 def plan_cgroups(

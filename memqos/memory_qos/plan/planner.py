@@ -7,16 +7,15 @@ from operator import attrgetter
 
 from attrs import evolve
 
-from memqos.advice import (
-    KUBELET_CONFIGURATION,
-    NODE,
-    Advice,
-    AdviceType,
-    MissingInput,
-    SkippedCheck,
+from memqos.base.qos import ALPHA_FACTOR
+from memqos.base.versions import (
+    OLDER_KUBELETS,
+    Feature,
+    first_kubelet,
+    kubelet_has,
+    unsupported_config,
 )
 from memqos.errors import InputError
-from memqos.findings import Finding, Note, Report, Severity
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation import assume_version, misspellings, validate_config
@@ -49,11 +48,18 @@ from memqos.memory_qos.plan.side_effects import (
 )
 from memqos.memory_qos.plan.values import counts_on_node, plan_files
 from memqos.memory_qos.plan.what_if import keep_new_setting
-from memqos.qos import ALPHA_FACTOR
-from memqos.rules import kubelet as kubelet_rules
-from memqos.rules import memory_qos as rules
-from memqos.rules.kubelet import SWAP_REFUSED
-from memqos.versions import OLDER_KUBELETS, Feature, first_kubelet, kubelet_has, unsupported_config
+from memqos.reporting.advice import (
+    KUBELET_CONFIGURATION,
+    NODE,
+    Advice,
+    AdviceType,
+    MissingInput,
+    SkippedCheck,
+)
+from memqos.reporting.findings import Finding, Note, Report, Severity
+from memqos.reporting.rules import kubelet as kubelet_rules
+from memqos.reporting.rules import memory_qos as rules
+from memqos.reporting.rules.kubelet import SWAP_REFUSED
 
 
 #: Stands in for a configuration that was not supplied.

@@ -7,9 +7,11 @@ from functools import partial
 
 from attrs import evolve
 
-from memqos._util import parse_int
-from memqos.advice import Advice, Command, Edit, Step, fix, no_action
-from memqos.findings import Evidence, Finding, Rule, Severity
+from memqos.base._util import parse_int
+from memqos.base.qos import ADVISED_RATIO, QOSClass, ReservationPolicy
+from memqos.base.quantity import NANO, format_bytes
+from memqos.base.versions import Feature, kubelet_has
+from memqos.base.wording import counted
 from memqos.kubelet.feature_gates import effective_gates
 from memqos.kubelet.reservation_advice import KubeletSetup
 from memqos.kubelet.validation.features import POLICY_GATE
@@ -30,11 +32,9 @@ from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.pod_edits import apply_edit, edit_memory, memory_field, scale_requests
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
-from memqos.qos import ADVISED_RATIO, QOSClass, ReservationPolicy
-from memqos.quantity import NANO, format_bytes
-from memqos.rules import memory_qos as rules
-from memqos.versions import Feature, kubelet_has
-from memqos.wording import counted
+from memqos.reporting.advice import Advice, Command, Edit, Step, fix, no_action
+from memqos.reporting.findings import Evidence, Finding, Rule, Severity
+from memqos.reporting.rules import memory_qos as rules
 
 
 #: What happens if memory.min equals the limit. Measured on kubelet 1.34.3.

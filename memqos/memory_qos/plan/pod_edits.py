@@ -7,11 +7,11 @@ from collections.abc import Iterable, Mapping
 
 from attrs import evolve
 
-from memqos.advice import Advice, Edit, Step, fix
-from memqos.findings import Finding
+from memqos.base.quantity import bytes_quantity, parse_quantity
 from memqos.manifests.owners import STATIC_POD
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, to_bytes
-from memqos.quantity import bytes_quantity, parse_quantity
+from memqos.reporting.advice import Advice, Edit, Step, fix
+from memqos.reporting.findings import Finding
 
 
 _MIB = 1 << 20

@@ -5,8 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
-from memqos.advice import Advice, Step, fix, no_action
-from memqos.findings import Finding, Severity
+from memqos.base.quantity import Quantity, QuantityFormat, bytes_quantity
 from memqos.manifests.pod import (
     NO_RESOURCES,
     ContainerRole,
@@ -17,8 +16,9 @@ from memqos.manifests.pod import (
     to_bytes,
 )
 from memqos.memory_qos.advice import pod_command
-from memqos.quantity import Quantity, QuantityFormat, bytes_quantity
-from memqos.rules import memory_qos as rules
+from memqos.reporting.advice import Advice, Step, fix, no_action
+from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.rules import memory_qos as rules
 
 
 def resize_findings(pod: Pod) -> Iterator[Finding]:

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator
 
 from attrs import evolve
 
-from memqos.advice import Advice
+from memqos.base.qos import QOSClass
+from memqos.base.wording import join_words
 from memqos.errors import InputError
-from memqos.findings import Report, Rule
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.pod import Pod, qos_class
 from memqos.memory_qos.model import Plan
@@ -16,8 +16,8 @@ from memqos.memory_qos.plan.node_checks import node_findings
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.pod_edits import apply_edit
 from memqos.memory_qos.plan.values import plan_files
-from memqos.qos import QOSClass
-from memqos.wording import join_words
+from memqos.reporting.advice import Advice
+from memqos.reporting.findings import Report, Rule
 
 
 #: Side effects under one plan, by the pod before and after an edit.

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
 from memqos.manifests.amounts import SIDES, ResourcesBlock
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.pod import object_path
 from memqos.memory_qos.model import (
     KUBE_RESERVED,
     SYSTEM_RESERVED,
@@ -20,6 +19,7 @@ from memqos.memory_qos.model import (
     PlanChange,
 )
 from memqos.memory_qos.plan.usage_checks import throttling_targets
+from memqos.reporting.findings import object_path
 
 
 #: The length of each list of containers in a summary.

@@ -6,17 +6,17 @@ from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
-from memqos.advice import fix, no_action
+from memqos.base.qos import QOSClass
+from memqos.base.wording import counted
 from memqos.cgroup.values import parse_size
-from memqos.findings import Finding, Severity
 from memqos.kubelet.validation.features import WORKLOAD_SWAP
 from memqos.manifests.pod import Container, Pod
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.swap import explicit_swap_limit
-from memqos.qos import QOSClass
-from memqos.rules import memory_qos as rules
-from memqos.wording import counted
+from memqos.reporting.advice import fix, no_action
+from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.rules import memory_qos as rules
 
 
 # Stands in for an unknown size where only the presence of a value matters.

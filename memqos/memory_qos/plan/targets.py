@@ -9,10 +9,9 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.advice import MissingInput, fix
-from memqos.findings import Evidence, Finding, Report
+from memqos.base.distributions import first_recognized
+from memqos.base.wording import counted
 from memqos.kubelet.config import KubeletConfig, with_source
-from memqos.kubelet.distribution_table import first_recognized
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
@@ -37,8 +36,9 @@ from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.memory_qos.plan.values import node_after_change
 from memqos.memory_qos.plan.what_if import WhatIf, mark_existing, override, what_if_note
-from memqos.rules.memory_qos import NOTHING_PREVIEWED, STALE_PROTECTION
-from memqos.wording import counted
+from memqos.reporting.advice import MissingInput, fix
+from memqos.reporting.findings import Evidence, Finding, Report
+from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED, STALE_PROTECTION
 
 
 class ProposedChange(NamedTuple):

@@ -7,15 +7,15 @@ from typing import Any, NamedTuple
 
 from attrs import frozen
 
-from memqos.advice import MissingInput
+from memqos.base.quantity import MAX_INT64
+from memqos.base.wording import format_names
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat, parse_size
 from memqos.errors import InputError
-from memqos.findings import Note
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import name_cgroups
-from memqos.quantity import MAX_INT64
-from memqos.wording import format_names
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Note
 
 
 class Usage(NamedTuple):

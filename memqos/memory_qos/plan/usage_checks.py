@@ -9,10 +9,11 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
-from memqos.advice import Advice, MissingInput, SkippedCheck, fix, no_action
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import counted
 from memqos.cgroup.values import parse_size
 from memqos.core.calculator import memory_high
-from memqos.findings import Finding, Note, Report
 from memqos.manifests.pod import ContainerRole, Pod, pod_request, to_bytes
 from memqos.memory_qos.advice import configure
 from memqos.memory_qos.model import ContainerUsage, Plan, PlannedCgroup, UsagePreview
@@ -20,10 +21,9 @@ from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
 from memqos.memory_qos.plan.swap_checks import after_usage_check
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.protection import CgroupMemory, protect
-from memqos.qos import QOSClass
-from memqos.quantity import format_bytes
-from memqos.rules import memory_qos as rules
-from memqos.wording import counted
+from memqos.reporting.advice import Advice, MissingInput, SkippedCheck, fix, no_action
+from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.rules import memory_qos as rules
 
 
 #: How far anonymous memory must be able to grow before it reaches memory.high.

@@ -12,7 +12,10 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
+from memqos.base.qos import QOSClass, ReservationPolicy
+from memqos.base.quantity import MAX_INT64
+from memqos.base.versions import Feature, kubelet_has
 from memqos.core.calculator import (
     container_max,
     container_memory,
@@ -47,10 +50,7 @@ from memqos.memory_qos.model import (
 )
 from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, reserved_path
 from memqos.memory_qos.swap import container_swap_max, pod_swap_max
-from memqos.qos import QOSClass, ReservationPolicy
-from memqos.quantity import MAX_INT64
-from memqos.rules import kubelet as kubelet_rules
-from memqos.versions import Feature, kubelet_has
+from memqos.reporting.rules import kubelet as kubelet_rules
 
 
 _MIN, _LOW, _HIGH, _MAX = "memory.min", "memory.low", "memory.high", "memory.max"

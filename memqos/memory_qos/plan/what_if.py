@@ -7,17 +7,17 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from memqos.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix
+from memqos.base.qos import GATED_POLICIES, ReservationPolicy
+from memqos.base.versions import DEFAULT_KUBELET, Feature, first_kubelet, kubelet_has
+from memqos.base.wording import join_words
 from memqos.errors import InputError
-from memqos.findings import Note
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import effective_gates, resolve_gates
 from memqos.kubelet.validation.features import POLICY_GATE
 from memqos.memory_qos.config import MemoryQOSConfig
-from memqos.qos import GATED_POLICIES, ReservationPolicy
-from memqos.versions import DEFAULT_KUBELET, Feature, first_kubelet, kubelet_has
-from memqos.wording import join_words
+from memqos.reporting.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix
+from memqos.reporting.findings import Note
 
 
 _FACTOR, _POLICY = "memoryThrottlingFactor", "memoryReservationPolicy"

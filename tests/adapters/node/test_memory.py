@@ -11,9 +11,9 @@ from pyfakefs.helpers import set_uid
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.memory import read_checkpoint, read_image, read_machine
-from memqos.advice import MissingFileError, MissingInput
 from memqos.errors import HostIOError, InputError
 from memqos.memory_manager.policy.machine import Hugepages, NUMANode
+from memqos.reporting.advice import MissingFileError, MissingInput
 from tests.support.boots import Boot, boots, configs
 
 

@@ -13,8 +13,8 @@ import pytest
 from memqos.adapters.repository import tools
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
-from memqos.findings import Location
 from memqos.manifests.reader import ReadOptions
+from memqos.reporting.findings import Location
 from tests.support.control_plane import VERSION
 from tests.support.program import memqos
 from tests.support.repositories import (

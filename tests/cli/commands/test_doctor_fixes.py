@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from memqos.doctor.fixes import ROLLOUT_NEEDS_ROOM
+from memqos.triage.doctor.fixes import ROLLOUT_NEEDS_ROOM
 from tests.support.cases import CASES, case_directories, load_case
 from tests.support.program import memqos
 

@@ -10,17 +10,17 @@ from click.shell_completion import ShellComplete
 from memqos import __version__, plan_cgroups
 from memqos.adapters.package_data import CodeText, check_names, code_texts
 from memqos.core.victim import Eligibility
-from memqos.findings import Rule
 from memqos.manifests.node import NodeFacts
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.remediation.advice import Action
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.handler import CycleOutcome
-from memqos.postmortem.events import KillCause
-from memqos.rules.catalog import RULE_GROUPS, RULES
-from memqos.rules.kubelet import REJECTED
-from memqos.rules.memory_qos import PLAN
-from memqos.rules.postmortem import CAUSES
+from memqos.reporting.findings import Rule
+from memqos.reporting.rules.catalog import RULE_GROUPS, RULES
+from memqos.reporting.rules.kubelet import REJECTED
+from memqos.reporting.rules.memory_qos import PLAN
+from memqos.reporting.rules.postmortem import CAUSES
+from memqos.triage.postmortem.events import KillCause
 from memqos_cli import exit_codes
 from memqos_cli.main import cli
 from tests.support.program import memqos

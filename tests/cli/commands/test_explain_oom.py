@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from memqos.postmortem.report import explain_text
+from memqos.triage.postmortem.report import explain_text
 from tests.support.frame import check_frame
 from tests.support.oom_logs import (
     ID,

@@ -10,16 +10,16 @@ import pytest
 from jsonschema import Draft202012Validator
 
 from memqos.adapters.package_data import schema_kinds, schema_text
+from memqos.base.qos import QOSClass, ReservationPolicy
 from memqos.core.iomem import ImageStatus
 from memqos.core.victim import Eligibility
-from memqos.findings import Severity
 from memqos.memory_manager.checkpoint.loader import ChecksumStatus, Format
 from memqos.memory_manager.policy.config import ToleranceSource
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.updates import When
-from memqos.qos import QOSClass, ReservationPolicy
-from memqos.rules.catalog import RULES
+from memqos.reporting.findings import Severity
+from memqos.reporting.rules.catalog import RULES
 from tests.support.program import memqos
 
 

@@ -5,9 +5,17 @@ import shlex
 import pytest
 
 from memqos.adapters.package_data import check_names
-from memqos.advice import Advice, AdviceType, Command, Edit, MissingInput, SkippedCheck, Step
 from memqos.memory_qos.advice import while_drained
-from memqos.rules.skipped import PHRASES, describe_check
+from memqos.reporting.advice import (
+    Advice,
+    AdviceType,
+    Command,
+    Edit,
+    MissingInput,
+    SkippedCheck,
+    Step,
+)
+from memqos.reporting.rules.skipped import PHRASES, describe_check
 from memqos_cli.output.advice import (
     HINTS,
     advice_text,

@@ -2,9 +2,9 @@
 
 import pytest
 
-from memqos.findings import Finding, Note, Report, Severity
-from memqos.rules.catalog import RULES
-from memqos.rules.memory_qos import MIN_EQUALS_MAX
+from memqos.reporting.findings import Finding, Note, Report, Severity
+from memqos.reporting.rules.catalog import RULES
+from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX
 from memqos_cli.output.headline import headline, qualifications, status_label
 from memqos_cli.output.model import Screen
 

@@ -79,7 +79,7 @@ def read(screen: int, until: str | None = None) -> str:
     [
         ("memqos.manifests.reader.parse_workload", f"plan-cgroups {PODS}", "Reading manifests"),
         ("memqos.adapters.plan.plan_targets", f"plan-cgroups {PODS}", "Planning"),
-        ("memqos.postmortem.report.parse_log", "explain-oom dmesg.txt", "Working"),
+        ("memqos.triage.postmortem.report.parse_log", "explain-oom dmesg.txt", "Working"),
     ],
 )
 def test_slow_step_shows_a_bar_that_leaves_no_trace(

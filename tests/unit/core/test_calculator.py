@@ -6,9 +6,9 @@ import pytest
 from attrs import astuple
 
 from memqos import container_memory
+from memqos.base.qos import QOSClass, ReservationPolicy
 from memqos.core.calculator import request_protection
 from memqos.errors import InputError
-from memqos.qos import QOSClass, ReservationPolicy
 
 
 MIB = 1 << 20

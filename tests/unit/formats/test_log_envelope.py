@@ -10,7 +10,7 @@ import yaml
 from memqos.errors import InputError
 from memqos.memory_manager.policy.machine import find_logged_machine
 from memqos.memory_manager.reports.kubelet_log import explain_log
-from memqos.postmortem.report import explain_text
+from memqos.triage.postmortem.report import explain_text
 from tests.support.oom_logs import assert_no_event, killed_line, pids
 
 

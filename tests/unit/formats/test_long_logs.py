@@ -12,9 +12,9 @@ from memqos.errors import InputError
 from memqos.memory_manager import log_lines
 from memqos.memory_manager.reports import kubelet_log
 from memqos.memory_manager.reports.kubelet_log import explain_log
-from memqos.postmortem.parsing import kernel_log, parser, unrelated_lines, userspace_log
-from memqos.postmortem.parsing.log_lines import parse_text_log
-from memqos.postmortem.parsing.parser import parse_log
+from memqos.triage.postmortem.parsing import kernel_log, parser, unrelated_lines, userspace_log
+from memqos.triage.postmortem.parsing.log_lines import parse_text_log
+from memqos.triage.postmortem.parsing.parser import parse_log
 from tests.support.oom_logs import killed_line, talos_kill_line
 
 

@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from memqos.kubelet.distribution_table import TALOS
+from memqos.base.distributions import TALOS
+from memqos.base.quantity import parse_quantity
 from memqos.kubelet.reservations import (
     TALOS_RESERVED,
     allocatable_reservation,
@@ -13,7 +14,6 @@ from memqos.kubelet.reservations import (
     repair_reservation,
     split_evenly,
 )
-from memqos.quantity import parse_quantity
 from tests.support.rejections import config_of, reserved_memory
 
 

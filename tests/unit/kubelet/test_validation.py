@@ -8,8 +8,7 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.advice import MissingInput
-from memqos.findings import Note
+from memqos.base.versions import NEWEST_KUBELET
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay
@@ -24,7 +23,8 @@ from memqos.memory_manager.reports.validation import NodeContext, report_validat
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import Coverage, ValidationInput
 from memqos.memory_qos.plan.pipeline import plan_cgroups
-from memqos.versions import NEWEST_KUBELET
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Note
 from tests.conformance.manager_cases import CAPACITY_BYTES
 from tests.conformance.settings import random_settings
 from tests.support.plans import REFUSED, SYSTEM

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from memqos.base.versions import NEWEST_KUBELET
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.kubelet.validation import manager_errors, misspellings, validate_config
@@ -17,7 +18,6 @@ from memqos.kubelet.validation.cpu_manager import (
     unreserved_cpu_errors,
 )
 from memqos.kubelet.validation.topology import numa_limit_error
-from memqos.versions import NEWEST_KUBELET
 
 
 MIB = 1 << 20

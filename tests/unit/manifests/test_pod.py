@@ -4,6 +4,8 @@ from typing import Any
 
 import pytest
 
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import NANO
 from memqos.errors import InputError
 from memqos.manifests.admission import default_requests
 from memqos.manifests.pod import (
@@ -18,8 +20,6 @@ from memqos.manifests.pod import (
     to_bytes,
 )
 from memqos.manifests.pod_spec import parse_pod
-from memqos.qos import QOSClass
-from memqos.quantity import NANO
 
 
 def amounts(memory: int) -> Resources:

@@ -5,14 +5,14 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.findings import Report
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.audit.auditor import audit_cgroups
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import event_deltas
 from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos.memory_qos.plan.pipeline import plan_cgroups
-from memqos.suppressions import IgnoreRule, Suppressions, suppress
+from memqos.reporting.findings import Report
+from memqos.reporting.suppressions import IgnoreRule, Suppressions, suppress
 from tests.support.audit_trees import ID, MIB, tree
 
 

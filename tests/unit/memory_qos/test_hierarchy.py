@@ -2,10 +2,10 @@
 
 import pytest
 
+from memqos.base.qos import QOSClass
 from memqos.errors import InputError
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import CgroupNames, Identity, identify, name_cgroups, pods_of_node
-from memqos.qos import QOSClass
 
 
 UID = "5f0c9a1e-0002-4b6d-9c3a-0d2e6f7a0002"

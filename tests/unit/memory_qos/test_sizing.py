@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from memqos.advice import Advice
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import NANO
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.memory_qos.sizing import ReachedLimit, double_limit
-from memqos.qos import QOSClass
-from memqos.quantity import NANO
+from memqos.reporting.advice import Advice
 
 
 MIB = 1 << 20

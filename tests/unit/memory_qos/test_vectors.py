@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from memqos.base.qos import QOSClass
 from memqos.formats import fields
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts
@@ -15,7 +16,6 @@ from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, reserved_path
 from memqos.memory_qos.plan.values import page_floor, plan_files
-from memqos.qos import QOSClass
 
 
 VECTORS = Path(__file__).parents[2] / "data" / "vectors" / "memoryqos.json"

@@ -12,7 +12,6 @@ from memqos.core.victim import (
     Candidate,
     Selection,
 )
-from memqos.findings import Report
 from memqos.oom.candidates import (
     Guards,
     find_candidates,
@@ -21,6 +20,7 @@ from memqos.oom.candidates import (
 )
 from memqos.oom.config import parse_oom_config
 from memqos.oom.layout import detect_layout
+from memqos.reporting.findings import Report
 
 
 A = "5f0c9a1e-0000-4000-8000-00000000000a"

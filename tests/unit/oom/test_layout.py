@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from memqos.advice import MissingInput
 from memqos.core import OOMClass
 from memqos.errors import InputError
 from memqos.oom.candidates import find_candidates
 from memqos.oom.layout import children, class_sources, detect_layout, missing_cgroup_warnings
+from memqos.reporting.advice import MissingInput
 
 
 SYSTEM, RUNTIME = OOMClass.SYSTEM, OOMClass.PODRUNTIME

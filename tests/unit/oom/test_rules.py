@@ -4,14 +4,14 @@ import re
 
 import pytest
 
-from memqos.findings import Rule
 from memqos.manifests.reader import parse_manifests
 from memqos.manifests.resolve import admit_valid
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import check_config
 from memqos.oom.killable import check_killable
-from memqos.rules import oom as rules
+from memqos.reporting.findings import Rule
+from memqos.reporting.rules import oom as rules
 
 
 HEADER = "apiVersion: v1alpha1\nkind: OOMConfig\n"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from memqos.quantity import format_bytes
+from memqos.base.quantity import format_bytes
 from memqos_cli.output.screen import sections
 from memqos_cli.output.terminal import table
 

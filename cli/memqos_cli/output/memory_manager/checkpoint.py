@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 
 from memqos.adapters.node.checkpoint.reader import NodeInputs
-from memqos.advice import no_action
-from memqos.findings import Note
+from memqos.base.quantity import format_bytes, format_change, format_size
+from memqos.base.wording import counted
 from memqos.memory_manager.policy.result import ValidationResult, first_failure
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.advice import Remedy
@@ -21,8 +21,8 @@ from memqos.memory_manager.reports.validation import (
 from memqos.memory_manager.startup.prediction import depends_on_version
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_manager.state import memory_map
-from memqos.quantity import format_bytes, format_change, format_size
-from memqos.wording import counted
+from memqos.reporting.advice import no_action
+from memqos.reporting.findings import Note
 from memqos_cli.output.advice import advice_text, steps_text
 from memqos_cli.output.headline import problem_headlines
 from memqos_cli.output.memory_manager.allocation import allocation_text

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from memqos.findings import Finding
 from memqos.memory_manager.policy.config import DriftAssumption
+from memqos.reporting.findings import Finding
 from memqos_cli.output.screen import sentence
 
 

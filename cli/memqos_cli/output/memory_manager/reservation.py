@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 
-from memqos.advice import Advice, Edit, MissingInput
+from memqos.base.quantity import format_bytes, format_size
+from memqos.base.wording import counted
 from memqos.kubelet.edits import INSTALLER_CAUTION, introduce_edit
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
 from memqos.memory_manager.remediation.reserved_memory import Reservation
-from memqos.quantity import format_bytes, format_size
-from memqos.wording import counted
+from memqos.reporting.advice import Advice, Edit, MissingInput
 from memqos_cli.output.advice import HINTS, advice_text, edit_lines, steps_text
 from memqos_cli.output.memory_manager.allocation import admission_text
 from memqos_cli.output.model import Screen

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from memqos.advice import MissingInput
+from memqos.base.quantity import format_bytes
 from memqos.core import KernelImage
 from memqos.core.iomem import ImageStatus
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.tolerances import repair_tolerance
 from memqos.memory_manager.startup.validate import ValidationInput
-from memqos.quantity import format_bytes
+from memqos.reporting.advice import MissingInput
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.model import Screen
 from memqos_cli.output.screen import paragraph, sections, sentence

@@ -7,7 +7,7 @@ from functools import partial
 
 from attrs import evolve
 
-from memqos.findings import Finding, Severity, Status, expand_findings
+from memqos.base.wording import counted
 from memqos.manifests.pod import Pod, workloads_by_pod
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG
 from memqos.memory_qos.audit.auditor import PREVIEW, Audit
@@ -19,8 +19,8 @@ from memqos.memory_qos.audit.containers import (
 )
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.updates import When
-from memqos.rules import memory_qos as rules
-from memqos.wording import counted
+from memqos.reporting.findings import Finding, Severity, Status, expand_findings
+from memqos.reporting.rules import memory_qos as rules
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
 from memqos_cli.output.memory_qos.labels import (
     DisplayName,

@@ -6,7 +6,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
-from memqos.manifests.pod import object_path
+from memqos.base.versions import Feature, kubelet_has
+from memqos.base.wording import counted, format_names
 from memqos.memory_qos.config import LEGACY_POLICY
 from memqos.memory_qos.model import (
     BehaviorChange,
@@ -18,9 +19,8 @@ from memqos.memory_qos.model import (
 )
 from memqos.memory_qos.plan.summary import SUMMARY_ROWS, by_largest_min, by_least_room, overlays_of
 from memqos.memory_qos.updates import When
-from memqos.rules.memory_qos import NOTHING_PREVIEWED
-from memqos.versions import Feature, kubelet_has
-from memqos.wording import counted, format_names
+from memqos.reporting.findings import object_path
+from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 from memqos_cli.output.memory_qos.labels import size_cell
 from memqos_cli.output.memory_qos.preview import threshold_texts
 from memqos_cli.output.replicas import group_by, group_name

@@ -10,8 +10,7 @@ from typing import Final
 
 from attrs import evolve
 
-from memqos.advice import MissingInput
-from memqos.findings import Finding, Severity, Status
+from memqos.base.wording import counted
 from memqos.memory_qos.cluster import (
     ClusterStatus,
     FindingGroup,
@@ -20,7 +19,8 @@ from memqos.memory_qos.cluster import (
     abbreviate_names,
 )
 from memqos.memory_qos.updates import When
-from memqos.wording import counted
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Finding, Severity, Status
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
 from memqos_cli.output.memory_qos.preview import behavior_text, upgrade_text, usage_text

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import counted
 from memqos.memory_qos.canary.comparison import (
     Change,
     ContainerComparison,
@@ -12,8 +14,6 @@ from memqos.memory_qos.canary.comparison import (
     MeasurementComparison,
     QueryComparison,
 )
-from memqos.quantity import format_bytes
-from memqos.wording import counted
 from memqos_cli.output.memory_qos.labels import short_text
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import printable, table, utc

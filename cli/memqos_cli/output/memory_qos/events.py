@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
-from memqos.advice import MissingInput
-from memqos.findings import Status
+from memqos.base.wording import counted
 from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.canary.report import MeasuredEvents
-from memqos.wording import counted
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Status
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.comparison import comparison_summary, comparison_text
 from memqos_cli.output.memory_qos.findings import describe_finding

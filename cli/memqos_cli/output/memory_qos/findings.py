@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from memqos.findings import Finding
-from memqos.rules import memory_qos as rules
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import memory_qos as rules
 from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
 from memqos_cli.output.model import NODE_SUBJECT
 

@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from memqos._util import parse_int
+from memqos.base._util import parse_int
+from memqos.base.quantity import format_size
+from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod, parent_of
-from memqos.findings import Finding
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.quantity import format_size
-from memqos.wording import counted
+from memqos.reporting.findings import Finding
 from memqos_cli.output.model import describe_workload
 from memqos_cli.output.terminal import elide, printable
 

@@ -10,9 +10,10 @@ from operator import attrgetter
 
 from attrs import evolve
 
-from memqos._util import parse_int
-from memqos.advice import MissingInput
-from memqos.findings import Finding, Note, Severity, Status
+from memqos.base._util import parse_int
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import clause, counted, sentence
 from memqos.manifests.pod import workloads_by_pod
 from memqos.manifests.rendering import Cause, target_kind
 from memqos.manifests.resolve import NODES_COMBINED
@@ -26,11 +27,10 @@ from memqos.memory_qos.plan.planner import (
 )
 from memqos.memory_qos.plan.what_if import what_if_note
 from memqos.memory_qos.updates import When, describe_event
-from memqos.qos import QOSClass
-from memqos.quantity import format_bytes
-from memqos.rules.manifests import INVALID_WORKLOAD, NOT_RENDERED
-from memqos.rules.memory_qos import NOTHING_PREVIEWED, THROTTLED_WITHOUT_SWAP
-from memqos.wording import clause, counted, sentence
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Finding, Note, Severity, Status
+from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_RENDERED
+from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED, THROTTLED_WITHOUT_SWAP
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.change import (
     affected_text,

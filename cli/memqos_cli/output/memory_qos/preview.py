@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from memqos.base.quantity import format_bytes
+from memqos.base.versions import Feature, kubelet_has
+from memqos.base.wording import counted
 from memqos.memory_qos.config import LEGACY_POLICY
 from memqos.memory_qos.model import (
     UNKNOWN,
@@ -14,9 +17,6 @@ from memqos.memory_qos.model import (
 )
 from memqos.memory_qos.plan.usage_checks import HEADROOM
 from memqos.memory_qos.updates import describe_event
-from memqos.quantity import format_bytes
-from memqos.versions import Feature, kubelet_has
-from memqos.wording import counted
 from memqos_cli.output.memory_qos.labels import size_cell
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
+from memqos.base.wording import counted
 from memqos.memory_qos.protection import EffectiveProtection
-from memqos.wording import counted
 from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, short_path, size_cell
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import color, table

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import counted
 from memqos.memory_qos.model import ContainerUsage
-from memqos.quantity import format_bytes
-from memqos.wording import counted
 from memqos_cli.output.memory_qos.preview import container_name
 from memqos_cli.output.plot import BLUE, INK, ORANGE, VERMILION, save_plot
 from memqos_cli.output.terminal import elide, printable

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from memqos.findings import Finding
 from memqos.oom.config import single_expression_note
 from memqos.oom.config_check import ConfigCheck
-from memqos.rules.oom import KILLS_LIMITED, TRIGGER_CONSTANT
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules.oom import KILLS_LIMITED, TRIGGER_CONSTANT
 from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import assumed_talos
 from memqos_cli.output.screen import sentence

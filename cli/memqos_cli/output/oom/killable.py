@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from operator import attrgetter
 
-from memqos.findings import Finding, Status
+from memqos.base.quantity import format_size
+from memqos.base.wording import counted
 from memqos.oom.killable import KillablePod, KillablePods, kill_order
-from memqos.quantity import format_size
-from memqos.rules.oom import PROTECTED_POD_KILLABLE
-from memqos.wording import counted
+from memqos.reporting.findings import Finding, Status
+from memqos.reporting.rules.oom import PROTECTED_POD_KILLABLE
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.oom.labels import class_label
 from memqos_cli.output.replicas import MAX_ROWS, group_by, group_name, omitted_rows_text

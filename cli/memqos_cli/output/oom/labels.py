@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from memqos.base.quantity import format_bytes
+from memqos.base.versions import assumed_talos_version
 from memqos.cgroup.paths import MOUNT, pod_uid
 from memqos.core import OOMClass
-from memqos.findings import Note
-from memqos.quantity import format_bytes
-from memqos.versions import assumed_talos_version
+from memqos.reporting.findings import Note
 from memqos_cli.output.advice import note_text
 from memqos_cli.output.screen import paragraph, sentence
 

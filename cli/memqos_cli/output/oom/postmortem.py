@@ -6,26 +6,26 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from memqos._util import parse_int
-from memqos.advice import Advice, MissingInput
+from memqos.base._util import parse_int
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import counted, join_words
 from memqos.core.expression import OOMClass
-from memqos.findings import Finding
-from memqos.postmortem.causes.accounting import Consumer, MemoryKind
-from memqos.postmortem.causes.incident import is_certain, uncertainty_label
-from memqos.postmortem.events import KillCause, KillOutcome, TalosAction
-from memqos.postmortem.exits import MONTHS
-from memqos.postmortem.explanations import KillExplanation, KillGroup
-from memqos.postmortem.report import (
+from memqos.reporting.advice import Advice, MissingInput
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import postmortem as rules
+from memqos.triage.postmortem.causes.accounting import Consumer, MemoryKind
+from memqos.triage.postmortem.causes.incident import is_certain, uncertainty_label
+from memqos.triage.postmortem.events import KillCause, KillOutcome, TalosAction
+from memqos.triage.postmortem.exits import MONTHS
+from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
+from memqos.triage.postmortem.report import (
     LISTED_CONSUMERS,
     PRESSURE_WITHOUT_EVICTION,
     OOMAnalysis,
     find_bursts,
     general_advice,
 )
-from memqos.postmortem.summaries import describe_outcome, victim_name
-from memqos.quantity import format_bytes
-from memqos.rules import postmortem as rules
-from memqos.wording import counted, join_words
+from memqos.triage.postmortem.summaries import describe_outcome, victim_name
 from memqos_cli.output.advice import (
     HINTS,
     advice_text,

@@ -6,17 +6,17 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from memqos.base.quantity import format_size
+from memqos.base.wording import counted, join_words
 from memqos.cgroup.paths import pod_uid
 from memqos.core import OOMClass
 from memqos.core.expression import NEVER_NS, SINCE_TRIGGER
-from memqos.findings import Note, Report
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.config import OOMConfig
 from memqos.oom.handler import Cycle, CycleOutcome
 from memqos.oom.recording import Step
 from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay
-from memqos.quantity import format_size
-from memqos.wording import counted, join_words
+from memqos.reporting.findings import Note, Report
 from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import (
     SCORE_LEGEND,

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import evolve
 
+from memqos.base.quantity import format_size
+from memqos.base.wording import counted
 from memqos.core import OOMClass
 from memqos.oom.recording import Step
-from memqos.quantity import format_size
-from memqos.wording import counted
 from memqos_cli.output.oom.labels import cgroup_label, class_label
 from memqos_cli.output.plot import BLUE, GRAY, INK, ORANGE, VERMILION, save_plot
 from memqos_cli.output.terminal import elide, printable, utc

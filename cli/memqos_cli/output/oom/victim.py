@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from memqos.base.quantity import format_size
+from memqos.base.wording import counted
 from memqos.core import Eligibility
 from memqos.core.victim import in_kill_order
 from memqos.oom.selection import VictimSelection
-from memqos.quantity import format_size
-from memqos.wording import counted
 from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import (
     SCORE_LEGEND,

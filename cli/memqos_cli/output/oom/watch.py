@@ -13,12 +13,12 @@ from attrs import frozen
 from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.oom.recorder import rotated_path
 from memqos.adapters.oom.watch_outputs import Counters
-from memqos.duration import describe_duration
+from memqos.base.duration import describe_duration
+from memqos.base.wording import counted
 from memqos.errors import HostIOError
-from memqos.findings import Note, Status
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.handler import CycleOutcome
-from memqos.wording import counted
+from memqos.reporting.findings import Note, Status
 from memqos_cli.output.advice import note_text
 from memqos_cli.output.oom.labels import cgroup_label, score_label
 from memqos_cli.output.prometheus import counter, render

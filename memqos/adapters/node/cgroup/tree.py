@@ -17,12 +17,12 @@ from memqos.adapters.node.capture_time import read_capture_time
 from memqos.adapters.node.cgroup.mount import CGROUP_MOUNT, MOUNT_TABLES, read_mount
 from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.node.page_size import read_page_size
-from memqos.advice import MissingFileError, MissingInput
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MGLRU, has_mglru
 from memqos.errors import HostIOError
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE, meminfo_bytes
+from memqos.reporting.advice import MissingFileError, MissingInput
 
 
 if TYPE_CHECKING:

@@ -14,8 +14,8 @@ from memqos.adapters.fs.ownership import is_replaceable, traverse
 from memqos.adapters.node.checkpoint.access import read_node_access
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet.flags import DISTRIBUTION_UNITS
+from memqos.base.distributions import BootService
 from memqos.errors import InputError
-from memqos.kubelet.distribution_table import BootService
 from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
 
 
@@ -110,7 +110,7 @@ def render_unit(
     }
     if kubelet_unit not in ("kubelet", *DISTRIBUTION_UNITS):
         values["Before=kubelet"] = f"Before={kubelet_unit}"
-    unit = files("memqos").joinpath("systemd").joinpath("memqos-rebaseline.service")
+    unit = files("memqos.adapters").joinpath("systemd").joinpath("memqos-rebaseline.service")
     pattern = "|".join(map(re.escape, values))
     return re.sub(pattern, lambda match: values[match[0]], unit.read_text("utf-8"))
 

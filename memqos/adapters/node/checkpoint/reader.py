@@ -45,13 +45,12 @@ from memqos.adapters.node.memory import (
     read_machine,
 )
 from memqos.adapters.node.swap import has_swap
-from memqos.advice import MissingInput, MissingInputError
+from memqos.base.distributions import Distribution
+from memqos.base.versions import NEWEST_KUBELET
 from memqos.core import KernelImage
 from memqos.errors import HostIOError, InputError, UnreadSettingError
-from memqos.findings import Note
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig, with_source
-from memqos.kubelet.distribution_table import Distribution
 from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
 from memqos.kubelet.validation.next_start import without_checked
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
@@ -64,7 +63,8 @@ from memqos.memory_manager.startup.prediction import (
 )
 from memqos.memory_manager.startup.reading import NodeReading, assess, assess_reservation
 from memqos.memory_manager.startup.validate import Coverage, ValidationInput, with_coverage
-from memqos.versions import NEWEST_KUBELET
+from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.findings import Note
 
 
 _UNKNOWN_DRIFT = "memqos cannot tell how much a reboot can change the size of a NUMA node"

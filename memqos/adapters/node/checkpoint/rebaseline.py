@@ -19,11 +19,11 @@ from memqos.adapters.node.checkpoint.writer import (
     remove_leftovers,
     replace_checkpoint,
 )
-from memqos.arguments import require_booleans, require_optional
+from memqos.base.arguments import require_booleans, require_optional
 from memqos.errors import HostIOError, InputError
-from memqos.findings import Note
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult, for_repair, rebaseline
 from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, WriteResult
+from memqos.reporting.findings import Note
 
 
 def rebaseline_node(

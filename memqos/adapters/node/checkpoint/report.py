@@ -13,9 +13,9 @@ from memqos.adapters.node.distribution import read_talos_version
 from memqos.adapters.node.kubelet.config import KubeletReader, includes_copy
 from memqos.adapters.node.kubelet.config_files import ConfigFiles
 from memqos.adapters.program import find_program
-from memqos.arguments import require_optional
+from memqos.base.arguments import require_optional
+from memqos.base.versions import parse_version_argument
 from memqos.errors import InputError
-from memqos.findings import Report
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.remediation.talos import TalosNode
@@ -27,7 +27,7 @@ from memqos.memory_manager.reports.validation import (
 )
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import is_draft
-from memqos.versions import parse_version_argument
+from memqos.reporting.findings import Report
 
 
 def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:

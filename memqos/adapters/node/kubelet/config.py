@@ -29,12 +29,11 @@ from memqos.adapters.node.kubelet.sources import (
 )
 from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.adapters.node.memory import read_capacity
-from memqos.advice import MissingInput, MissingInputError
+from memqos.base.distributions import EKS, TALOS, first_recognized
+from memqos.base.versions import unsupported_config
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
-from memqos.findings import Location, Note
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
-from memqos.kubelet.distribution_table import EKS, TALOS, first_recognized
 from memqos.kubelet.edits import main_file_fields
 from memqos.kubelet.sources.command_line import for_version
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
@@ -48,7 +47,8 @@ from memqos.kubelet.sources.overrides import (
 )
 from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.kubelet.validation import is_rejected
-from memqos.versions import unsupported_config
+from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.findings import Location, Note
 
 
 StrPath = Union[str, "os.PathLike[str]"]

@@ -16,11 +16,9 @@ from memqos.adapters.node.kubelet.config import (
 from memqos.adapters.node.kubelet.sources import find_node_config, running_sources
 from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.adapters.node.records import FLAGS_SOURCE_RECORD
-from memqos.advice import Advice, Step
+from memqos.base.distributions import UPSTREAM, Distribution
 from memqos.errors import MemqosError
-from memqos.findings import Finding, Location, Report
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.distribution_table import UPSTREAM, Distribution
 from memqos.kubelet.edits import (
     edited_fields,
     fields_to_set_as_flags,
@@ -31,6 +29,8 @@ from memqos.kubelet.edits import (
 )
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
 from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.reporting.advice import Advice, Step
+from memqos.reporting.findings import Finding, Location, Report
 
 
 _NODE_CONFIG = "the node's kubelet configuration"

@@ -10,10 +10,9 @@ from contextlib import suppress
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.kubelet.processes import find_kubelet
 from memqos.adapters.node.records import ROOT_DIR_RECORD
-from memqos.advice import MissingInput, MissingInputError
+from memqos.base.distributions import DISTRIBUTIONS
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.formats.documents import Document, parse_documents
-from memqos.kubelet.distribution_table import DISTRIBUTIONS
 from memqos.kubelet.process import Process
 from memqos.kubelet.sources.command_line import CommandLine
 from memqos.kubelet.sources.flags import (
@@ -47,6 +46,7 @@ from memqos.kubelet.sources.systemd import (
     split_flag_file,
 )
 from memqos.kubelet.sources.unread import NamedSetting, settings_in_data, settings_in_text
+from memqos.reporting.advice import MissingInput, MissingInputError
 
 
 #: In order of increasing precedence, as in systemd.unit(5).

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import errno
 
-from memqos._util import parse_int
 from memqos.adapters.fs.host import Host
+from memqos.base._util import parse_int
 from memqos.errors import HostIOError
 from memqos.kubelet.process import KubeletProcesses, Process, identify_kubelet, is_untrusted
 

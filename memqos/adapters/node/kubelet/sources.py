@@ -36,11 +36,10 @@ from memqos.adapters.node.records import (
     OVERRIDES_RECORD,
     RUNNING_PREFIX,
 )
+from memqos.base.distributions import DISTRIBUTIONS, K3S, RKE2
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
-from memqos.findings import Location
 from memqos.formats.documents import parse_documents
 from memqos.formats.fields import is_template
-from memqos.kubelet.distribution_table import DISTRIBUTIONS, K3S, RKE2
 from memqos.kubelet.faults import DecodeFault, NextStart, decode_faults
 from memqos.kubelet.process import Process
 from memqos.kubelet.sources.command_line import (
@@ -80,6 +79,7 @@ from memqos.kubelet.sources.next_start import (
 from memqos.kubelet.sources.node_file import mentions_header, parse_node_file
 from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, decode_overrides
 from memqos.kubelet.sources.unread import NamedSetting
+from memqos.reporting.findings import Location
 
 
 #: The default configuration file and drop-in directory of each distribution.

@@ -8,7 +8,6 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from memqos._util import parse_int
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.capture_time import read_uptime
 from memqos.adapters.node.kubelet.flags import (
@@ -19,6 +18,7 @@ from memqos.adapters.node.kubelet.flags import (
 )
 from memqos.adapters.node.kubelet.processes import find_kubelet
 from memqos.adapters.node.records import AGE_RECORD, RUNNING_RECORD
+from memqos.base._util import parse_int
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.process import Process, start_time
 from memqos.kubelet.sources.systemd import pre_start_commands

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 import re
 
-from memqos._util import parse_int
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.flags import RANCHER_UNITS, read_unit_programs
 from memqos.adapters.node.records import VERSION_RECORD
+from memqos.base._util import parse_int
 
 
 _PROGRAMS = (

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from attrs import define
 
-from memqos.rules.memory_qos import AUDIT
+from memqos.reporting.rules.memory_qos import AUDIT
 from tests.support.audit_command import (
     ID,
     OFF,

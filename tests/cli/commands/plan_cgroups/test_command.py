@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from memqos.memory_qos.updates import When
-from memqos.rules.kubelet import REJECTED
+from memqos.reporting.rules.kubelet import REJECTED
 from tests.support.plan_command import deployment, memory, plan, pod, stream
 from tests.support.program import CommandResult, memqos
 

@@ -6,7 +6,7 @@ from textwrap import indent
 
 import pytest
 
-from memqos.versions import NEWEST_KUBELET
+from memqos.base.versions import NEWEST_KUBELET
 from tests.support.program import CommandResult, memqos
 from tests.support.repositories import CHART, deployment, plan, unchecked, unrendered, write_files
 

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from memqos.advice import no_action
-from memqos.findings import Finding, Severity
 from memqos.memory_qos.advice import pod_command
-from memqos.rules import memory_qos as rules
+from memqos.reporting.advice import no_action
+from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.rules import memory_qos as rules
 from tests.support.audit_command import pod_list
 from tests.support.examples import EXAMPLES
 from tests.support.plans import REFUSED

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from memqos.versions import LAST_WITHOUT_KEP_6232, NEWEST_KUBELET, Feature, kubelet_has
+from memqos.base.versions import LAST_WITHOUT_KEP_6232, NEWEST_KUBELET, Feature, kubelet_has
 from tests.support.cases import CASES
 from tests.support.fixes import first_fix
 from tests.support.kubelet_1_38 import DRIFT_GATE, configure, run

@@ -7,7 +7,7 @@ from shutil import copytree
 import pytest
 
 from memqos.adapters import rebaseline_node, validate_node
-from memqos.versions import NEWEST_KUBELET
+from memqos.base.versions import NEWEST_KUBELET
 from tests.support.cases import CASES
 from tests.support.program import memqos
 from tests.support.releases import NEXT_RELEASE

@@ -2,9 +2,9 @@
 
 import pytest
 
-from memqos.findings import Location
 from memqos.kubelet.faults import FlagFault, FlagProblem
 from memqos.kubelet.validation.decoding import decode_errors
+from memqos.reporting.findings import Location
 from tests.support.rejections import config_of
 
 

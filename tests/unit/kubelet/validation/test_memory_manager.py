@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from memqos.kubelet.distribution_table import TALOS
+from memqos.base.distributions import TALOS
 from memqos.kubelet.validation.memory_manager import (
     memory_manager_errors,
     reserved_memory_errors,

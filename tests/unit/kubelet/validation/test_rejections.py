@@ -11,7 +11,7 @@ from memqos.kubelet.validation.rejections import (
     reject,
     state_caution,
 )
-from memqos.rules.kubelet import RESERVATION_INVALID
+from memqos.reporting.rules.kubelet import RESERVATION_INVALID
 from tests.support.plans import STATIC
 from tests.support.rejections import config_of
 

@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from memqos.advice import AdviceType, MissingInput
 from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config, with_source
 from memqos.kubelet.validation.rejections import UNPINNED
@@ -21,6 +20,7 @@ from memqos.memory_manager.remediation.advice import (
 )
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
+from memqos.reporting.advice import AdviceType, MissingInput
 from tests.support.static_node import (
     GIB,
     IOMEM,

@@ -3,11 +3,11 @@
 import pytest
 from attrs import evolve
 
-from memqos.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Edit
-from memqos.kubelet.distribution_table import TALOS
+from memqos.base.distributions import TALOS
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps, reboot_advice
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Edit
 
 
 LOCAL = NodeAccess(name="n1", checkpoint="/data/state", unit="k3s", is_local=True)

@@ -4,9 +4,7 @@ from typing import Any
 
 import pytest
 
-from memqos.advice import MissingInput, MissingInputError
 from memqos.core import parse_iomem
-from memqos.findings import Note
 from memqos.kubelet.faults import DecodeFault
 from memqos.memory_manager.checkpoint.encoder import encode_v3
 from memqos.memory_manager.policy.machine import Machine, NUMANode
@@ -22,6 +20,8 @@ from memqos.memory_manager.startup.prediction import (
     startup_uncertainty,
 )
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate, with_coverage
+from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.findings import Note
 from tests.support.static_node import (
     GIB,
     MIB,

@@ -6,11 +6,11 @@ import pytest
 from attrs import evolve
 
 from memqos.adapters import read_validation_input
-from memqos.findings import Note
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.startup.prediction import OtherMachineError
 from memqos.memory_manager.startup.reading import NodeReading, assess, assess_reservation
 from memqos.memory_manager.startup.validate import with_coverage
+from memqos.reporting.findings import Note
 from tests.support.static_node import machine, static_node
 
 

@@ -6,13 +6,13 @@ from typing import Any
 import pytest
 from attrs import evolve
 
+from memqos.base.quantity import NANO
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.memory_qos.audit.auditor import Audit, audit_cgroups, draft_audit
-from memqos.quantity import NANO
 from tests.support.audit_trees import ID, MIB, tree
 
 

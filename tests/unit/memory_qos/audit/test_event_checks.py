@@ -5,11 +5,11 @@ import re
 import pytest
 from attrs import evolve
 
-from memqos.advice import Advice
 from memqos.cgroup.pressure import parse_pressure
-from memqos.findings import expand_findings
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import CounterSample, EventDelta, Window, event_delta
+from memqos.reporting.advice import Advice
+from memqos.reporting.findings import expand_findings
 from tests.support.audit_trees import BURSTABLE, CONTAINER, MIB, POD
 
 

@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from memqos import audit_cgroups, plan_cgroups
-from memqos.advice import MissingInput, SkippedCheck
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
-from memqos.findings import Status
 from memqos.manifests.node import NodeFacts
+from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.findings import Status
 
 
 GIB = 1 << 30

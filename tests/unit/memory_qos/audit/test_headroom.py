@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from memqos.advice import MissingInput
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.audit.auditor import audit_cgroups
 from memqos.memory_qos.audit.headroom import NodeMemory
+from memqos.reporting.advice import MissingInput
 from tests.support.audit_trees import (
     BURSTABLE,
     BURSTABLE_POD,

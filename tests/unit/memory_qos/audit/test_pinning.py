@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from memqos.advice import MissingInput
 from memqos.memory_qos.audit.pinning import NUMAAssignments
 from memqos.memory_qos.hierarchy import name_cgroups
+from memqos.reporting.advice import MissingInput
 from tests.support.audit_trees import (
     BURSTABLE,
     CONTAINER,

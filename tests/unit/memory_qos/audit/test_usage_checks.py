@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from memqos.advice import AdviceType, MissingInput
+from memqos.reporting.advice import AdviceType, MissingInput
 from tests.support.audit_trees import (
     BURSTABLE,
     BURSTABLE_CONTAINER,

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from memqos.advice import AdviceType
 from memqos.kubelet.validation.rejections import stand_ins
 from memqos.memory_qos.advice import reset_file
 from memqos.memory_qos.plan.planner import PLAN_AGAIN, compare_plans
+from memqos.reporting.advice import AdviceType
 from memqos_cli.output.advice import command_line
 from tests.conformance.settings import random_settings
 from tests.support.plans import (

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.findings import Finding
+from memqos.base.versions import NEWEST_KUBELET
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import parse_kubelet_config
@@ -16,7 +16,7 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
 from memqos.memory_qos.plan.amount_checks import check_amounts
 from memqos.memory_qos.plan.targets import plan_targets
-from memqos.versions import NEWEST_KUBELET
+from memqos.reporting.findings import Finding
 from tests.support.plans import TIERED, V1, edits, planned
 from tests.support.repositories import deployment
 

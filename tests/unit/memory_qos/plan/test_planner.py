@@ -6,14 +6,14 @@ from typing import Any
 import pytest
 
 from memqos.errors import InputError
-from memqos.findings import Severity
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts, resolve_node
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.memory_qos.plan.planner import compare_plans, draft_plan
-from memqos.rules.memory_qos import PLAN
+from memqos.reporting.findings import Severity
+from memqos.reporting.rules.memory_qos import PLAN
 from tests.support.plans import (
     CASES,
     CHANGES,

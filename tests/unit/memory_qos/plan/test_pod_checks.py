@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 from attrs import evolve
 
+from memqos.base.distributions import GKE
 from memqos.kubelet.config import parse_kubelet_config, with_source
-from memqos.kubelet.distribution_table import GKE
 from memqos.memory_qos.config import resolve_config
 from memqos.memory_qos.plan.pod_checks import node_wide_fix
 from tests.support.plans import (

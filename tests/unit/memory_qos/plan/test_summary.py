@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-from memqos.findings import Report
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.manifest_set import with_unique_paths
 from memqos.manifests.node import NodeFacts
@@ -13,7 +12,8 @@ from memqos.manifests.reader import read_argument
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pipeline import finish_plan
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
-from memqos.suppressions import ANNOTATIONS
+from memqos.reporting.findings import Report
+from memqos.reporting.suppressions import ANNOTATIONS
 from tests.support.plans import FACTOR, GUARANTEED, PLAIN, SMALL, TIERED, pod, resources
 
 

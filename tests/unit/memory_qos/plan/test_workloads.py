@@ -4,14 +4,14 @@ from typing import Any
 
 import pytest
 
+from memqos.base.versions import NEWEST_KUBELET
 from memqos.errors import InputError
-from memqos.findings import Severity
 from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.memory_qos.plan.planner import compare_plans
-from memqos.versions import NEWEST_KUBELET
+from memqos.reporting.findings import Severity
 
 
 FACTOR = {"memoryThrottlingFactor": 0.9}

@@ -1,0 +1,1 @@
+"""What every layer needs: quantities, durations, versions, distributions and wording."""

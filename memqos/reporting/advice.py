@@ -1,0 +1,428 @@
+"""Advice and skipped checks: the result types that all subsystems share.
+
+Commands are argument lists. They are quoted only when printed, so a name that a pod controls can
+never become shell syntax.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from attrs import field, frozen
+
+from memqos.base._util import StrEnum
+from memqos.errors import HostIOError, InputError
+from memqos.formats.api_fields import POD_SPECS
+from memqos.formats.client_objects import ManifestInput, to_documents
+from memqos.formats.fields import lookup
+from memqos.reporting.serialize import plain
+
+
+#: Targets of an `Edit`.
+KUBELET_CONFIGURATION: Final = "the KubeletConfiguration"
+KERNEL_COMMAND_LINE: Final = "the kernel's command line"
+NODE: Final = "the node"
+_POD_FIELD: Final = r"(?:(\w*[cC]ontainers)\[(.+)\]\.)?(resources(?:\.[\w-]+)*)"
+
+
+class AdviceType(StrEnum):
+    """The type of advice: a fix, a workaround, or no action.
+
+    Attributes:
+        FIX: Removes the cause.
+        WORKAROUND: Relieves the symptom, which can return.
+        NO_ACTION: Nothing needs to change.
+    """
+
+    FIX = "fix"
+    WORKAROUND = "workaround"
+    NO_ACTION = "no-action"
+
+
+@frozen
+class Command:
+    """A command to run. ``str(command)`` quotes it for a POSIX shell.
+
+    Attributes:
+        argv: The program and its arguments, unquoted.
+        needs_root: Whether only root can run it.
+        pipe_to: A second program, with arguments, that reads the output.
+        output_file: The file that the output is redirected to.
+    """
+
+    argv: tuple[str, ...]
+    needs_root: bool = False
+    pipe_to: tuple[str, ...] = ()
+    output_file: str | None = None
+
+    @property
+    def needs_shell(self) -> bool:
+        """Whether the command has a pipe or a redirection, which `argv` alone cannot express."""
+        return bool(self.pipe_to) or self.output_file is not None
+
+    def __str__(self) -> str:
+        """Quote the command for a POSIX shell, without sudo."""
+        line = shlex.join(self.argv)
+        if self.pipe_to:
+            line += f" | {shlex.join(self.pipe_to)}"
+        if self.output_file is not None:
+            line += f" > {shlex.quote(self.output_file)}"
+        return line
+
+
+@frozen
+class Edit:
+    """A change to a configuration or manifest that a program can apply.
+
+    Attributes:
+        target: One of the constants `KUBELET_CONFIGURATION`, `KERNEL_COMMAND_LINE` and `NODE` in
+            `memqos`, kubelet's flags, a file, or an object as ``Kind/namespace/name``. The kind
+            of a custom resource is ``Kind.group``, and ``*`` follows a ``generateName``. For a
+            static pod, or a pod with a controller, make the edit where the step says.
+        fields: The new value of each field; None removes the field. In a workload, a path that
+            starts with ``containers[NAME]``, ``initContainers[NAME]`` or ``resources`` is relative
+            to the pod spec. Other paths start at the root of the object or file, as in
+            ``spec.pools[0].resources.limits.memory``.
+        as_flags: Whether to write `fields` as kubelet flags instead of configuration fields.
+        flag_prefix: What precedes the name of a flag. Empty in a setting such as ``kubelet-arg``,
+            whose tool adds the dashes.
+        accepts_null: Whether setting a field to null in the target removes that field.
+    """
+
+    target: str
+    fields: Mapping[str, object] = field(hash=False)
+    as_flags: bool = False
+    flag_prefix: str = "--"
+    accepts_null: bool = True
+
+    def json_patch(self, pod: ManifestInput) -> list[dict[str, Any]]:
+        """Return the JSON Patch operations (RFC 6902) that apply this edit to a workload.
+
+        Args:
+            pod: The Pod, Deployment, StatefulSet, DaemonSet, Job or CronJob that was checked, as a
+                mapping, a Kubernetes client's object, or YAML or JSON text. It is not modified.
+
+        Raises:
+            InputError: The edit is not about the pod spec of such an object, or `pod` is not one
+                object with those containers.
+            TypeError: `pod` has none of those forms.
+        """
+        objects = [item.data for item in to_documents(pod, "pod") if item.data is not None]
+        if len(objects) != 1 or not isinstance(objects[0], dict):
+            raise InputError("expected one object; pass only the workload that the edit is about")
+        # This copy gains the blocks that earlier operations add. It expands YAML's aliases.
+        patched = plain(objects[0])
+        kind = str(patched.get("kind") or "Pod")
+        if kind not in POD_SPECS:
+            raise InputError(f"cannot patch this kind; pass one of {', '.join(POD_SPECS)}")
+        # A path that starts at the root has a container's index instead of its name. It fits only
+        # its own kind, because an injected sidecar shifts the indexes of a pod's template.
+        prefix = ".".join(POD_SPECS[kind]) + "." if self.target.startswith(f"{kind}/") else ""
+        operations: list[dict[str, Any]] = []
+        for name, value in self.fields.items():
+            path = name.removeprefix(prefix)
+            match = re.fullmatch(_POD_FIELD, path)
+            if not match or not _is_object(self.target):
+                raise InputError(f"the edit of {name} in {self.target} does not apply to a {kind}")
+            parent, pointer = _find_in_pod(
+                patched, kind, match[1], match[2], by_index=path != name
+            )
+            operations += _set_field(parent, pointer, match[3].split("."), plain(value))
+        return operations
+
+
+def _is_object(target: str) -> bool:
+    """Return whether a target is an object, and not a file such as ``Apps/shop/values.yaml``."""
+    name = target.partition("@")[0]  # The file that defines an object can follow its name.
+    kind = name.partition("/")[0]
+    is_file = name.lower().endswith((".yaml", ".yml", ".json")) and kind not in POD_SPECS
+    return not is_file and re.fullmatch(r"[A-Z][\w.-]*/[^/]+/[^/]+", name) is not None
+
+
+def _find_in_pod(
+    workload: dict[str, Any], kind: str, section: str | None, key: str | None, *, by_index: bool
+) -> tuple[dict[str, Any], str]:
+    """Return a container and its JSON Pointer, or the pod's spec if `section` is None."""
+    spec = lookup(workload, *POD_SPECS[kind])
+    pointer = "/" + "/".join(POD_SPECS[kind])
+    if not isinstance(spec, dict) or "containers" not in spec:
+        raise InputError(f"the {kind} has no {pointer}/containers")
+    if section is None:
+        return spec, pointer
+    containers = spec.get(section)
+    for index, container in enumerate(containers if isinstance(containers, list) else ()):
+        if isinstance(container, dict) and key == str(
+            index if by_index else container.get("name")
+        ):
+            return container, f"{pointer}/{section}/{index}"
+    raise InputError(f"the pod spec has no {section}[{key}]")
+
+
+def _set_field(
+    parent: dict[str, Any], pointer: str, keys: list[str], value: object
+) -> Iterator[dict[str, Any]]:
+    """Set or remove a field below `parent`, and yield the operations that do the same."""
+    *blocks, name = keys
+    for key in blocks:
+        pointer += f"/{key}"
+        if parent.get(key) is None:
+            if value is None:
+                return
+            parent[key] = {}
+            yield {"op": "add", "path": pointer, "value": {}}
+        if not isinstance(parent[key], dict):
+            raise InputError(f"{pointer} in the pod is not an object")
+        parent = parent[key]
+    if value is not None:  # An "add" operation also replaces an existing value.
+        parent[name] = value
+        yield {"op": "add", "path": f"{pointer}/{name}", "value": value}
+    elif name in parent:
+        del parent[name]
+        yield {"op": "remove", "path": f"{pointer}/{name}"}
+
+
+@frozen
+class Step:
+    """One step of an `Advice`.
+
+    Attributes:
+        description: An imperative sentence; may be empty if the step has a command or an edit.
+        command: The command to run, if any.
+        edit: The fields to change, if any.
+        always: Whether to run the command even if an earlier one failed.
+        script: The lines of shell code that end `description`, which a screen must not wrap.
+        caution: The harm that `description` warns of, for output that leaves the step out.
+        on_talos: The step to take instead on Talos, which has no shell and no systemd.
+    """
+
+    description: str = ""
+    command: Command | None = None
+    edit: Edit | None = None
+    always: bool = False
+    script: tuple[str, ...] = field(default=(), kw_only=True, eq=False, repr=False)
+    caution: str = field(default="", kw_only=True, eq=False, repr=False)
+    on_talos: Step | None = field(default=None, kw_only=True, eq=False, repr=False)
+
+    @property
+    def introduction(self) -> str:
+        """The description without its `script`."""
+        return self.description.removesuffix(" ".join(self.script)).rstrip()
+
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the step to JSON."""
+        command = self.command
+        return {
+            "description": self.description,
+            "command": str(command) if command else None,
+            "argv": list(command.argv) if command and not command.needs_shell else None,
+            "needsRoot": command is not None and command.needs_root,
+            **_edit_fields(self.edit),
+        }
+
+
+def _edit_fields(edit: Edit | None) -> dict[str, Any]:
+    if edit is None:
+        return {"place": None, "fields": None}
+    return {"place": edit.target, "fields": plain(edit.fields) or None}
+
+
+@frozen
+class Advice:
+    """The recommended response to a result.
+
+    Attributes:
+        type: Whether this is a fix or a workaround, or no action is needed.
+        explanation: A summary, in complete sentences.
+        steps: What to do, in order. A precondition such as a drain is a step of its own.
+        side_effects: What else changes, one sentence each.
+        annotation: The workload annotation that accepts the finding instead, as a line of YAML.
+        alternative: Another remedy, to use instead. `steps` and `side_effects` do not apply to it.
+        setting: The kubelet field to change, if the advice has no exact edit for it.
+        raises_request: Whether it advises a higher memory request, with or without an edit.
+        condition: The start of `explanation`, if a person must confirm that the steps apply.
+    """
+
+    type: AdviceType
+    explanation: str
+    steps: tuple[Step, ...] = ()
+    side_effects: tuple[str, ...] = ()
+    annotation: str | None = None
+    alternative: Step | None = None
+    setting: str | None = None
+    raises_request: bool = field(default=False, repr=False)
+    condition: str = field(default="", repr=False)
+
+    @property
+    def commands(self) -> tuple[Command, ...]:
+        """The commands of all steps, in order."""
+        return tuple(step.command for step in self.steps if step.command)
+
+    @property
+    def edits(self) -> tuple[Edit, ...]:
+        """The edits of all steps, in order."""
+        return tuple(step.edit for step in self.steps if step.edit)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the advice to JSON."""
+        return {
+            "type": self.type.value,
+            "explanation": self.explanation,
+            "steps": [step.to_dict() for step in self.steps],
+            "sideEffects": list(self.side_effects),
+            "command": self._command_line() or None,
+            **_edit_fields(next(iter(self.edits), None)),
+            **({"annotation": self.annotation} if self.annotation else {}),
+            **({"alternative": self.alternative.to_dict()} if self.alternative else {}),
+        }
+
+    def _command_line(self) -> str:
+        """Join the commands into one shell line, or return "" if they cannot run on their own."""
+        if self.edits or self.condition:
+            return ""  # running only the commands would restart or drain a node for nothing
+        positions = [index for index, step in enumerate(self.steps) if step.command]
+        if positions and positions[-1] - positions[0] >= len(positions):
+            return ""  # the line would skip a manual step, such as stopping kubelet
+        line = ""
+        for step in self.steps:
+            if step.command:
+                separator = "; " if step.always else " && "
+                line += f"{separator if line else ''}{step.command}"
+        return line
+
+
+class MissingInput(StrEnum):
+    """An input that a check needs. The CLI maps each to the option that supplies it."""
+
+    CAPTURE_TIME = "capture-time"
+    CEL_ENGINE = "cel-engine"
+    CGROUP_DRIVER = "cgroup-driver"
+    CGROUP_FILES = "cgroup-files"
+    CGROUP_LAYOUT = "cgroup-layout"
+    CGROUP_ROOT = "cgroup-root"
+    CGROUP_VERSION = "cgroup-version"
+    CHECKPOINT = "checkpoint"
+    CPU_CHECKPOINT = "cpu-checkpoint"
+    CPU_TOPOLOGY = "cpu-topology"
+    CPUSETS = "cpusets"
+    COMPLETE_KUBELET_CONFIG = "complete-kubelet-config"
+    CONTAINER_USAGE = "container-usage"
+    CURRENT_PODS = "current-pods"
+    DAEMON_CGROUPS = "daemon-cgroups"
+    DROP_INS = "drop-ins"
+    EXISTING_CHECKPOINT = "existing-checkpoint"
+    HIGHER_SAMPLE_LIMIT = "higher-sample-limit"
+    HIGHER_SIZE_LIMIT = "higher-size-limit"
+    IOMEM = "iomem"
+    MATCHING_MACHINE = "matching-machine"
+    MANIFESTS_WITH_PODS = "manifests-with-pods"
+    MEMORY_STATISTICS = "memory-statistics"
+    KERNEL_LOG = "kernel-log"
+    KERNEL_REPORT = "kernel-report"
+    KUBELET_COMMAND = "kubelet-command"
+    KUBELET_CONFIG = "kubelet-config"
+    KUBELET_EXECUTABLE = "kubelet-executable"
+    KUBELET_VERSION = "kubelet-version"
+    NODE_CAPACITY = "node-capacity"
+    NODE_MEMORY = "node-memory"
+    NUMA_NODES = "numa-nodes"
+    NODE_NAME = "node-name"
+    NODE_PROXY = "node-proxy"
+    NODE_ROOT = "node-root"
+    NUMA_ASSIGNMENTS = "numa-assignments"
+    NUMA_TOPOLOGY = "numa-topology"
+    OOM_CONFIG = "oom-config"
+    PAGE_SIZE = "page-size"
+    POD_SIZE = "pod-size"
+    PODS = "pods"
+    PRESSURE = "pressure"
+    REMOTE_IOMEM = "remote-iomem"
+    QUERIES = "queries"
+    POD_PLACEMENT = "pod-placement"
+    POD_CGROUPS = "pod-cgroups"
+    FINISHED_RESIZE = "finished-resize"
+    KERNEL_VERSION = "kernel-version"
+    GENERATED_PODS = "generated-pods"
+    RENDERED_RELEASES = "rendered-releases"
+    RENDERED_MANIFESTS = "rendered-manifests"
+    RESERVATIONS = "reservations"
+    RESERVED_CPUS = "reserved-cpus"
+    ROOT_ACCESS = "root-access"
+    RUNTIME_CONTAINERS = "runtime-containers"
+    RUNNING_PODS = "running-pods"
+    RUNTIME_CGROUP = "runtime-cgroup"
+    SIMULATED_KILLS = "simulated-kills"
+    SOURCE_DIRECTORY = "source-directory"
+    SWAP_CAPACITY = "swap-capacity"
+    SWAP_DEVICES = "swap-devices"
+    SYSTEM_CGROUP = "system-cgroup"
+    TRIGGER_VALUES = "trigger-values"
+    USAGE = "usage"
+    VALID_KUBELET_CONFIG = "valid-kubelet-config"
+    VALID_WORKLOADS = "valid-workloads"
+
+
+class MissingInputError(InputError):
+    """Raised when memqos cannot reach a result because an input was not provided.
+
+    Attributes:
+        needs: The input to supply.
+    """
+
+    def __init__(
+        self,
+        needs: MissingInput,
+        message: str,
+        *,
+        source: str | None = None,
+        path: str | None = None,
+    ) -> None:
+        super().__init__(message, source=source, path=path)
+        self.needs = needs
+
+
+class MissingFileError(HostIOError):
+    """Required files are missing on the node, but the caller can supply the data instead.
+
+    Attributes:
+        needs: The input to supply.
+    """
+
+    def __init__(
+        self, needs: MissingInput, path: str, message: str, errno: int | None = None
+    ) -> None:
+        super().__init__(path, message, errno)
+        self.needs = needs
+
+
+@frozen
+class SkippedCheck:
+    """A check that did not run.
+
+    Attributes:
+        check: A stable name that ``memqos explain`` accepts: the code of the rule that was not
+            tested, or a name from ``memqos/reporting/rules/pages/skipped-checks.md``.
+        needs: The input that was missing.
+    """
+
+    check: str
+    needs: MissingInput
+
+
+def fix(
+    explanation: str, *steps: Step, side_effects: Iterable[str] = (), setting: str | None = None
+) -> Advice:
+    """Build advice that removes the cause of a finding."""
+    return Advice(AdviceType.FIX, explanation, steps, tuple(side_effects), setting=setting)
+
+
+def workaround(explanation: str, *steps: Step, side_effects: Iterable[str] = ()) -> Advice:
+    """Build advice that relieves a symptom."""
+    return Advice(AdviceType.WORKAROUND, explanation, steps, tuple(side_effects))
+
+
+def no_action(explanation: str) -> Advice:
+    """Build the advice for a finding that needs no action."""
+    return Advice(AdviceType.NO_ACTION, explanation)

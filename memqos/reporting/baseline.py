@@ -1,0 +1,148 @@
+"""Build, parse and match a baseline, which lists the findings that a user has accepted."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Any, NamedTuple
+
+from memqos.errors import InputError
+from memqos.formats import fields
+from memqos.reporting.findings import Finding, Report, Severity, expand_findings, object_path
+from memqos.reporting.rules import LEVELS
+from memqos.reporting.rules.manifests import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
+from memqos.reporting.serialize import document
+
+
+_KIND = "Baseline"
+# The JSON names of the fields of `BaselineEntry`, in the same order.
+_NAMES = ("code", "pod", "container", "path", "setting", "cgroupFile", "field", "severity", "file")
+# One container can break these rules in several fields. Other rules do not always name a field.
+_CODES_BY_FIELD = (INVALID_WORKLOAD.code, UNKNOWN_RESOURCES_FIELD.code)
+
+
+class BaselineEntry(NamedTuple):
+    """The identity, severity and source file of a `Finding`. A part that it lacks is empty."""
+
+    code: str
+    pod: str
+    container: str
+    path: str
+    setting: str
+    cgroup_file: str
+    field: str
+    severity: str
+    file: str
+
+
+#: The entries of a baseline, by the parts that must equal those of a finding.
+Baseline = Mapping[tuple[str, ...], Collection[BaselineEntry]]
+
+
+def baseline_document(
+    report: Report, fail_on: Collection[str], *, has_files: bool
+) -> dict[str, Any]:
+    """Return the JSON document that accepts the warnings and the failures of a report.
+
+    Args:
+        report: The report. Its suppressed findings are not listed.
+        fail_on: See `Report.failures`.
+        has_files: False if the inputs were temporary files, whose names differ in each run.
+    """
+    selectors = {Severity.WARNING, *fail_on}
+    findings = expand_findings(report.findings)
+    entries = {_entry_for(finding) for finding in findings if finding.matches(selectors)}
+    if not has_files:
+        entries = {entry._replace(file="") for entry in entries}
+    items = [
+        {name: value for name, value in zip(_NAMES, entry) if value} for entry in sorted(entries)
+    ]
+    return document(_KIND, {"findings": items})
+
+
+def parse_baseline(documents: Iterable[object]) -> Baseline:
+    """Parse decoded baseline documents, or the JSON reports of checking commands.
+
+    Raises:
+        InputError: There are no documents, or a document is neither of these.
+    """
+    baseline: dict[tuple[str, ...], set[BaselineEntry]] = {}
+    for data in list(documents) or [None]:
+        body = data if isinstance(data, dict) else {}
+        if "findings" not in body or not (body.get("kind") == _KIND or "status" in body):
+            raise InputError("expected a baseline that plan-cgroups or audit-cgroups wrote")
+        for index, item in enumerate(fields.items(body["findings"], "$.findings")):
+            entry = _parse_entry(item, f"$.findings[{index}]")
+            baseline.setdefault(_key(entry), set()).add(entry)
+    return baseline
+
+
+def is_accepted(finding: Finding, baseline: Baseline) -> bool:
+    """Return whether a baseline lists a finding, and the finding has not become more severe."""
+    milder = list(LEVELS)[: LEVELS[finding.severity]]
+    return any(entry.severity not in milder for entry in matching_entries(finding, baseline))
+
+
+def matching_entries(finding: Finding, baseline: Baseline) -> Iterator[BaselineEntry]:
+    """Yield the entries for a finding, of any severity. One without a setting matches them all."""
+    current = _entry_for(finding)
+    for entry in baseline.get(_key(current), ()):
+        if entry.setting in ("", current.setting) and _is_same_definition(entry, current):
+            yield entry
+
+
+def _is_same_definition(entry: BaselineEntry, current: BaselineEntry) -> bool:
+    """Return whether two entries for one object are about the same definition of it.
+
+    An object has ``@target`` only while several targets define it. If it has gained or lost that
+    suffix, the file decides, so that an entry does not accept another target's patch.
+    """
+    if entry.pod == current.pod:
+        return True
+    lacks_suffix = object_path(entry.pod) in (entry.pod, current.pod)
+    return lacks_suffix and bool(entry.file) and entry.file == current.file
+
+
+def _key(entry: BaselineEntry) -> tuple[str, ...]:
+    subject = (object_path(entry.pod), entry.container, entry.path)
+    return (entry.code, *subject, entry.cgroup_file, entry.field)
+
+
+def _parse_entry(item: object, path: str) -> BaselineEntry:
+    body = fields.mapping(item, path)
+    evidence = fields.mapping(body.get("evidence"), f"{path}.evidence")
+    values = {  # A report nests these three.
+        "cgroupFile": evidence.get("file"),
+        "field": evidence.get("field"),
+        "file": fields.lookup(body, "location", "file"),
+        **body,
+    }
+    parts = (
+        "" if values.get(name) is None else fields.string(values[name], f"{path}.{name}")
+        for name in _NAMES
+    )
+    return _without_unstable_parts(BaselineEntry(*parts))
+
+
+def _entry_for(finding: Finding) -> BaselineEntry:
+    entry = BaselineEntry(
+        code=finding.code,
+        pod=finding.pod or "",
+        container=finding.container or "",
+        path=finding.path or "",
+        setting=finding.setting or "",
+        cgroup_file=finding.file or "",
+        field=finding.evidence.get("field") or "",
+        severity=finding.severity,
+        file=finding.location.file if finding.location else "",
+    )
+    return _without_unstable_parts(entry)
+
+
+def _without_unstable_parts(entry: BaselineEntry) -> BaselineEntry:
+    # The path identifies a cgroup. Whether its names are known depends on the inputs of a run.
+    if entry.path:
+        entry = entry._replace(pod="", container="")
+    # A list index changes when containers are reordered.
+    field = re.sub(r"\[\d+\]", "", entry.field) if entry.code in _CODES_BY_FIELD else ""
+    return entry._replace(field=field, file="" if entry.file == "-" else entry.file)

@@ -1,0 +1,486 @@
+"""Findings and reports: how every check states its result, and when it fails."""
+
+from __future__ import annotations
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from typing import Any, NamedTuple, Protocol, TypedDict
+
+from attrs import Factory, evolve, field, frozen
+
+from memqos.base._util import StrEnum
+from memqos.base.arguments import require_type
+from memqos.base.wording import did_you_mean, nearest
+from memqos.errors import InputError, MemqosError, NodeRequestError
+from memqos.reporting.advice import (
+    Advice,
+    AdviceType,
+    MissingFileError,
+    MissingInput,
+    MissingInputError,
+    SkippedCheck,
+    fix,
+)
+from memqos.reporting.rules import LEVELS
+from memqos.reporting.rules import Rule as Rule  # noqa: PLC0414 - checks import it with Finding
+from memqos.reporting.rules import Severity as Severity  # noqa: PLC0414 - checks import it with Finding
+from memqos.reporting.rules.catalog import RULES
+from memqos.reporting.serialize import pick, plain
+
+
+class Status(StrEnum):
+    """The overall result of a report.
+
+    Attributes:
+        OK: The checks ran, and no finding reached the threshold.
+        FAIL: A finding reached the threshold.
+        UNKNOWN: No finding reached the threshold, but something could not be checked.
+    """
+
+    OK = "OK"
+    FAIL = "FAIL"
+    UNKNOWN = "UNKNOWN"
+
+
+def _require_selector(name: str) -> None:
+    """Raise InputError unless `name` is a severity or the code of a rule."""
+    require_type(name, str, "an item of fail_on")
+    if name in LEVELS or name in RULES:
+        return
+    if level := nearest(name.lower(), Severity, 0.7):
+        raise InputError(f"fail_on: {name!r} is not a severity; did you mean {level}?")
+    hint = did_you_mean(name, sorted(RULES)) or "'memqos explain' lists the codes"
+    raise InputError(f"fail_on: {name!r} is not a finding code; {hint}")
+
+
+@frozen
+class Location:
+    """A file and a 1-based line, which is None if unknown. The file ``-`` is standard input."""
+
+    file: str
+    line: int | None = None
+
+
+class Evidence(TypedDict, total=False):
+    """The facts behind a finding's message. A finding has only the keys that apply to it.
+
+    Every key appears in the JSON output, in camelCase.
+    """
+
+    # Any subsystem
+    actual: str  # The value that was read, as text. A cgroup's size is in bytes.
+    count: int  # The number of kills, evictions or rejected pods.
+    diagnosis: str | None  # The cause, in complete sentences.
+    expected: str  # The value that `actual` was compared with.
+    limit_bytes: int | None  # The memory limit that was reached.
+    reason: str  # The code of a failed start, rendering or admission.
+
+    # The Memory Manager
+    action: str  # The kind of fix, such as "rebaseline".
+    rejection: str  # The reason for which kubelet would reject a pod.
+
+    # Plans
+    anon_bytes: int  # A running container's anonymous memory.
+    config: str  # "current" if the finding is about the configuration before a change.
+    container: str  # The container with the largest request.
+    containers: int  # The number of affected containers.
+    field: str  # The path of the field in the manifest.
+    high_bytes: int  # The planned memory.high.
+    targets: list[str]  # The charts, kustomizations and manifests that have the finding.
+
+    # Audits
+    ancestor: str  # The cgroup above this one that limits its protection or its memory.
+    cleared_by: str | None  # The event that clears an old value.
+    file: str  # The cgroup file, such as "memory.min".
+    mem_available_bytes: int  # MemAvailable in /proc/meminfo.
+    paths: list[str]  # The affected cgroups.
+    pods: list[str]  # The stalled pods, or the first pods in kubelet's eviction order.
+    refaulted_bytes: int  # The page cache that was dropped and then read again.
+    signal: str  # The eviction signal, such as "memory.available".
+    thrashing_stall_percent: float  # The share of recent time in which all tasks stalled.
+
+    # CEL expressions
+    column: int  # The 1-based column of the error.
+    excerpt: str  # The quoted input.
+    line: int  # The 1-based line of the error in the expression.
+    undeclared: str  # The unknown name.
+
+    # OOM kills and evictions
+    age_seconds: float | None  # The time since the latest event.
+    bytes: int  # The memory that the cause used.
+    certain: bool  # False if the input only suggests the cause.
+    change: str  # What has happened since the event, such as "limit-raised".
+    earlier_limit_bytes: int  # The limit at an earlier kill of the same workload.
+    node: str  # The name of the node.
+    percent: int | None  # `bytes` as a share of the limit, or of the node's memory.
+    recent_node_shortage: bool  # Whether the whole node recently ran out of memory.
+    time: str | None  # When the container exited.
+    workload: str  # The name of the affected workload.
+
+
+def _usual_severity(finding: Finding) -> Severity:
+    return finding.rule.severity
+
+
+def _usual_summary(finding: Finding) -> str:
+    return finding.rule.clause
+
+
+def _usual_predicate(finding: Finding) -> str | None:
+    return finding.rule.predicate if finding.summary == finding.rule.clause else None
+
+
+def _usual_advice(finding: Finding) -> Advice:
+    return fix(finding.rule.fix.replace("`", ""))
+
+
+@frozen(kw_only=True)
+class Finding:
+    """A problem or an observation, with advice.
+
+    `pod`, `container`, `path` and `setting` are the subject. All four are None for the node.
+
+    Attributes:
+        rule: The kind of finding.
+        severity: Defaults to the rule's. A finding that needs no action must be informational.
+        message: The problem, in complete sentences.
+        short_message: `message` without the kubelet version, for output that already names it.
+            None if the message has no such form.
+        summary: The problem as a short clause with its own subject and no final period, such as
+            ``a container is throttled at memory.high``. Defaults to the rule's summary.
+        predicate: The same problem as text that follows the name of the workload or cgroup, such
+            as ``is throttled at memory.high``. Defaults to the rule's, unless `summary` is set.
+        advice: The fix or workaround. Defaults to the rule's fix.
+        pod: The pod or workload, as ``Kind/namespace/name``. For a request or limit outside of a
+            workload, this is its object or else its file. For a Helm chart or kustomization that
+            was not rendered, this is its path.
+        container: The container's name, or the field that has such a request or limit.
+        path: The cgroup's path.
+        setting: The configuration field, such as ``memoryThrottlingFactor`` or
+            ``featureGates.MemoryQoS``.
+        location: The line to edit, if the subject was read from a file.
+        evidence: The facts behind the message.
+        cause: The origin of the problem, as (cgroup or pod, setting). Findings that have the same
+            cause are merged.
+        symptoms: The other findings with this cause. They do not count as separate problems.
+    """
+
+    rule: Rule
+    severity: Severity = Factory(_usual_severity, takes_self=True)
+    message: str
+    short_message: str | None = field(default=None, eq=False, repr=False)
+    summary: str = field(default=Factory(_usual_summary, takes_self=True), eq=False, repr=False)
+    predicate: str | None = field(
+        default=Factory(_usual_predicate, takes_self=True), eq=False, repr=False
+    )
+    advice: Advice = Factory(_usual_advice, takes_self=True)
+    pod: str | None = None
+    container: str | None = None
+    path: str | None = None
+    setting: str | None = None
+    location: Location | None = None
+    evidence: Evidence = field(factory=Evidence)
+    cause: tuple[str, str] | None = field(default=None, repr=False)
+    symptoms: tuple[Finding, ...] = ()
+
+    def __attrs_post_init__(self) -> None:
+        """Reject a warning or error that needs no action."""
+        if self.advice.type is AdviceType.NO_ACTION and self.severity is not Severity.INFO:
+            raise ValueError(f"{self.code} needs no action, so its severity must be info")
+
+    def __str__(self) -> str:
+        """One line for a log: the severity, code, subject and message."""
+        subject = self.subject or self.path or self.setting or "node"
+        line = f"{self.severity}[{self.code}] {subject}: {self.message}"
+        # Names and messages can quote hostile input, which must not forge another line.
+        return "".join(character if character.isprintable() else " " for character in line)
+
+    @property
+    def code(self) -> str:
+        """The code of the rule."""
+        return self.rule.code
+
+    @property
+    def subject(self) -> str:
+        """The pod and container, joined by a slash. Empty for a finding about the node."""
+        return "/".join(part for part in (self.pod, self.container) if part)
+
+    @property
+    def file(self) -> str | None:
+        """The cgroup file that the finding is about, such as ``memory.min``."""
+        return self.evidence.get("file")
+
+    @property
+    def prevents_startup(self) -> bool:
+        """Whether the problem prevents kubelet from starting."""
+        return self.rule.stops_kubelet and self.severity is Severity.ERROR
+
+    @property
+    def codes(self) -> tuple[str, ...]:
+        """The distinct codes of this finding and its symptoms, starting with its own."""
+        return tuple(dict.fromkeys(item.code for item in (self, *self.symptoms)))
+
+    def matches(self, selectors: Collection[str]) -> bool:
+        """Return whether any selector matches this finding or one of its symptoms.
+
+        A selector is a finding code or a minimum severity.
+        """
+        reached = list(LEVELS)[: LEVELS[self.severity] + 1]
+        return any(name in selectors for name in (*reached, *self.codes))
+
+    def to_dict(self) -> dict[str, Any]:
+        """Convert the finding to JSON, without its symptoms."""
+        return {
+            **pick(self, "code severity message pod container path setting"),
+            "location": self.location and pick(self.location, "file line"),
+            "evidence": plain(self.evidence, camel_case=True),
+            "advice": self.advice.to_dict(),
+        }
+
+
+def object_path(pod: str) -> str:
+    """Return the ``Kind/namespace/name`` in a `Finding.pod`, which all definitions share."""
+    return pod.partition("@")[0]
+
+
+@frozen
+class Note:
+    """An assumption, or input that was ignored or could not be used.
+
+    Attributes:
+        message: The fact, as a lowercase clause without a final period.
+        needs: The input that would make the note unnecessary, if there is one.
+        is_essential: Whether the result is misleading without the note, so that even quiet
+            output must show it.
+        is_detail: Whether it is a general fact that needs no action, for verbose output only.
+        cause: The fact without the names that differ between nodes or objects, if `message` has
+            any. A report shows the notes that have the same cause once.
+        skipped: How much input was not used, as a count and a singular noun. Brief output adds
+            these up instead of listing the notes.
+    """
+
+    message: str
+    needs: MissingInput | None = None
+    is_essential: bool = field(default=False, kw_only=True, repr=False)
+    is_detail: bool = field(default=False, kw_only=True, eq=False, repr=False)
+    cause: str | None = field(default=None, kw_only=True, eq=False, repr=False)
+    skipped: tuple[int, str] | None = field(default=None, kw_only=True, eq=False, repr=False)
+
+    @classmethod
+    def for_file(cls, path: str, problem: str) -> Note:
+        """Describe a problem with one of a node's files."""
+        return cls(f"{path}: {problem}", cause=f"{posixpath.basename(path)}: {problem}")
+
+    @classmethod
+    def from_error(cls, error: MemqosError) -> Note:
+        """Describe input that could not be read or understood."""
+        if isinstance(error, (MissingFileError, MissingInputError)):
+            return cls(str(error), error.needs)
+        return cls(str(error), cause=error.cause if isinstance(error, NodeRequestError) else None)
+
+
+def group_notes(notes: Iterable[tuple[str, Note]]) -> Iterator[tuple[list[str], Note]]:
+    """Group (node name, note) pairs by cause. Yield each group's nodes and its first note."""
+    groups: dict[Note, tuple[list[str], Note]] = {}
+    for node, note in notes:
+        key = evolve(note, message=note.cause or note.message)
+        nodes, _ = groups.setdefault(key, ([], note))
+        nodes.append(node)
+    return iter(groups.values())
+
+
+def merge_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Merge findings that have the same cause.
+
+    The most severe one is kept, and the others become its `Finding.symptoms`.
+    """
+    if findings == ():
+        return ()
+    problems: dict[object, list[Finding]] = defaultdict(list)
+    for index, finding in enumerate(expand_findings(findings)):
+        problems[finding.cause or index].append(finding)
+    merged = []
+    for group in problems.values():
+        main, *symptoms = sorted(group, key=_rank, reverse=True)
+        merged.append(evolve(main, symptoms=tuple(symptoms)) if symptoms else main)
+    return tuple(merged)
+
+
+def expand_findings(findings: Iterable[Finding]) -> Iterator[Finding]:
+    """Yield each finding and each of its symptoms, so that they can be filtered separately."""
+    for finding in findings:
+        yield evolve(finding, symptoms=()) if finding.symptoms else finding
+        yield from finding.symptoms
+
+
+def _rank(finding: Finding) -> tuple[int, int]:
+    return LEVELS[finding.severity], finding.rule.precedence
+
+
+def _distinct_skipped(skipped: Iterable[SkippedCheck]) -> tuple[SkippedCheck, ...]:
+    return tuple(dict.fromkeys(skipped))
+
+
+def _distinct_notes(notes: Iterable[Note]) -> tuple[Note, ...]:
+    return tuple(dict.fromkeys(notes))
+
+
+@frozen(kw_only=True)
+class Report:
+    """What a check found, and what it did not check.
+
+    Add two reports to combine them. A problem that both contain is counted once.
+
+    Attributes:
+        findings: One finding per problem. Findings that have the same cause are merged.
+        skipped: The checks whose optional input was not supplied.
+        notes: Assumptions, and input that was ignored.
+        unchecked: What memqos was asked to check, but could not read, render or evaluate. A
+            report with such an entry is never OK.
+        suppressed: The findings that an ignore rule or a baseline accepted.
+    """
+
+    findings: tuple[Finding, ...] = field(default=(), converter=merge_findings)
+    skipped: tuple[SkippedCheck, ...] = field(default=(), converter=_distinct_skipped)
+    notes: tuple[Note, ...] = field(default=(), converter=_distinct_notes)
+    unchecked: tuple[Note, ...] = field(default=(), converter=_distinct_notes)
+    suppressed: tuple[Finding, ...] = ()
+
+    @property
+    def is_conclusive(self) -> bool:
+        """Whether memqos checked everything that it was asked to check."""
+        return not self.unchecked
+
+    def failures(self, fail_on: Collection[str] = ()) -> tuple[Finding, ...]:
+        """Return all errors, and any other findings that `fail_on` selects.
+
+        Args:
+            fail_on: Finding codes and minimum severities, such as ``["warning"]``.
+
+        Raises:
+            InputError: A code or a severity is misspelled, as in ``warnings``.
+            TypeError: `fail_on` is not a collection of strings.
+        """
+        if isinstance(fail_on, str):
+            raise TypeError(f"fail_on is of type str; expected a list such as ['{fail_on}']")
+        for name in fail_on:
+            _require_selector(name)
+        selectors = {Severity.ERROR, *fail_on}
+        return tuple(finding for finding in self.findings if finding.matches(selectors))
+
+    def status(self, fail_on: Collection[str] = ()) -> Status:
+        """Return the overall result. See `failures` for `fail_on`."""
+        if self.failures(fail_on):
+            return Status.FAIL
+        return Status.OK if self.is_conclusive else Status.UNKNOWN
+
+    def select(self, keep: Callable[[Finding], bool]) -> Report:
+        """Return the report with only the findings and symptoms that `keep` accepts."""
+        return evolve(self, findings=filter(keep, expand_findings(self.findings)))
+
+    def with_advice(self, advise: Callable[[Finding], Advice]) -> Report:
+        """Return the report with new advice for each finding, including the suppressed ones."""
+
+        def replace(finding: Finding) -> Finding:
+            advice = advise(finding)
+            return finding if advice is finding.advice else evolve(finding, advice=advice)
+
+        return evolve(
+            self,
+            findings=map(replace, expand_findings(self.findings)),
+            suppressed=tuple(map(replace, self.suppressed)),
+        )
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Convert the report to the JSON keys that all checking commands share.
+
+        Each symptom gets its own entry in ``findings``, so that scripts can look it up by code.
+        Its ``duplicateOf`` is the code of the main finding. See `failures` for `fail_on`.
+        """
+        return {
+            "status": self.status(fail_on).value,
+            "findings": [
+                {**finding.to_dict(), "duplicateOf": None if finding is main else main.code}
+                for main in self.findings
+                for finding in (main, *main.symptoms)
+            ],
+            "skippedChecks": [pick(item, "check needs") for item in self.skipped],
+            "notes": _note_fields(self),
+            "suppressed": len(self.suppressed),
+        }
+
+    def __add__(self, other: Report) -> Report:
+        return Report(
+            findings=_union(self.findings, other.findings),
+            skipped=(*self.skipped, *other.skipped),
+            notes=(*self.notes, *other.notes),
+            unchecked=(*self.unchecked, *other.unchecked),
+            suppressed=_union(self.suppressed, other.suppressed),
+        )
+
+
+class Result(Protocol):
+    """What a check in the library returns."""
+
+    @property
+    def report(self) -> Report:
+        """The findings, and what was not checked."""
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the document that ``-o json`` prints."""
+
+
+class AmendedResult(NamedTuple):
+    """A result, with the notes and the unchecked input that only its caller knows."""
+
+    result: Result
+    added: Report
+
+    @property
+    def report(self) -> Report:
+        """The combined report."""
+        return self.result.report + self.added
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the result's document, with the combined status and notes."""
+        report = self.report
+        return {
+            **self.result.to_dict(fail_on),
+            "status": report.status(fail_on).value,
+            "notes": _note_fields(report),
+        }
+
+
+def _note_fields(report: Report) -> list[dict[str, Any]]:
+    return [
+        {**pick(note, "message needs"), "unchecked": is_unchecked}
+        for notes, is_unchecked in ((report.unchecked, True), (report.notes, False))
+        for note in notes
+    ]
+
+
+def _union(first: tuple[Finding, ...], second: tuple[Finding, ...]) -> tuple[Finding, ...]:
+    """Concatenate findings. Of a problem that both lists report, keep the more severe report."""
+    if not (first and second):
+        return first or second
+    first_levels, second_levels = _levels(first), _levels(second)
+    return (
+        *(item for item in first if LEVELS[item.severity] >= second_levels[_problem_key(item)]),
+        *(item for item in second if LEVELS[item.severity] > first_levels[_problem_key(item)]),
+    )
+
+
+def _levels(findings: Iterable[Finding]) -> Mapping[object, int]:
+    """Return the highest severity level of each problem, or -1 for any other problem."""
+    levels: dict[object, int] = defaultdict(lambda: -1)
+    for finding in findings:
+        key = _problem_key(finding)
+        levels[key] = max(levels[key], LEVELS[finding.severity])
+    return levels
+
+
+def _problem_key(finding: Finding) -> object:
+    # Commands word a rejected setting differently. Other findings differ by their message too.
+    details = None if finding.rule.stops_kubelet else (finding.message, finding.location)
+    return finding.code, finding.subject, finding.path, finding.setting, details

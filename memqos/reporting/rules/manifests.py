@@ -1,0 +1,76 @@
+"""The rules about manifests that do not depend on a node. Their codes are public."""
+
+from memqos.reporting.rules import Rule, Severity
+
+
+INVALID_WORKLOAD = Rule(
+    code="invalid-workload",
+    severity=Severity.ERROR,
+    summary="The API server would reject a workload or its pods.",
+    predicate="would be rejected by the API server",
+    cause="A field is invalid, a request is above its limit, or the resources violate a "
+    "LimitRange.",
+    fix="Add or change the reported field in the manifest, so that the API server accepts it.",
+    example="`limits: {memory: 1GB}`",
+    correction="`limits: {memory: 1Gi}`",
+    source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
+)
+UNKNOWN_RESOURCES_FIELD = Rule(
+    code="unknown-resources-field",
+    severity=Severity.ERROR,
+    summary="A field for requests or limits is misspelled or misplaced.",
+    predicate="has an unknown field for its resources",
+    cause="The API server drops unknown fields, or rejects them if validation is strict, so the "
+    "container does not get the intended requests or limits. A misspelling of `resources`, "
+    "`requests` or `limits` is an error in a pod spec, including one that a Helm chart renders. "
+    "It is a warning in other Helm values, in custom resources, in running pods, and for a "
+    "kubelet that is newer than the versions that memqos was verified against. Any other unknown "
+    "field in a `resources` block is also a warning.",
+    fix="Correct the field's name or indentation.",
+    example="`resources: {limit: {memory: 1Gi}}`",
+    correction="`resources: {limits: {memory: 1Gi}}`",
+    source="https://kubernetes.io/docs/reference/using-api/api-concepts/#field-validation",
+)
+INVALID_EMBEDDED_YAML = Rule(
+    code="invalid-embedded-yaml",
+    severity=Severity.WARNING,
+    summary="Embedded YAML is invalid, so its requests and limits were not checked.",
+    predicate="has invalid YAML in a string",
+    cause="A string, such as the Helm values of an Argo CD Application, contains YAML that sets "
+    "a memory request or limit and has a syntax error. memqos does not report templates and "
+    "scripts.",
+    fix="Correct the YAML in the string.",
+    example='`values: "limits: {memory: 1Gi"`',
+    correction='`values: "limits: {memory: 1Gi}"`',
+    source="https://yaml.org/spec/1.1/",
+)
+INVALID_IGNORE = Rule(
+    code="invalid-ignore",
+    severity=Severity.WARNING,
+    summary="A memqos/ignore annotation is invalid, so it ignores nothing.",
+    predicate="has an invalid memqos/ignore annotation",
+    cause="A line of the annotation has an unknown code, or no reason.",
+    fix="Write each line as `CODE: REASON`.",
+    example='`memqos/ignore: "min-equals-max"`',
+    correction='`memqos/ignore: "min-equals-max: writes no files"`',
+    source="https://kubernetes.io/docs/concepts/overview/working-with-objects/annotations/",
+)
+NOT_RENDERED = Rule(
+    code="not-rendered",
+    severity=Severity.WARNING,
+    summary="A Helm chart, kustomization, or template could not be rendered.",
+    predicate="could not be rendered",
+    cause="A Helm chart or kustomization that memqos found in a directory needs a download or "
+    "more values, or Helm or Kustomize reports another error. memqos cannot check its pods, or "
+    "the pods in any other file that is a template. It still checks the requests and limits in "
+    "values files and plain YAML. The command exits with code 3 instead if you named the "
+    "directory or listed it under `charts` in `.memqos.yaml`, if Helm or Kustomize is missing, "
+    "or if a manifest, patch, `values.yaml` or chart template cannot be parsed. It also does so "
+    "if the chart or kustomization refers to a file outside the repository, or exceeds a size or "
+    "time limit.",
+    fix="Download the chart's dependencies, list its values files in `.memqos.yaml`, or pipe "
+    "the rendered output to `memqos plan-cgroups -`.",
+    example="A kustomization with `helmCharts`",
+    correction="`kustomize build --enable-helm DIR | memqos plan-cgroups -`",
+    source="memqos",
+)

@@ -1,0 +1,4 @@
+"""Questions that span the three designs.
+
+`doctor` diagnoses a node, `postmortem` explains its kills, and `node_audit` audits its cgroups.
+"""

@@ -1,0 +1,166 @@
+"""Audit what was read from a node, and decide which gaps make the result inconclusive."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+
+from attrs import evolve, frozen
+
+from memqos.base.versions import NEWEST_KUBELET
+from memqos.cgroup.tree import CgroupTree
+from memqos.errors import InputError
+from memqos.kubelet.config import KubeletConfig
+from memqos.manifests.node import NodeFacts
+from memqos.manifests.pod import Pod
+from memqos.memory_manager.checkpoint.loader import LoadFailure, load
+from memqos.memory_qos.audit.auditor import Audit, draft_audit
+from memqos.memory_qos.audit.pinning import NUMAAssignments
+from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.findings import Note, Report
+from memqos.reporting.rules.memory_qos import CODES
+from memqos.reporting.suppressions import ANNOTATIONS, Suppressions, suppress_for_pods
+
+
+_PAGE_SIZE_ASSUMED = Note("a page size of 4Ki is assumed", MissingInput.PAGE_SIZE)
+
+
+@frozen(kw_only=True)
+class AuditInput:
+    """Everything that an audit reads from a node.
+
+    Attributes:
+        tree: The cgroups.
+        config: The kubelet configuration, or None if none was found.
+        node: The node's name, capacity and versions.
+        pods: The running pods, or None if none were passed.
+        names: The names of the pods and containers in `tree`.
+        notes: What was assumed about the node.
+        reread: Reads the tree again.
+        page_size_assumed: Whether the page size of `node` is a default.
+        is_copy: Whether the files are not those of this machine.
+        place_fixes: Aims the fix of each finding at the flag or file that decides the value.
+        assignments: The Memory Manager's assignments, or None if they are unknown.
+        unchecked: Why the configuration or the assignments could not be used.
+    """
+
+    tree: CgroupTree
+    config: KubeletConfig | None
+    node: NodeFacts
+    pods: tuple[Pod, ...] | None
+    names: CgroupNames
+    notes: tuple[Note, ...]
+    reread: Callable[[], CgroupTree]
+    page_size_assumed: bool
+    is_copy: bool
+    place_fixes: Callable[[Report], Report]
+    assignments: NUMAAssignments | None = None
+    unchecked: tuple[Note, ...] = ()
+
+    @property
+    def needs_checkpoint(self) -> bool:
+        """Whether the node may pin memory, so that its Memory Manager checkpoint matters."""
+        return self.config is None or self.config.memory_manager_policy == "Static"
+
+    def with_config_gap(self, reason: Note, *, is_given: bool) -> AuditInput:
+        """Record why kubelet's configuration was not used.
+
+        That is inconclusive if the user gave the configuration, or if drop-ins were not seen.
+        Otherwise, the audit runs as if the node had no configuration.
+        """
+        if is_given or reason.needs is MissingInput.DROP_INS:
+            return evolve(self, unchecked=(*self.unchecked, reason))
+        return evolve(self, notes=(*self.notes, reason))
+
+    def with_checkpoint_gap(self, reason: Note) -> AuditInput:
+        """Record why a needed checkpoint is unusable, unless the node's policy is unknown."""
+        return self if self.config is None else evolve(self, unchecked=(*self.unchecked, reason))
+
+    def with_checkpoint(self, data: bytes, source: str) -> AuditInput:
+        """Add the NUMA nodes of each container from the checkpoint in the file `source`.
+
+        Raises:
+            InputError: kubelet could not load the checkpoint.
+        """
+        version = self.node.minor_version or NEWEST_KUBELET
+        loaded = load(data, minor_version=version, pod_level_gate=True)
+        if isinstance(loaded, LoadFailure):
+            raise InputError(f"cannot check NUMA pinning: {loaded.message}", source=source)
+        containers = {
+            uid: {
+                name: frozenset(numa for block in blocks for numa in block.numa_affinity or ())
+                for name, blocks in (in_pod or {}).items()
+                if blocks
+            }
+            for uid, in_pod in (loaded.content.entries or {}).items()
+        }
+        nodes = frozenset(loaded.content.machine_state or ())
+        is_static = loaded.policy_name == "Static"
+        return evolve(self, assignments=NUMAAssignments(nodes, containers, is_static=is_static))
+
+    def audit(
+        self,
+        *,
+        reclaim_root: str = "/",
+        rollback: bool = False,
+        resets: bool = False,
+        subtrees: Collection[str] | None = None,
+        hidden_pods: Collection[str] = (),
+        shows_protection: bool = False,
+        suppressions: Suppressions = ANNOTATIONS,
+    ) -> Audit:
+        """Run `draft_audit`, suppress the ignored findings and place the fixes.
+
+        Args:
+            reclaim_root: See `audit_cgroups`.
+            rollback: See `audit_cgroups`.
+            resets: See `audit_cgroups`.
+            subtrees: The cgroups to report on, with their descendants. Defaults to all.
+            hidden_pods: The UIDs of pods to leave out.
+            shows_protection: Whether the caller shows the effective protection, which depends on
+                the page size.
+            suppressions: Defaults to the ``memqos/ignore`` annotations of the pods.
+        """
+        audit = draft_audit(
+            evolve(self.tree, page_size=self.node.page_size),  # The user can override it.
+            self.config,
+            self.node,
+            self.pods,
+            reclaim_root=reclaim_root,
+            rollback=rollback,
+            resets=resets,
+            reread=self.reread,
+            names=self.names,
+            assignments=self.assignments,
+        )
+        if subtrees is not None:
+            audit = audit.below(subtrees)
+        audit = audit.without_pods(hidden_pods)
+        labels = self.names.labels
+        pods = self.pods or ()
+        report = suppress_for_pods(audit.report, pods, CODES, suppressions, labels=labels)
+        report = self.place_fixes(report)
+        notes = [*self.notes]
+        if self.page_size_assumed and (self.pods is not None or shows_protection):
+            notes.append(_PAGE_SIZE_ASSUMED)
+        if self.is_copy and any(finding.advice.commands for finding in report.findings):
+            notes.append(Note("this is a copy of a node's files, so apply any fix on the node"))
+        report += Report(notes=notes, unchecked=() if rollback else self.unchecked)
+        return evolve(audit, report=report, labels=labels)
+
+    def audit_for_metrics(self) -> Audit:
+        """Run `audit` for metrics, in which an absent finding must mean that there is no problem.
+
+        An unreadable checkpoint or unseen drop-ins are no error here: the checkpoint's metrics
+        report them.
+
+        Raises:
+            InputError: The audit is not conclusive.
+        """
+        audit = evolve(self, unchecked=()).audit()
+        if audit.report.is_conclusive:
+            return audit
+        reason = audit.report.unchecked[0]
+        if reason.needs is not None:
+            raise MissingInputError(reason.needs, reason.message)
+        raise InputError(reason.message)

@@ -1,0 +1,102 @@
+"""Diagnose an OOM kill from a Pod or an Event, without the kernel's report."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from memqos.base.duration import describe_duration
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import counted
+from memqos.manifests.pod import to_bytes
+from memqos.memory_qos.sizing import only_if
+from memqos.reporting.advice import Advice
+from memqos.reporting.findings import Finding, Rule
+from memqos.reporting.rules import postmortem as rules
+from memqos.triage.postmortem.causes import remedies
+from memqos.triage.postmortem.causes.incident import Incident, diagnosis
+from memqos.triage.postmortem.events import Termination
+
+
+# A runtime needs several MiB to start a container, so a limit above this leaves it ample room.
+_AMPLE_RUNTIME_BYTES = 32 << 20
+
+
+def diagnose_termination(incident: Incident) -> Finding | None:
+    """Return the likely cause of a kill, or None if the object does not show the limits."""
+    termination, limit = incident.event.termination, incident.event.limit_bytes
+    if termination is None:
+        return None
+    advice: Advice | None
+    if incident.is_limit_above_node:
+        rule, advice = rules.OVERCOMMITTED, remedies.fit_pod_to_node(incident)
+        evidence = "The node ran out of memory. The container's limit exceeds the node's size."
+    elif incident.is_killed_from_outside and termination.has_limit is not False:
+        advice = remedies.collect_log(incident)
+        return diagnosis(rules.UNDETERMINED, rules.OUTSIDE_POD, advice, certain=False)
+    elif termination.is_during_start:
+        rule, advice, evidence = _failed_start(incident)
+    elif termination.has_limit:
+        rule, advice = rules.PROCESS_MEMORY, remedies.resize(incident)
+        if termination.may_be_resized:
+            advice = only_if("Check whether the limit was raised after the kill. If not", advice)
+        evidence = (
+            "The container or its pod reached its memory limit. The pod's status does not show "
+            "what used the memory."
+        )
+    elif termination.has_limit is False:
+        rule, advice = rules.OVERCOMMITTED, remedies.fit_pod_to_node(incident)
+        evidence = (
+            "The node ran out of memory. The container has no memory limit that it could have "
+            "reached."
+        )
+    else:
+        return None
+    if limit:  # The pod may have been resized since the kill.
+        size = format_bytes(limit) if limit >= 1024 else counted(limit, "byte")
+        evidence += f" The current limit is {size}."
+    finding = diagnosis(rule, evidence, advice, certain=False)
+    return evolve(
+        finding,
+        advice=evolve(finding.advice, steps=(*finding.advice.steps, remedies.CONFIRM_WITH_LOG)),
+    )
+
+
+def _failed_start(incident: Incident) -> tuple[Rule, Advice | None, str]:
+    """Return the cause, the advice and the evidence for an OOM kill of the container runtime."""
+    limit_bytes = incident.event.limit_bytes or _lowest_limit(incident)
+    if limit_bytes is not None and limit_bytes > _AMPLE_RUNTIME_BYTES:
+        evidence = (
+            "Leftover shared memory, or files in /dev/shm or a memory-backed emptyDir, filled the "
+            "pod's limit. They survive container restarts, and the runtime needs only a few MiB."
+        )
+        return rules.TMPFS, remedies.recreate_pod(incident), evidence
+    evidence = "The memory limit was too low for the container runtime to start the container."
+    if limit_bytes is None:
+        evidence += (
+            f" If the limit is above {format_bytes(_AMPLE_RUNTIME_BYTES)}, leftover shared "
+            "memory is a more likely cause. Recreating the pod frees that memory."
+        )
+    return rules.LIMIT_BELOW_RUNTIME, None, evidence
+
+
+def _lowest_limit(incident: Incident) -> int | None:
+    """Return the pod's lowest memory limit in bytes, for an event that names no container."""
+    pod = incident.manifest
+    if pod is None:
+        return None
+    limits = (pod.limits, *(container.limits for container in pod.containers))
+    return min((to_bytes(item.memory) for item in limits if item and item.memory), default=None)
+
+
+def describe_termination(
+    subject: str, termination: Termination, end: str = "was OOMKilled"
+) -> str:
+    """Describe a container's end in complete sentences. `subject` names the container."""
+    if termination.is_during_start:
+        return f"The container runtime was OOM-killed while it was starting {subject}."
+    if termination.lifetime_seconds is not None:
+        end += f" after running for {describe_duration(termination.lifetime_seconds)}"
+    text = f"{subject[:1].upper()}{subject[1:]} {end}."
+    if termination.restarts:
+        text += f" It has restarted {counted(termination.restarts, 'time')}."
+    return text

@@ -1,0 +1,239 @@
+"""Explain where a node's memory was, from the usage of each class in a Talos action record."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from attrs import evolve
+
+from memqos.base.quantity import format_bytes
+from memqos.core.expression import OOMClass
+from memqos.core.victim import to_oom_class
+from memqos.memory_qos.plan.pod_edits import edit_memory
+from memqos.oom.killable import component_limit, control_plane_limit
+from memqos.reporting.advice import Advice, Step, fix
+from memqos.triage.postmortem.causes.incident import Incident
+from memqos.triage.postmortem.causes.remedies import run, talosctl
+from memqos.triage.postmortem.events import KillOutcome, TalosAction
+
+
+# The members of each class, and what to do if they held the most memory.
+_HOLDERS = {
+    OOMClass.BESTEFFORT: (
+        "BestEffort pods",
+        "set memory requests and limits on the largest BestEffort pods",
+    ),
+    OOMClass.BURSTABLE: (
+        "Burstable pods",
+        "reduce the usage of the largest Burstable pods or raise their requests to match it",
+    ),
+    OOMClass.GUARANTEED: (
+        "Guaranteed pods",
+        "make the largest Guaranteed pods smaller or move them to another node",
+    ),
+    OOMClass.PODRUNTIME: (
+        "the Podruntime services",
+        "reduce the usage of kubelet, the container runtime or etcd",
+    ),
+    OOMClass.SYSTEM: (
+        "Talos' system services",
+        "reduce the usage of the largest system service or extension",
+    ),
+}
+# The default ranking multiplies a pod's usage by these.
+_WEIGHTS = {OOMClass.BESTEFFORT: 1.0, OOMClass.BURSTABLE: 0.5}
+_SMALL_SHARE = 0.25
+_SMALL_NODE_BYTES = 16 << 30
+_MIN_STALL_PERCENT = 1.0
+# A lower score is not the size of a pod, so it comes from a custom ranking.
+_MIN_SCORE = 64 * 1024
+# Talos ranks the pods after it reads the classes, and a pod can grow in between.
+_MAX_GROWTH = 1.1
+# The thresholds of the default trigger before Talos 1.14, for the node and for Talos' services.
+_NODE_CLAUSE_PERCENT = 75.0
+_SERVICES_CLAUSE_PERCENT = 5.0
+_RAISE_LIMIT = "If a pod is waiting for memory at its own limit, raise that limit."
+
+
+def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
+    """Say which class held the memory, and what to do. Return None if no record shows that."""
+    event, action = incident.event, incident.event.action
+    if action is None:
+        return None
+    stalls = run(
+        "Find the pod with the highest memory pressure:",
+        *talosctl(event.node, "cgroups", "--preset=psi"),
+    )
+    peaks = run(
+        "Compare the peak memory usage of the node's cgroups:",
+        *talosctl(event.node, "cgroups", "--preset=memory"),
+    )
+    if action.node_stall_percent and not (action.usage_bytes or action.stall_percent):
+        evidence = (
+            "Talos recorded only the memory pressure of the whole node "
+            f"({action.node_stall_percent:g}%), as Talos 1.12.0 and 1.12.1 do. Their default "
+            "trigger can fire even if the node has free RAM."
+        )
+        upgrade = "Upgrade to Talos 1.12.10."
+        return evidence, _resize_pods(
+            f"{upgrade} {_RAISE_LIMIT} If the node's memory is full, reduce its load.",
+            stalls,
+            peaks,
+        )
+    if fired_on_node_pressure(action):
+        return _node_pressure(action, stalls)
+    if action.largest_class is None:
+        return None
+    holders, remedy = _HOLDERS[action.largest_class]
+    held, total = action.usage_bytes[action.largest_class], sum(action.usage_bytes.values())
+    evidence = (
+        f"Talos recorded {format_bytes(total)} of memory in use, of which {holders} used "
+        f"{format_bytes(held)}."
+    )
+    sizes = _victim_sizes(incident, action)
+    if sizes and min(sizes) > total / 2:
+        evidence += (
+            " If the node uses Talos' default ranking of victims, this victim used most of the "
+            "memory in use."
+        )
+        return evidence, _fit_victim(incident, action, peaks)
+    if size := describe_small_victim(incident):
+        evidence += f" {size}"
+    if _only_pods_stalled(action):
+        return (f"{evidence} Talos' own services hardly waited for memory."), _resize_pods(
+            f"{_RAISE_LIMIT} {_caveat(action)} Otherwise, {remedy}.", stalls, peaks
+        )
+    explanation = f"{_caveat(action)} Otherwise, {remedy}. You can also add RAM to the node."
+    if action.largest_class in (OOMClass.PODRUNTIME, OOMClass.SYSTEM):
+        return evidence, fix(explanation, peaks)
+    raises_request = action.largest_class is not OOMClass.GUARANTEED
+    return evidence, evolve(_resize_pods(explanation, peaks), raises_request=raises_request)
+
+
+def _resize_pods(explanation: str, *steps: Step, side_effects: Sequence[str] = ()) -> Advice:
+    """Advise new requests or limits for the pods that the steps will identify."""
+    advice = edit_memory(None, explanation, for_any_pod=True, side_effects=side_effects)
+    return evolve(advice, steps=steps)
+
+
+def describe_small_victim(incident: Incident) -> str:
+    """Say how little the victim used, or return ``""`` unless its record shows a small share."""
+    action = incident.event.action
+    if action is None or action.largest_class is None:
+        return ""
+    usage = action.usage_bytes
+    own_bytes = usage[to_oom_class(incident.qos)] if incident.qos else None
+    if own_bytes is not None and own_bytes < usage[action.largest_class] * _SMALL_SHARE:
+        return f"The victim's QoS class used only {format_bytes(own_bytes)}."
+    sizes = _victim_sizes(incident, action)
+    if sizes and max(sizes) < sum(usage.values()) * _SMALL_SHARE:
+        return (
+            "If the node uses Talos' default ranking of victims, this victim used at most "
+            f"{format_bytes(max(sizes))}."
+        )
+    return ""
+
+
+def describe_trigger(action: TalosAction) -> str:
+    """Say why the trigger fired, or return ``""`` unless Talos' services explain it."""
+    percent = _services_stall_percent(action)
+    if percent <= _SERVICES_CLAUSE_PERCENT:
+        return ""
+    return (
+        "The trigger probably fired because the system and Podruntime services waited for memory "
+        f"a combined {percent:g}% of the time (the default threshold is "
+        f"{_SERVICES_CLAUSE_PERCENT:g}%)."
+    )
+
+
+def _services_stall_percent(action: TalosAction) -> float:
+    return sum(action.stall_percent.get(key, 0) for key in (OOMClass.SYSTEM, OOMClass.PODRUNTIME))
+
+
+def fired_on_node_pressure(action: TalosAction) -> bool:
+    """Return whether only the node-wide clause of the default trigger before Talos 1.14 held."""
+    if not action.stall_percent:
+        return False
+    services = _services_stall_percent(action)
+    return (
+        action.node_stall_percent > _NODE_CLAUSE_PERCENT and services <= _SERVICES_CLAUSE_PERCENT
+    )
+
+
+def _node_pressure(action: TalosAction, find_stalls: Step) -> tuple[str, Advice]:
+    evidence = (
+        f"The node's processes waited for memory {action.node_stall_percent:g}% of the time, but "
+        "Talos' own services hardly waited. Before Talos 1.14, the default OOM trigger also "
+        f"fires when this node-wide pressure is above {_NODE_CLAUSE_PERCENT:g}%. One pod at its "
+        "own limit can cause that, so the killed pod might not be at fault."
+    )
+    return evidence, _resize_pods(
+        f"{_RAISE_LIMIT} To keep Talos from killing other pods in this situation, upgrade to "
+        "Talos 1.14, or set a triggerExpression without the clause 'memory_full_avg10 > "
+        f"{_NODE_CLAUSE_PERCENT}' in the OOMConfig. If you set the trigger, also set "
+        "cgroupRankingExpression, because some releases ignore the trigger otherwise.",
+        find_stalls,
+        side_effects=[
+            "Without that clause, Talos will act only when its own services wait for memory."
+        ],
+    )
+
+
+def _fit_victim(incident: Incident, action: TalosAction, compare_peaks: Step) -> Advice:
+    """Return advice for a victim that held most of the recorded memory."""
+    pod = incident.manifest
+    if not (control_plane_limit(pod) if pod else component_limit(incident.event.programs)):
+        advice = edit_memory(
+            pod,
+            "Reduce the victim's memory usage, or give it a memory limit "
+            f"(resources.limits.memory) that fits the node. {_caveat(action)}",
+            side_effects=[
+                (
+                    "If you set a limit, the kernel will kill the container when it exceeds that "
+                    "limit."
+                )
+            ],
+        )
+        return evolve(advice, steps=(compare_peaks,))
+    remedy = "Reduce the load on the control plane, such as large list requests or many objects."
+    if sum(action.usage_bytes.values()) <= _SMALL_NODE_BYTES:
+        remedy = "The node may need more RAM to run the control plane."
+    return fix(
+        f"{remedy} If you only set a memory limit, the kernel will kill the component instead. "
+        f"{_caveat(action)}",
+        compare_peaks,
+    )
+
+
+def _caveat(action: TalosAction) -> str:
+    """Name the workloads to check first, because Talos' record may not count their memory."""
+    omitted = "Docker-in-Docker containers"
+    if not action.usage_bytes[OOMClass.GUARANTEED]:
+        omitted += " and, before Talos 1.14, Guaranteed pods"
+    return (
+        "If the node has far more RAM than Talos recorded, first check the workloads that Talos "
+        f"might not have counted ({omitted})."
+    )
+
+
+def _only_pods_stalled(action: TalosAction) -> bool:
+    """Return whether the stalls can come from one pod's limit, on a node with free memory."""
+    stalled = {
+        key for key, percent in action.stall_percent.items() if percent >= _MIN_STALL_PERCENT
+    }
+    if not stalled:  # Before 1.14, only the node's value includes Guaranteed pods.
+        return action.node_stall_percent >= _MIN_STALL_PERCENT
+    return stalled <= {OOMClass.BURSTABLE, OOMClass.GUARANTEED}
+
+
+def _victim_sizes(incident: Incident, action: TalosAction) -> list[int]:
+    """Return the victim's usage under the default ranking, for each class that it can be in."""
+    if incident.event.outcome is not KillOutcome.KILLED:
+        return []
+    own_class = to_oom_class(incident.qos) if incident.qos else None
+    return [
+        round(action.score / weight)
+        for oom_class, weight in _WEIGHTS.items()
+        if own_class in (None, oom_class)
+        and _MIN_SCORE <= action.score <= action.usage_bytes[oom_class] * weight * _MAX_GROWTH
+    ]

@@ -1,0 +1,384 @@
+"""Diagnose evictions by kubelet and kills by userspace OOM handlers."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
+
+from attrs import evolve
+
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import counted
+from memqos.cgroup.paths import TALOS_WORKLOADS, is_below
+from memqos.errors import MissingDependencyError
+from memqos.manifests.pod import ContainerRole, Pod, qos_class
+from memqos.memory_qos.plan.pod_edits import edit_memory
+from memqos.memory_qos.sizing import raise_request
+from memqos.oom.config import OOMConfig, parse_oom_config
+from memqos.oom.killable import component_limit, control_plane_limit, find_killable
+from memqos.reporting.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
+from memqos.reporting.findings import Finding, Location, Report
+from memqos.reporting.rules import postmortem as rules
+from memqos.reporting.rules.oom import LIMIT_MOVES_KILL
+from memqos.triage.postmortem.causes.incident import Incident, diagnosis
+from memqos.triage.postmortem.causes.remedies import (
+    declared_limit,
+    fit_pod_to_node,
+    lower_limit,
+    may_fill,
+    reached_limit,
+    run,
+    talosctl,
+)
+from memqos.triage.postmortem.causes.talos_memory import (
+    describe_small_victim,
+    describe_trigger,
+    locate_memory,
+)
+from memqos.triage.postmortem.events import (
+    EvictedContainer,
+    Eviction,
+    HandlerFailure,
+    Killer,
+    KillOutcome,
+    OOMEvent,
+    recorded_bytes,
+)
+from memqos.triage.postmortem.parsing.log_lines import seconds_between
+
+
+_HANDLER_ADVICE = {
+    Killer.MEMQOS: fix(
+        "Pass the action log to memqos replay-oom -v to see which condition of the trigger was "
+        "met."
+    ),
+    Killer.EARLYOOM: fix(
+        "Adjust earlyoom's -m and -s thresholds, or disable it and let kubelet evict pods."
+    ),
+    Killer.NOHANG: fix("Adjust nohang's thresholds, or disable it and let kubelet evict pods."),
+    Killer.OOMD: fix(
+        "Set ManagedOOMMemoryPressure=auto and ManagedOOMSwap=auto on the monitored slice.",
+        run("List the monitored slices:", "oomctl"),
+    ),
+}
+# How long the default trigger waits after a kill, since Talos 1.13.6 and 1.12.10.
+_TALOS_WAIT_SECONDS = 5
+# An evicted container may leak if it used at least one of these (bytes, multiple of its request).
+_RUNAWAY_THRESHOLDS = ((1 << 30, 4), (16 << 30, 2))
+_BEST_EFFORT = (
+    "The pod is BestEffort, and by default, Talos gives that QoS class the highest weight when "
+    "it chooses a victim."
+)
+_DEFAULT_CHOICE = (
+    "The default policy spares pods that have a memory limit, however much they use. Among the "
+    "others, it kills the largest BestEffort pod before any Burstable pod (since Talos 1.12.9 and "
+    "1.13.4)."
+)
+_OWN_WORKLOAD = (
+    "The victim is a container or virtual machine that Talos runs outside Kubernetes. Since 1.15, "
+    "Talos ranks those together with pods."
+)
+_NOT_ELIGIBLE = (
+    "Talos' default ranking does not choose {victim}. The node may use a custom ranking, or the "
+    "pod's spec may have changed since the kill. Talos 1.12 before 1.12.9 and 1.13 before "
+    "1.13.4 can also kill a cgroup that the ranking excludes, so upgrade if you run one of "
+    "those releases."
+)
+
+
+def diagnose_userspace_kill(incident: Incident) -> Report:
+    """Diagnose an eviction or a kill by a userspace OOM handler. The report has one finding."""
+    event = incident.event
+    if event.eviction is not None:
+        return Report(findings=[_diagnose_eviction(incident, event.eviction)])
+    if event.killer is Killer.TALOS:
+        return _diagnose_talos_event(incident)
+    evidence = (
+        f"{event.killer} acted because its own thresholds were reached. "
+        "This was not a kernel OOM kill."
+    )
+    return Report(findings=[diagnosis(rules.OOM_HANDLER, evidence, _HANDLER_ADVICE[event.killer])])
+
+
+def diagnose_talos_nodes(
+    events: Iterable[OOMEvent], failures: Iterable[HandlerFailure], source: str
+) -> Iterator[Finding]:
+    """Yield the problems of each node's Talos OOM handler that no single kill shows."""
+    for failure, count in Counter(failures).items():
+        error = f" Talos reports: {failure.error}" if failure.error else ""
+        check = Command(
+            talosctl(failure.node, "get", "machineconfig", "-o", "yaml"),
+            pipe_to=("memqos", "check-oom-config", "-"),
+        )
+        yield Finding(
+            rule=rules.TALOS_HANDLER_FAILS,
+            message="Talos failed to evaluate the OOM trigger expression "
+            f"{counted(count, 'time')}. As long as the expression fails, the OOM handler does "
+            f"not protect {failure.node or 'the node'}.{error}",
+            advice=fix(
+                "Correct triggerExpression in the OOMConfig, or remove it to use the default.",
+                Step("Check the node's OOMConfig:", check),
+            ),
+            location=Location(source, failure.line),
+            evidence={"node": failure.node, "count": count},
+        )
+    kills: dict[str, list[OOMEvent]] = defaultdict(list)
+    for event in events:
+        if event.killer is Killer.TALOS and (
+            event.outcome is KillOutcome.KILLED or event.was_empty
+        ):
+            kills[event.node].append(event)
+    for node, series in kills.items():
+        if early := [later for kill, later in zip(series, series[1:]) if _is_early(kill, later)]:
+            yield Finding(
+                rule=rules.TALOS_KILL_STORM,
+                message=f"On {node or 'the node'}, {len(early)} of {len(series)} OOM actions came "
+                f"less than {_TALOS_WAIT_SECONDS} seconds after the previous one, before the "
+                "memory pressure could fall. Either the node runs an older Talos release, or its "
+                "OOM trigger waits less than that between kills.",
+                location=Location(source, early[0].line),
+                evidence={"node": node, "count": len(early)},
+            )
+
+
+def _is_early(kill: OOMEvent, later: OOMEvent) -> bool:
+    """Return whether `later` followed `kill` sooner than Talos' default trigger allows."""
+    elapsed = seconds_between(kill.when, later.when)
+    return elapsed is not None and 0 <= elapsed < _TALOS_WAIT_SECONDS
+
+
+def _diagnose_eviction(incident: Incident, eviction: Eviction) -> Finding:
+    if conditions := eviction.rejected_for:
+        evidence = f"The pod was rejected before it started. kubelet reports: {eviction.reason}."
+        advice = fix("Relieve the pressure on the node.")
+        if conditions == "MemoryPressure":  # any other condition rejects every QoS class
+            advice = edit_memory(
+                reached_limit(incident).target,
+                f"{advice.explanation} Alternatively, set a memory request "
+                "(resources.requests.memory), because under MemoryPressure, kubelet rejects only "
+                "BestEffort pods.",
+                raises_request=True,
+            )
+        return diagnosis(rules.EVICTION, evidence, advice)
+    if eviction.reason:
+        evidence = f"kubelet reports: {eviction.reason}."
+        advice = fix("Raise the pod's storage limit, or reduce the data that it writes.")
+    elif eviction.resource == "memory":
+        usages = [
+            f"Container {container.name} used {_size(container.usage)} and requests "
+            f"{_size(container.request)}."
+            for container in eviction.containers
+        ]
+        evidence = " ".join(
+            ["The node's available memory fell below kubelet's eviction threshold.", *usages]
+        )
+        usage = recorded_bytes(eviction.containers[0].usage) if len(usages) == 1 else None
+        advice = fit_pod_to_node(incident, usage)
+        if incident.qos is not QOSClass.GUARANTEED and (runaway := find_runaway(eviction)):
+            advice = _fit_runaway(runaway, incident)
+        elif not usages and incident.qos in (None, QOSClass.BURSTABLE):
+            # kubelet's message names each container that is above its request.
+            evidence += " The input does not name any container that exceeded its request."
+            advice = fix(
+                "Find what used the node's memory. Look for pods that use more than they "
+                "request, and for system daemons that use more than is reserved for them. "
+                "Raising this pod's request will help only if the pod exceeded it."
+            )
+    elif eviction.resource:
+        evidence = f"The node was low on {eviction.resource}, not on memory."
+        advice = fix(f"Find what uses the node's {eviction.resource}.")
+    else:
+        namespace, _, name = (incident.pod or "").rpartition("/")
+        scope = ("-n", namespace) if namespace else ()
+        get_pod = run(
+            "Print the pod with its status:", "kubectl", "get", "pod", *scope, name, "-o", "yaml"
+        )
+        return diagnosis(
+            rules.UNDETERMINED,
+            "The log does not name the resource that the node was low on.",
+            fix("Pass the pod's status to memqos explain-oom.", get_pod),
+            certain=False,
+        )
+    return diagnosis(rules.EVICTION, evidence, advice)
+
+
+def find_runaway(eviction: Eviction) -> EvictedContainer | None:
+    """Return the largest container whose usage was too far above its request to be normal."""
+    runaways = (
+        item
+        for item in eviction.containers
+        for size, ratio in _RUNAWAY_THRESHOLDS
+        if recorded_bytes(item.usage) >= max(size, ratio * recorded_bytes(item.request))
+    )
+    return max(runaways, key=lambda item: recorded_bytes(item.usage), default=None)
+
+
+def _fit_runaway(container: EvictedContainer, incident: Incident) -> Advice:
+    subject = f"container {container.name}" if incident.names_container else "the container"
+    limit, usage = declared_limit(incident, container.name), recorded_bytes(container.usage)
+    if limit:
+        explanation = (
+            f"Set resources.requests.memory of {subject} to its normal usage, not to this peak"
+        )
+        if usage < limit and may_fill(incident, limit):
+            explanation += f", and {lower_limit(incident, limit)}"
+        explanation += ". If the usage keeps growing, look for a memory leak."
+        return raise_request(reached_limit(incident), explanation, None)
+    side_effects = ["The kernel will kill the container if it reaches the limit."]
+    if not recorded_bytes(container.request):
+        side_effects.append(
+            "If you add a request, fewer pods will fit on the node, and the pod's QoS class "
+            "might change."
+        )
+    return edit_memory(
+        reached_limit(incident).target,
+        f"Look for a memory leak in {subject}, and set its resources.limits.memory to a size that "
+        "the node can provide. Base resources.requests.memory on its normal usage, not on this "
+        "peak.",
+        raises_request=True,
+        side_effects=side_effects,
+    )
+
+
+def _size(quantity: str) -> str:
+    """Convert a quantity in kubelet's message, such as ``9437184Ki``, to the usual unit."""
+    size = recorded_bytes(quantity)
+    return format_bytes(size) if size > 0 else quantity
+
+
+def _diagnose_talos_event(incident: Incident) -> Report:
+    event = incident.event
+    if event.outcome is not KillOutcome.KILLED:
+        return Report(findings=[_with_memory(_talos_without_victim(event), incident)])
+    evidence = _choice_by_class(incident)
+    missing = MissingInput.PODS if event.cgroup else None
+    if incident.manifest is not None:
+        try:
+            evidence, missing = _choice_by_manifest(incident.manifest), None
+        except MissingDependencyError:
+            missing = MissingInput.CEL_ENGINE
+    if is_below(event.cgroup or "", TALOS_WORKLOADS):
+        evidence, missing = _OWN_WORKLOAD, None
+    elif describe_small_victim(incident):
+        is_best_effort = incident.qos is QOSClass.BEST_EFFORT
+        evidence = f"{_DEFAULT_CHOICE} {'This pod is BestEffort.' if is_best_effort else evidence}"
+    if field := control_plane_limit(incident.manifest):
+        evidence += f" The pod's memory limit is set with {field}."
+    elif incident.manifest is None and (field := component_limit(event.programs)):
+        # A hosted control plane runs the same programs in ordinary pods.
+        evidence += (
+            " If the victim is a static pod that Talos manages, its memory limit is set with "
+            f"{field}."
+        )
+    finding = diagnosis(rules.TALOS_PRESSURE, evidence, _relieve_pressure(event))
+    return Report(
+        findings=[_with_memory(finding, incident)],
+        skipped=[SkippedCheck("talos-ranking", missing)] if missing else [],
+    )
+
+
+def _with_memory(finding: Finding, incident: Incident) -> Finding:
+    """Add where the memory was according to an action record, and base the advice on that."""
+    if incident.event.action is None:
+        return finding
+    unknown = (
+        ("memqos could not read the memory usage from Talos' record of this event."),
+        finding.advice,
+    )
+    evidence, advice = locate_memory(incident) or unknown
+    if not incident.event.was_empty and (trigger := describe_trigger(incident.event.action)):
+        evidence = f"{trigger} {evidence}"
+    return evolve(finding, message=f"{evidence} {finding.message}", advice=advice)
+
+
+def _talos_without_victim(event: OOMEvent) -> Finding:
+    if event.was_empty:
+        return diagnosis(
+            rules.TALOS_EMPTY_VICTIM,
+            "The cgroup was already empty, so the kill freed nothing. Memory that outlives its "
+            "processes, such as page cache, still counts toward the score by which Talos "
+            "chooses a victim.",
+            _relieve_pressure(event),
+        )
+    if event.outcome is KillOutcome.NO_VICTIM:
+        return diagnosis(
+            rules.NOTHING_KILLABLE,
+            'Talos reports "no eligible cgroup to kill", so the memory pressure continued. Talos '
+            "only kills a cgroup that scores above 0 in its ranking, and by default, system "
+            "services and pods with memory limits score 0.",
+            fix(
+                "Find the cgroup that is under memory pressure. Give it more memory, or reduce "
+                "its load.",
+                run(
+                    "Show the memory pressure of each cgroup:",
+                    *talosctl(event.node, "cgroups", "--preset=psi"),
+                ),
+            ),
+        )
+    return diagnosis(
+        rules.UNDETERMINED,
+        "The log does not show whether a pod was killed.",
+        fix("Check whether Talos recorded a kill.", _records_step(event.node)),
+        certain=False,
+    )
+
+
+def _choice_by_class(incident: Incident) -> str:
+    """Explain why Talos chose the victim, using only the QoS class in its cgroup path."""
+    if not incident.event.cgroup and incident.qos is None:
+        return "Talos' record does not name the pod."
+    if incident.qos is QOSClass.BEST_EFFORT:
+        return _BEST_EFFORT
+    if incident.qos is QOSClass.BURSTABLE:
+        return "By default, Talos can kill a Burstable pod if any container lacks a memory limit."
+    return _NOT_ELIGIBLE.format(victim="Guaranteed pods or system services")
+
+
+@lru_cache  # Compiling its expressions takes much longer than ranking a pod.
+def _default_config() -> OOMConfig:
+    return parse_oom_config()
+
+
+@lru_cache  # Ranking a pod evaluates an expression.
+def _choice_by_manifest(pod: Pod) -> str:
+    (ranking,) = find_killable(_default_config(), [evolve(pod, active=True)])
+    if not ranking.eligible:
+        return _NOT_ELIGIBLE.format(victim="this pod, which has a memory limit")
+    if qos_class(pod) is QOSClass.BEST_EFFORT:
+        return _BEST_EFFORT
+    unlimited = ", ".join(
+        f"{'' if container.role is ContainerRole.APP else 'init '}container {container.name}"
+        for container in pod.containers
+        if not container.limits.memory and container.role is not ContainerRole.EPHEMERAL
+    )
+    return (
+        "By default, Talos can kill this pod, because it is Burstable and has no memory limit "
+        f"on {unlimited}."
+    )
+
+
+def _relieve_pressure(event: OOMEvent) -> Advice:
+    usage = talosctl(event.node, "cgroups", "--preset=memory")
+    return fix(
+        "Find what caused the memory pressure, which is often another pod. Then reduce that "
+        f"load, or add RAM to the node. {LIMIT_MOVES_KILL}",
+        Step(
+            "See which pod Talos would kill next:",
+            Command(usage, pipe_to=("memqos", "select-victim", "-")),
+        ),
+        run(
+            "Show the memory pressure of each cgroup:",
+            *talosctl(event.node, "cgroups", "--preset=psi"),
+        ),
+        *([] if event.action else [_records_step(event.node)]),
+    )
+
+
+def _records_step(node: str) -> Step:
+    argv = talosctl(node, "get", "oomactions", "-o", "yaml")
+    return Step(
+        "Analyze the OOM actions that Talos recorded:",
+        Command(argv, pipe_to=("memqos", "explain-oom", "-")),
+    )

@@ -1,0 +1,320 @@
+"""The data types for OOM events parsed from a log."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from attrs import field, frozen
+
+from memqos.base._util import StrEnum
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import parse_quantity
+from memqos.cgroup.paths import find_pod
+from memqos.core.expression import OOMClass
+from memqos.errors import InputError
+from memqos.manifests.pod import Pod, to_bytes
+
+
+CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
+
+
+class Killer(StrEnum):
+    """The component that killed or evicted the victim. It is `UNKNOWN` for exit code 137 alone."""
+
+    KERNEL = "kernel"
+    KUBELET = "kubelet"
+    TALOS = "Talos"
+    OOMD = "systemd-oomd"
+    EARLYOOM = "earlyoom"
+    NOHANG = "nohang"
+    MEMQOS = "memqos"
+    UNKNOWN = "unknown"
+
+
+class KillOutcome(StrEnum):
+    """The outcome of an OOM event. It is `UNKNOWN` if the log ends before naming a victim."""
+
+    KILLED = "killed"
+    NO_VICTIM = "no-victim"
+    UNKNOWN = "unknown"
+
+
+class KillCause(StrEnum):
+    """The condition that triggered an OOM event.
+
+    Attributes:
+        CONTAINER_LIMIT: A container reached its own limit.
+        POD_LIMIT: A pod reached its limit.
+        PODS_LIMIT: All pods, or all pods of a QoS class, reached their combined limit.
+        OTHER_LIMIT: A cgroup that kubelet does not manage reached its limit.
+        NODE: The node, or the NUMA nodes that a process may use, ran out of memory.
+        SYSRQ: The OOM killer was triggered manually.
+        NOT_LOGGED: The input does not show what triggered the event.
+        HANDLER: A userspace OOM handler acted.
+        EVICTION: kubelet evicted the pod.
+    """
+
+    CONTAINER_LIMIT = "container-limit"
+    POD_LIMIT = "pod-limit"
+    PODS_LIMIT = "pods-limit"
+    OTHER_LIMIT = "other-limit"
+    NODE = "node"
+    SYSRQ = "sysrq"
+    NOT_LOGGED = "not-logged"
+    HANDLER = "oom-handler"
+    EVICTION = "eviction"
+
+
+@frozen
+class KilledProcess:
+    """A killed process and its resident memory. Values that were not logged are None."""
+
+    pid: int
+    name: str
+    anon_bytes: int | None = None
+    file_bytes: int | None = None
+    shmem_bytes: int | None = None
+    oom_score_adj: int | None = None
+
+    @property
+    def rss_bytes(self) -> int:
+        """The resident set size, or 0 if it was not logged."""
+        return (self.anon_bytes or 0) + (self.file_bytes or 0) + (self.shmem_bytes or 0)
+
+
+@frozen
+class Task:
+    """A row of the kernel's task table. Linux 6.8 added the anonymous and shmem pages."""
+
+    pid: int
+    name: str
+    virtual_pages: int
+    rss_pages: int
+    oom_score_adj: int
+    anon_pages: int | None = None
+    shmem_pages: int | None = None
+    swap_pages: int = 0
+
+
+@frozen(kw_only=True)
+class Termination:
+    """What Kubernetes recorded about a killed container. Unknown values are None.
+
+    Attributes:
+        has_limit: Whether the container or its pod has a memory limit.
+        container_id: The container's ID, without the runtime prefix.
+        restarts: The container's restart count.
+        lifetime_seconds: How long the container ran.
+        is_during_start: Whether the runtime was killed while it created the container or sandbox.
+        may_be_resized: Whether the pod's spec has changed since the pod was created.
+    """
+
+    has_limit: bool | None = None
+    container_id: str | None = None
+    restarts: int | None = None
+    lifetime_seconds: int | None = None
+    is_during_start: bool = False
+    may_be_resized: bool = False
+
+
+@frozen
+class EvictedContainer:
+    """A container's usage and request, as reported in an eviction message."""
+
+    name: str
+    usage: str
+    request: str
+
+
+def recorded_bytes(quantity: str) -> int:
+    """Return the bytes of a quantity in an eviction message, or 0 if it is malformed."""
+    try:
+        return to_bytes(parse_quantity(quantity).nanos)
+    except InputError:
+        return 0
+
+
+@frozen(kw_only=True)
+class Eviction:
+    """The reason that kubelet gives for an eviction.
+
+    Attributes:
+        resource: The resource that the node was low on, if logged.
+        containers: The containers that exceeded their requests.
+        reason: kubelet's message if it rejected the pod or enforced a storage limit.
+    """
+
+    resource: str | None = None
+    containers: tuple[EvictedContainer, ...] = ()
+    reason: str | None = None
+
+    @property
+    def rejected_for(self) -> str | None:
+        """The node conditions for which kubelet refused to admit the pod, or None if it ran."""
+        prefix, _, conditions = (self.reason or "").partition("[")
+        return conditions.rstrip("]") if prefix == "The node had condition: " else None
+
+
+@frozen(kw_only=True)
+class TalosAction:
+    """What a Talos action record shows. Before Talos 1.12.2, it has no values for classes.
+
+    Attributes:
+        time: Seconds since the epoch, or None if the record has no time.
+        score: The victim's score.
+        usage_bytes: The memory.current of each class. Older versions log 0 for Guaranteed.
+        stall_percent: The full memory pressure of each class, averaged over 10 seconds.
+        node_stall_percent: The same for the whole node, or 0 if it was not logged.
+    """
+
+    time: float | None
+    score: float
+    usage_bytes: Mapping[OOMClass, int]
+    stall_percent: Mapping[OOMClass, float]
+    node_stall_percent: float = 0.0
+
+    @property
+    def largest_class(self) -> OOMClass | None:
+        """The class that held the most memory, if the record shows any."""
+        usage = self.usage_bytes
+        return max(usage, key=lambda key: usage[key]) if any(usage.values()) else None
+
+
+@frozen(kw_only=True)
+class OOMEvent:
+    """One kill, eviction or attempt to kill. Values that were not logged are None or empty.
+
+    Attributes:
+        killer: The component that acted.
+        outcome: Whether it found a victim.
+        node: The node's name or address.
+        is_talos: Whether the log shows that the node runs Talos.
+        when: The timestamp, in the log's own format.
+        count: How often it occurred. Only an Event can stand for several, the last at `when`.
+        first_time: When the first of those occurred.
+        position: The sort key that restores the order of the log.
+        line: The line of the log that reports the event, if known.
+        source: The pod list that reports the event, if the log does not.
+        status_time: When the event happened according to the pod's status, if the log has it too.
+        cgroup: The victim's cgroup.
+        pod: The victim's validated ``namespace/name``.
+        container: The victim's validated container name.
+        owner: The name of the workload that controls the pod.
+        manifest: The pod whose status reports the event.
+        qos: The pod's QoS class, if its status is in the input.
+        programs: The names of the killed programs, from a Talos action record.
+        action: The rest of that record. It names no pod, so `pod` is only the likely victim.
+        was_empty: Whether Talos chose a cgroup that had no processes.
+        processes: The killed processes, starting with the chosen victim.
+        is_group: Whether ``memory.oom.group`` was set.
+        by_sysrq: Whether the OOM killer was triggered manually.
+        by_limit: True if a cgroup reached its limit, False if the node ran out of memory.
+        limited_cgroup: The cgroup that reached its limit.
+        usage_bytes: That cgroup's usage.
+        limit_bytes: That cgroup's limit, or the current limit in the pod's status or spec.
+        combined_limit_bytes: That cgroup's limit of memory plus swap, if it was reached.
+        is_cgroup_v2: Whether the report has the swap counter that only cgroup v2 has.
+        swap_bytes: The swap that this cgroup or the node used.
+        cgroup_stats: That cgroup's statistics in bytes, keyed by their names in the cgroup v2
+            ``memory.stat`` file.
+        node_pages: The Mem-Info counters in pages, including ``RAM`` and ``reserved``.
+        slab_caches: The size of each unreclaimable slab cache in bytes, by name.
+        hugepages_bytes: The size of the node's hugepage pools.
+        free_hugepages_bytes: The unused part of those pools.
+        page_size: The node's page size in bytes.
+        tasks: The task table.
+        numa_nodes: The NUMA nodes that the allocation was restricted to, such as ``0-1``; empty
+            if the list is truncated, None if the allocation was unrestricted.
+        cpuset: The name of the cgroup whose cpuset restricted the allocation. It need not be the
+            victim's.
+        eviction: kubelet's reason, for an eviction.
+        termination: The details from a Pod or an Event.
+    """
+
+    killer: Killer = Killer.KERNEL
+    outcome: KillOutcome = KillOutcome.KILLED
+    node: str = ""
+    is_talos: bool = False
+    when: str = ""
+    count: int = 1
+    first_time: str = ""
+    position: int = 0
+    line: int | None = field(default=None, eq=False)
+    source: str | None = None
+    status_time: str = ""
+    cgroup: str = ""
+    pod: str | None = None
+    container: str | None = None
+    owner: str | None = None
+    manifest: Pod | None = None
+    qos: QOSClass | None = None
+    programs: tuple[str, ...] = ()
+    action: TalosAction | None = None
+    was_empty: bool = False
+    processes: tuple[KilledProcess, ...] = ()
+    is_group: bool = False
+    by_sysrq: bool = False
+    by_limit: bool | None = None
+    limited_cgroup: str | None = None
+    usage_bytes: int | None = None
+    limit_bytes: int | None = None
+    combined_limit_bytes: int | None = None
+    is_cgroup_v2: bool = False
+    swap_bytes: int | None = None
+    cgroup_stats: Mapping[str, int] = field(factory=dict)
+    node_pages: Mapping[str, int] = field(factory=dict)
+    slab_caches: Mapping[str, int] = field(factory=dict)
+    hugepages_bytes: int = 0
+    free_hugepages_bytes: int = 0
+    page_size: int | None = None
+    tasks: tuple[Task, ...] = ()
+    numa_nodes: str | None = None
+    cpuset: str | None = None
+    eviction: Eviction | None = None
+    termination: Termination | None = None
+
+    @property
+    def victim(self) -> KilledProcess | None:
+        """The process that the killer chose."""
+        return self.processes[0] if self.processes else None
+
+    @property
+    def is_rejection(self) -> bool:
+        """Whether kubelet refused to admit the pod. Its status says ``Evicted`` for that too."""
+        return bool(self.eviction and self.eviction.rejected_for)
+
+
+@frozen
+class HandlerFailure:
+    """An error that made the Talos OOM handler skip a sample, and the first line that shows it."""
+
+    node: str
+    error: str
+    line: int | None = field(default=None, eq=False)
+
+
+def classify_trigger(event: OOMEvent) -> KillCause:
+    """Return what triggered an event."""
+    if event.killer is Killer.KUBELET:
+        return KillCause.EVICTION
+    if event.killer is not Killer.KERNEL:
+        return KillCause.HANDLER
+    if event.by_sysrq:
+        return KillCause.SYSRQ
+    if event.by_limit is False or event.limited_cgroup == "/":
+        return KillCause.NODE
+    if event.limited_cgroup is None:
+        return KillCause.NOT_LOGGED
+    return _classify_limit(event.limited_cgroup)
+
+
+def _classify_limit(cgroup: str) -> KillCause:
+    pod = find_pod(cgroup)
+    if pod is None:
+        return KillCause.PODS_LIMIT if "kubepods" in cgroup else KillCause.OTHER_LIMIT
+    if not pod.child:
+        return KillCause.POD_LIMIT
+    # crun adds a child named "container". Any other child was created by the container itself.
+    is_nested = "/" in pod.child.removesuffix("/container")
+    return KillCause.OTHER_LIMIT if is_nested else KillCause.CONTAINER_LIMIT

@@ -1,0 +1,116 @@
+"""List the containers that exited with code 137, and check whether a log could show why."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+
+from memqos.base._util import parse_int
+from memqos.base.wording import format_names
+from memqos.formats.timestamps import parse_timestamp
+from memqos.reporting.findings import Finding, Location, Note
+from memqos.reporting.rules import postmortem as rules
+from memqos.triage.postmortem.causes.remedies import talosctl
+from memqos.triage.postmortem.causes.status_rules import describe_termination
+from memqos.triage.postmortem.events import OOMEvent, Termination
+from memqos.triage.postmortem.parsing.parser import ParsedLog
+from memqos.triage.postmortem.parsing.pod_statuses import is_host_of
+
+
+_BOOT = re.compile(r"0\.[0-9]+")
+_EPOCH = re.compile(r"[0-9]{10}\.[0-9]+")
+_ISO_TIME = re.compile(
+    r"(?P<date>[0-9-]{10})[T ](?P<clock>[0-9:]{8})[.,0-9]*"
+    r"(?:(?P<hours>[+-][0-9]{2}):?(?P<minutes>[0-9]{2}))?"
+)
+_ZONE = re.compile(r"(?:Z|[+-][0-9]{2}:?[0-9]{2})$")
+_MAX_SECONDS_BEHIND_UTC = 12 * 3600
+MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
+# The formats of syslog, journalctl and dmesg -T.
+_SYSLOG_TIME = re.compile(
+    rf"(?P<month>{'|'.join(MONTHS)}) +(?P<day>[0-9]{{1,2}}) (?P<clock>[0-9:]{{8}})"
+    r"(?:.* (?P<year>[0-9]{4}))?"
+)
+
+
+def describe_exit(event: OOMEvent, source: str) -> Finding:
+    """Report an exit with code 137, without a cause. `source` is the name of the log."""
+    end = f"exited with code 137 at {event.when}" if event.when else "exited with code 137"
+    return Finding(
+        rule=rules.EXIT_137,
+        message=describe_termination(
+            f"container {event.container}", event.termination or Termination(), end
+        ),
+        pod=f"Pod/{event.pod}",
+        container=event.container,
+        location=Location(event.source or source),
+        evidence={"node": event.node, "time": event.when},
+    )
+
+
+def unchecked_exits(log: ParsedLog, *, is_talos: bool) -> Iterator[Note]:
+    """Name the next source for each node with exits that an OOM kill could still explain.
+
+    On Talos, only the action records rule out the OOM handler, whose messages can be dropped.
+    """
+    pods: dict[str, set[str]] = defaultdict(set)
+    for event in log.exits:
+        if is_talos or not _is_covered(event, log):
+            pods[event.node].add(event.pod or "")
+    for node, names in pods.items():
+        actions = " ".join(talosctl(node, "get", "oomactions", "-o", "yaml"))
+        if is_talos:
+            source = f"To rule out the Talos OOM handler, pass the output of '{actions}'"
+        else:
+            source = (
+                "It has no kernel log that is known to cover that time. Pass the output of "
+                f"'journalctl _TRANSPORT=kernel -o short-iso' on {node or 'the node'}"
+            )
+            source += "" if log.kernel_starts else f" or, on Talos, '{actions}'"
+        yield Note(
+            f"memqos cannot tell why {format_names(names, 3)} exited with code 137. {source}"
+        )
+
+
+def _is_covered(event: OOMEvent, log: ParsedLog) -> bool:
+    """Return whether the node's kernel log starts before an exit, and may have been saved after.
+
+    A log that starts at a boot of unknown time counts. A healthy kernel is silent, so only a log
+    that includes kubelet's shows when it was saved.
+    """
+    host = next((host for host in log.kernel_starts if is_host_of(host, event.node)), "")
+    start = log.kernel_starts.get(host, "")
+    if _BOOT.fullmatch(start):
+        return True
+    moment = parse_timestamp(event.when)
+    if moment is None:
+        return False
+    year = event.when[:4]
+    first = _wall_time(start, year, moment)
+    ends = [
+        last + (0 if _ZONE.search(end) else _MAX_SECONDS_BEHIND_UTC)
+        for end in log.kubelet_ends.get(host, ())
+        if (last := _wall_time(end, year, moment)) is not None
+    ]
+    return first is not None and first <= moment <= max(ends, default=moment)
+
+
+def _wall_time(when: str, year: str, near: float) -> float | None:
+    """Return a log's time in seconds since the epoch, or None for a time since boot.
+
+    A time without a zone is read as UTC. One without a year is the closest to `near`, whose year
+    is `year`.
+    """
+    if _EPOCH.fullmatch(when):
+        return float(when)
+    if iso := _ISO_TIME.search(when):
+        zone = f"{iso['hours']}:{iso['minutes']}" if iso["hours"] else "Z"
+        return parse_timestamp(f"{iso['date']}T{iso['clock']}{zone}")
+    syslog = _SYSLOG_TIME.search(when)
+    if syslog is None:
+        return None
+    rest = f"{MONTHS.index(syslog['month']) + 1:02}-{syslog['day']:0>2}T{syslog['clock']}Z"
+    years = [syslog["year"]] if syslog["year"] else [parse_int(year) + n for n in (-1, 0, 1)]
+    times = filter(None, (parse_timestamp(f"{candidate}-{rest}") for candidate in years))
+    return min(times, key=lambda time: abs(time - near), default=None)

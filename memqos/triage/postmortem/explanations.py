@@ -1,0 +1,72 @@
+"""An explained OOM event, and a group of such events."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from memqos.reporting.findings import Finding
+from memqos.triage.postmortem.causes.incident import Incident, is_certain
+
+
+@frozen(kw_only=True)
+class KillExplanation(Incident):
+    """An OOM event with its context and its diagnosis.
+
+    Attributes:
+        workload: The ``namespace/name`` of the pod's workload. If that is unknown, the victim's
+            process name, the start of the pod's UID, or the cgroup.
+        message: What happened, in complete sentences.
+        diagnoses: Why it happened and what to do, starting with the main cause; never empty.
+            ``evidence["certain"]`` is False if the log only suggests a cause.
+    """
+
+    workload: str
+    message: str
+    diagnoses: tuple[Finding, ...]
+
+    @property
+    def may_leak(self) -> bool:
+        """Whether the workload was already killed at a lower limit."""
+        return "earlier_limit_bytes" in self.diagnoses[0].evidence
+
+
+@frozen
+class KillGroup:
+    """OOM events that have the same workload and cause.
+
+    Attributes:
+        events: The events, oldest first.
+        findings: The causes, from the most complete event. The main cause is first.
+    """
+
+    events: tuple[KillExplanation, ...]
+    findings: tuple[Finding, ...] = ()
+
+    @property
+    def count(self) -> int:
+        """How often the events occurred."""
+        return sum(item.event.count for item in self.events)
+
+    @property
+    def first_time(self) -> str:
+        """The timestamp of the first occurrence, in the log's own format."""
+        times = (item.event.first_time for item in self.events)
+        return min(filter(None, times), default=self.events[0].event.when)
+
+    @property
+    def pods(self) -> tuple[str, ...]:
+        """The distinct pods that were affected."""
+        return tuple(dict.fromkeys(item.pod for item in self.events if item.pod))
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """The distinct nodes that the log names."""
+        return tuple(dict.fromkeys(item.event.node for item in self.events if item.event.node))
+
+    @property
+    def example(self) -> KillExplanation:
+        """The event with the most complete diagnosis. The latest event wins a tie."""
+        return max(
+            reversed(self.events),
+            key=lambda item: (item.may_leak, is_certain(item.diagnoses[0]), len(item.diagnoses)),
+        )

@@ -1,0 +1,283 @@
+"""Find evictions and OOM kills in Pods, Events and the OOMAction resources of Talos.
+
+Only fields that kubelet or the container runtime writes are read. Annotations, and the
+termination message of a container that has run, are never read, because a pod controls them.
+Of a pod list, only the pods that `may_record_kill` selects get here with their statuses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+from attrs import evolve
+
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import MAX_INT64, parse_quantity
+from memqos.core.expression import OOMClass
+from memqos.errors import InputError
+from memqos.formats.timestamps import parse_timestamp
+from memqos.manifests.names import is_object_name, is_pod_reference
+from memqos.manifests.owners import owner_of
+from memqos.manifests.pod import to_bytes
+from memqos.manifests.pod_spec import SIGKILL_EXIT_CODE, parse_pod
+from memqos.oom.action_log import ActionOutcome, logged_values, parse_action
+from memqos.triage.postmortem.events import Killer, KillOutcome, OOMEvent, TalosAction, Termination
+from memqos.triage.postmortem.parsing.kernel_log import KernelLogParser
+from memqos.triage.postmortem.parsing.log_lines import LogLine
+from memqos.triage.postmortem.parsing.userspace_log import (
+    is_runtime_kill,
+    parse_eviction_message,
+    runtime_kill,
+)
+
+
+_STATUS_LISTS = {
+    "initContainerStatuses": "initContainers",
+    "containerStatuses": "containers",
+    "ephemeralContainerStatuses": "ephemeralContainers",
+}
+_QOS_CLASSES = {qos.value: qos for qos in QOSClass}
+_MAX_PROGRAMS = 3
+
+
+def is_api_object(document: object) -> bool:
+    """Return whether a document is a Kubernetes object or list, rather than a log record."""
+    if not isinstance(document, dict):
+        return False
+    return "apiVersion" in document or "involvedObject" in document or "spec" in document
+
+
+def quotes_kernel(item: Mapping[str, Any]) -> bool:
+    """Return whether an object is the Event in which node-problem-detector quotes an OOM kill."""
+    return item.get("reason") == "OOMKilling"
+
+
+def parse_api_objects(documents: Iterable[Mapping[str, Any]]) -> list[OOMEvent]:
+    """Return the OOM kills, evictions and exits with code 137 in the objects, without duplicates.
+
+    Raises:
+        InputError: An OOMAction is malformed.
+    """
+    from_pods: list[OOMEvent] = []
+    from_events: list[OOMEvent] = []
+    for item in _items(documents):
+        if _is_event(item):
+            from_events += _parse_event(item)
+        elif "triggerContext" in _mapping(item, "spec"):
+            from_events.append(_parse_talos_action(item))
+        else:
+            from_pods += _with_manifest(list(_parse_pod(item)), item)
+    known = {(event.pod, event.killer) for event in from_pods}
+    events = [
+        *from_pods,
+        *(event for event in from_events if (event.pod, event.killer) not in known),
+    ]
+    return sorted(events, key=lambda event: event.when)
+
+
+def has_pod_history(documents: Iterable[Mapping[str, Any]]) -> bool:
+    """Return whether any object could record a kill: an Event, or a Pod that has started."""
+    return any(
+        _is_event(item) or _mappings(_mapping(item, "status"), "containerStatuses")
+        for item in _items(documents)
+    )
+
+
+def nodes_by_address(documents: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
+    """Yield each IP address of each pod's node, with the node's name."""
+    for item in _items(documents):
+        status, node = _mapping(item, "status"), _text(_mapping(item, "spec"), "nodeName")
+        others = (_text(entry, "ip") for entry in _mappings(status, "hostIPs"))
+        for address in filter(None, (_text(status, "hostIP"), *others)):
+            yield address, node
+
+
+def status_messages(documents: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str, str]]:
+    """Yield the ``namespace/name``, reason and message of each pod whose status has a reason."""
+    for item in _items(documents):
+        status, pod = _mapping(item, "status"), _pod_reference(_mapping(item, "metadata"))
+        if pod and (reason := _text(status, "reason")):
+            yield pod, reason, _text(status, "message")
+
+
+def _items(documents: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
+    for document in documents:
+        yield from _mappings(document, "items") or [document]
+
+
+def _is_event(item: Mapping[str, Any]) -> bool:
+    return "involvedObject" in item or "regarding" in item or quotes_kernel(item)
+
+
+def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
+    metadata, status = _mapping(pod, "metadata"), _mapping(pod, "status")
+    reference = _pod_reference(metadata)
+    if reference is None:
+        return
+    event = OOMEvent(
+        pod=reference,
+        node=_text(_mapping(pod, "spec"), "nodeName"),
+        owner=owner_of(metadata).name,
+        qos=_QOS_CLASSES.get(_text(status, "qosClass")),
+    )
+    if eviction := parse_eviction_message(_text(status, "message")):
+        yield evolve(event, killer=Killer.KUBELET, eviction=eviction, when=_eviction_time(status))
+    # kubelet itself sends SIGKILL to a pod that it stops, when the grace period ends.
+    is_stopping = bool(eviction or metadata.get("deletionTimestamp") or status.get("reason"))
+    # Each change to the spec raises the generation, and so does a deletion.
+    generation = metadata.get("generation")
+    unchanged = 2 if metadata.get("deletionTimestamp") else 1
+    may_be_resized = isinstance(generation, int) and generation > unchanged
+    for status_key, spec_key in _STATUS_LISTS.items():
+        specs = {_text(item, "name"): item for item in _mappings(_mapping(pod, "spec"), spec_key)}
+        for container in _mappings(status, status_key):
+            name = _text(container, "name")
+            if not is_object_name(name):
+                continue
+            # The status has the limit that is in effect during a resize.
+            limit = _memory_limit(container, specs.get(name), _mapping(pod, "spec"))
+            has_limit = None if limit is None or name not in specs else limit > 0
+            named = evolve(event, container=name, limit_bytes=limit or None)
+            termination = Termination(has_limit=has_limit, may_be_resized=may_be_resized)
+            for kill in _parse_states(named, container, termination):
+                if not (is_stopping and kill.killer is Killer.UNKNOWN):
+                    yield kill
+
+
+def _with_manifest(events: list[OOMEvent], pod: Mapping[str, Any]) -> list[OOMEvent]:
+    """Add the pod to the events in its status. Parsing is slow, and most pods have no events."""
+    if not events:
+        return events
+    try:
+        manifest = parse_pod("Pod", pod.get("metadata"), pod.get("spec"), pod.get("status"))
+    except InputError:  # The status of an incomplete pod can still show a kill.
+        return events
+    return [evolve(item, manifest=manifest) for item in events]
+
+
+def _eviction_time(status: Mapping[str, Any]) -> str:
+    """Return when kubelet evicted a pod, or "" if the status does not say."""
+    for condition in _mappings(status, "conditions"):
+        if _text(condition, "reason") == "TerminationByKubelet":
+            return _text(condition, "lastTransitionTime")
+    return ""
+
+
+def _memory_limit(*holders: Mapping[str, Any] | None) -> int | None:
+    """Return the first memory limit in bytes, 0 if there is none, or None if it is malformed."""
+    for holder in filter(None, holders):
+        if limit := _mapping(_mapping(holder, "resources"), "limits").get("memory"):
+            try:
+                return max(to_bytes(parse_quantity(str(limit)).nanos), 0)
+            except InputError:
+                return None
+    return 0
+
+
+def _parse_states(
+    event: OOMEvent, container: Mapping[str, Any], limits: Termination
+) -> Iterator[OOMEvent]:
+    """Yield a container's kills. The killer is unknown if there is only the exit code."""
+    restarts = container.get("restartCount")
+    ends = [_mapping(_mapping(container, key), "terminated") for key in ("lastState", "state")]
+    waiting = _mapping(_mapping(container, "state"), "waiting")
+    for state in filter(None, ends) if any(ends) else [waiting]:
+        reason, when = _text(state, "reason"), _text(state, "finishedAt")
+        start, end = parse_timestamp(_text(state, "startedAt")), parse_timestamp(when)
+        termination = evolve(
+            limits,
+            container_id=_text(state, "containerID").rpartition("/")[2] or None,
+            restarts=restarts if isinstance(restarts, int) else None,
+            # The start is the epoch if the container never ran.
+            lifetime_seconds=int(end - start) if start and end and 0 < start <= end else None,
+            is_during_start=is_runtime_kill(reason, _text(state, "message")),
+        )
+        kill = evolve(event, when=when, termination=termination)
+        if reason == "OOMKilled" or termination.is_during_start:
+            yield kill
+        elif reason == "Error" and state.get("exitCode") == SIGKILL_EXIT_CODE:
+            yield evolve(kill, killer=Killer.UNKNOWN)
+
+
+def _parse_talos_action(resource: Mapping[str, Any]) -> OOMEvent:
+    action = parse_action(resource)
+    try:
+        values = logged_values(action)
+    except InputError:  # The record still shows a kill, and the diagnosis says what it lacks.
+        values = {}
+    usage, stalls = values.get("qos_memory_current", {}), values.get("qos_memory_full_avg10", {})
+    return OOMEvent(
+        killer=Killer.TALOS,
+        outcome=KillOutcome.KILLED if action.processes else KillOutcome.NO_VICTIM,
+        node=action.node or "",
+        is_talos=True,
+        when=_text(_mapping(resource, "metadata"), "created"),
+        programs=action.programs[:_MAX_PROGRAMS],
+        action=TalosAction(
+            time=action.time,
+            score=action.score,
+            usage_bytes={
+                OOMClass(key): min(max(int(size), 0), MAX_INT64) for key, size in usage.items()
+            },
+            stall_percent={OOMClass(key): percent for key, percent in stalls.items()},
+            node_stall_percent=values.get("memory_full_avg10", 0.0),
+        ),
+        was_empty=action.outcome == ActionOutcome.EMPTY,
+    )
+
+
+def _parse_event(event: Mapping[str, Any]) -> Iterator[OOMEvent]:
+    subject = _mapping(event, "involvedObject") or _mapping(event, "regarding")
+    message = _text(event, "message") or _text(event, "note")
+    when = _text(event, "lastTimestamp") or _text(event, "eventTime")
+    reason = _text(event, "reason")
+    pod, node = _pod_reference(subject), _text(_mapping(event, "source"), "host")
+    if is_runtime_kill(reason, message):
+        if pod and (kill := runtime_kill(pod)):
+            yield evolve(kill, node=node, when=when)
+    elif reason == "Evicted":
+        if pod and (eviction := parse_eviction_message(message)):
+            yield OOMEvent(killer=Killer.KUBELET, pod=pod, eviction=eviction, node=node, when=when)
+    elif reason == "SystemOOM":
+        yield _system_oom(event, _text(subject, "name"), when)
+    elif quotes_kernel(event):
+        parser = KernelLogParser()
+        for position, text in enumerate(message.splitlines()):
+            parser.feed(LogLine(text, node=_text(subject, "name"), when=when), position)
+        yield from parser.events()
+
+
+def _system_oom(event: Mapping[str, Any], node: str, when: str) -> OOMEvent:
+    """Read an Event of either API group. kubelet merges repeated kills into one Event."""
+    series = _mapping(event, "series")
+    count = series.get("count") or event.get("count") or event.get("deprecatedCount")
+    firsts = (
+        _text(event, key) for key in ("firstTimestamp", "deprecatedFirstTimestamp", "eventTime")
+    )
+    return OOMEvent(
+        node=node,
+        when=_text(series, "lastObservedTime") or _text(event, "deprecatedLastTimestamp") or when,
+        count=count if isinstance(count, int) and 1 < count < 1 << 31 else 1,
+        first_time=next(filter(None, firsts), ""),
+    )
+
+
+def _pod_reference(metadata: Mapping[str, Any]) -> str | None:
+    reference = f"{_text(metadata, 'namespace') or 'default'}/{_text(metadata, 'name')}"
+    return reference if is_pod_reference(reference) else None
+
+
+def _mapping(parent: Mapping[str, Any], key: str) -> Mapping[str, Any]:
+    value = parent.get(key)
+    return value if isinstance(value, dict) else {}
+
+
+def _mappings(parent: Mapping[str, Any], key: str) -> list[Mapping[str, Any]]:
+    value = parent.get(key)
+    return [item for item in value if isinstance(item, dict)] if isinstance(value, list) else []
+
+
+def _text(parent: Mapping[str, Any], key: str) -> str:
+    value = parent.get(key)
+    return value if isinstance(value, str) else ""

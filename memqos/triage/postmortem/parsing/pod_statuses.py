@@ -1,0 +1,151 @@
+"""Add the kills and evictions that only the statuses of a node's pods record to its log."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+from attrs import evolve
+
+from memqos.cgroup.paths import find_pod
+from memqos.formats.timestamps import parse_timestamp
+from memqos.manifests.pod import Pod
+from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.triage.postmortem.events import CONTAINER_ID, Killer, KillOutcome, OOMEvent
+from memqos.triage.postmortem.parsing.api_objects import nodes_by_address, parse_api_objects
+from memqos.triage.postmortem.parsing.parser import ParsedLog
+
+
+_ADDRESS = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:]+")
+# Talos publishes a record one sample after the kill, and both times have whole seconds.
+_SAME_KILL_SECONDS = 2
+#: Pod objects as the API server returns them, by the name of their file.
+PodObjects = Mapping[str, Sequence[Mapping[str, Any]]]
+
+
+def is_host_of(host: str, node: str) -> bool:
+    """Return whether a host name is a node's. Either can lack the domain that the other has."""
+    host = host.lower()  # As kubelet does.
+    return host in (node, node.partition(".")[0]) or host.partition(".")[0] == node
+
+
+def nodes_of_log(log: ParsedLog, pods: Sequence[Pod], objects: PodObjects) -> set[str]:
+    """Return the nodes that a log is from, by their ``spec.nodeName``.
+
+    The log identifies a node by its host name, by the address that talosctl prints instead, or by
+    a victim. A log without host names is taken to be from the pods' node, if they all have the
+    same: a node can have more addresses than its pods list.
+    """
+    nodes = {pod.node for pod in pods if pod.node}
+    names = _names_by_uid(pods)
+    victims = {_pod_of(event, names) for event in log.events}
+    identified = {node for node in nodes if any(is_host_of(host, node) for host in log.hosts)}
+    for items in objects.values():
+        identified.update(node for host, node in nodes_by_address(items) if host in log.hosts)
+    identified.update(pod.node for pod in pods if pod.node and names[pod.uid] in victims)
+    has_names = not all(map(_ADDRESS.fullmatch, log.hosts))
+    return nodes if len(nodes) == 1 and not has_names else identified
+
+
+def add_statuses(
+    log: ParsedLog, pods: Sequence[Pod], objects: PodObjects, nodes: Collection[str]
+) -> ParsedLog:
+    """Add the events in the statuses of the pods on `nodes`. A logged event is not added again.
+
+    If there are no `nodes`, a status that has an event makes this a skipped check.
+    """
+    names = _names_by_uid(pods)
+    events, skipped = list(log.events), list(log.skipped)
+    exits = {(item.pod, item.container, item.when): item for item in log.exits}
+    logged = defaultdict(list)
+    for index, event in enumerate(events):
+        logged[_pod_of(event, names)].append(index)
+    for source, items in objects.items():
+        for status in parse_api_objects(items):
+            if status.node and status.node not in nodes:
+                if not nodes:
+                    skipped.append(SkippedCheck("evictions", MissingInput.NODE_NAME))
+                continue
+            same = [index for index in logged[status.pod] if _is_same(events[index], status)]
+            if same:
+                events[same[-1]] = _with_status(events[same[-1]], status)
+            elif status.killer is Killer.UNKNOWN:
+                key = status.pod, status.container, status.when
+                exits.setdefault(key, evolve(status, source=source))
+            else:
+                logged[status.pod].append(len(events))  # Several files can list the pod.
+                events.append(evolve(status, source=source))
+    return evolve(log, events=tuple(events), exits=tuple(exits.values()), skipped=tuple(skipped))
+
+
+def name_likely_victims(log: ParsedLog, objects: PodObjects) -> ParsedLog:
+    """Give a Talos action its pod, if only one on that node exited with code 137 at that time.
+
+    `log` is the result of `add_statuses`. The exits that an action explains are removed.
+    """
+    addresses = {pair for items in objects.values() for pair in nodes_by_address(items)}
+    kills = _Timeline(
+        item for item in log.events if item.action and item.outcome is KillOutcome.KILLED
+    )
+    ends = _Timeline(item for item in (*log.exits, *log.events) if item.termination)
+
+    def share_node(kill: OOMEvent, end: OOMEvent) -> bool:
+        is_on_node = is_host_of(kill.node, end.node) or (kill.node, end.node) in addresses
+        return is_on_node or not kill.node
+
+    named, exits = {}, []
+    for end in log.exits:
+        matches = [kill for kill in kills.around(end) if share_node(kill, end)]
+        # Kills of different programs in quick succession cannot be told apart.
+        if len({kill.programs for kill in matches}) == 1:
+            kill = matches[0]
+            if all(other.pod == end.pod for other in ends.around(kill) if share_node(kill, other)):
+                named[id(kill)] = evolve(kill, pod=end.pod, qos=end.qos)
+                continue
+        exits.append(end)
+    events = tuple(named.get(id(event), event) for event in log.events)
+    return evolve(log, events=events, exits=tuple(exits))
+
+
+class _Timeline:
+    """An index of events by the second of their timestamp."""
+
+    def __init__(self, events: Iterable[OOMEvent]) -> None:
+        self._by_second: dict[int, list[OOMEvent]] = defaultdict(list)
+        for event in events:
+            if (time := parse_timestamp(event.when)) is not None:
+                self._by_second[int(time)].append(event)
+
+    def around(self, event: OOMEvent) -> Iterator[OOMEvent]:
+        """Yield the events within `_SAME_KILL_SECONDS` of `event`, nearest first."""
+        if (time := parse_timestamp(event.when)) is not None:
+            for offset in sorted(range(-_SAME_KILL_SECONDS, _SAME_KILL_SECONDS + 1), key=abs):
+                yield from self._by_second.get(int(time) + offset, ())
+
+
+def _with_status(logged: OOMEvent, status: OOMEvent) -> OOMEvent:
+    """Complete a logged event. kubelet's log can omit the containers above their requests."""
+    if status.eviction and logged.eviction == evolve(status.eviction, containers=()):
+        logged = evolve(logged, eviction=status.eviction)
+    return evolve(logged, status_time=status.when)
+
+
+def _names_by_uid(pods: Sequence[Pod]) -> Mapping[str | None, str]:
+    return {pod.uid: f"{pod.namespace}/{pod.name}" for pod in pods}
+
+
+def _pod_of(event: OOMEvent, names: Mapping[str | None, str]) -> str | None:
+    in_pod = find_pod(event.cgroup or event.limited_cgroup or "")
+    return names.get(in_pod.uid) if in_pod else event.pod
+
+
+def _is_same(logged: OOMEvent, status: OOMEvent) -> bool:
+    """Return whether two events of a pod can be the same. Their clocks are not comparable."""
+    if (logged.killer is Killer.KUBELET) != (status.killer is Killer.KUBELET):
+        return False
+    if logged.termination and status.termination:
+        return (logged.container, logged.when) == (status.container, status.when)
+    identifier = status.termination and status.termination.container_id
+    return not (identifier and CONTAINER_ID.search(logged.cgroup)) or identifier in logged.cgroup

@@ -1,0 +1,268 @@
+"""Parse the log messages of kubelet's eviction manager and of userspace OOM handlers."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from attrs import evolve
+
+from memqos.base._util import parse_int
+from memqos.cgroup.paths import MOUNT
+from memqos.manifests.names import is_pod_reference
+from memqos.triage.postmortem.events import (
+    EvictedContainer,
+    Eviction,
+    HandlerFailure,
+    KilledProcess,
+    Killer,
+    KillOutcome,
+    OOMEvent,
+    Termination,
+)
+from memqos.triage.postmortem.parsing.log_lines import KLOG_HEADER, LogLine
+
+
+# Patterns are matched at the start of a message, where a pod cannot place text.
+_TALOS = r"(?:\[talos\] |[A-Z]{4,5}\s+)?"
+_TALOS_TRIGGER = re.compile(rf"{_TALOS}OOM controller triggered")
+_TALOS_NO_VICTIM = re.compile(rf"{_TALOS}no eligible cgroup to kill")
+_TALOS_EMPTY = re.compile(rf'{_TALOS}victim processes:.{{0,999}}?(?:\[\]|"processes": ?null)')
+_TALOS_FAILURE = re.compile(
+    rf"{_TALOS}cannot evaluate OOM trigger expression"
+    r'(?:.{0,999}?"error": ?"((?:[^"\\]|\\.){1,200}))?'
+)
+_CGROUP_KILLS = {
+    # The Talos dashboard wraps long lines within the path.
+    Killer.TALOS: re.compile(
+        rf"{_TALOS}Sending SIGKILL to cgroup.{{0,999}}?(/[^\s\"'}}]+(?:\s+[^\s\"'}}]+(?=\"))?)"
+    ),
+    Killer.OOMD: re.compile(r"(?:Killed|Marked) (/\S+) (?:for killing )?due to (?:memory|swap)"),
+    Killer.MEMQOS: re.compile(
+        r"(?:memqos: |[0-9TZ:.-]{8,30} )?trigger fired: (?:partly-)?killed (/\S+) "
+    ),
+}
+_EARLYOOM_KILL = re.compile(
+    r'sending SIG(?:TERM|KILL) to process ([0-9]{1,10}) (?:uid [0-9]+ )?"(.{0,99}?)":'
+)
+_NOHANG_CHOICE = re.compile(r"\s*PID: ([0-9]{1,10}), [Nn]ame: (.{0,99}?), badness: ")
+_NOHANG_KILL = re.compile(r"\s*Send(?:ing)? SIG(?:TERM|KILL) to the victim")
+
+_RECLAIMING = re.compile(
+    r'"?[Ee]viction manager: [\w ()]{1,40} to reclaim(?:" resourceName="| )([\w-]+)'
+)
+_EVICTED = re.compile(
+    r'"Eviction manager: pod is evicted successfully" pod="([^"]+)"'
+    r"|eviction manager: pod (\S+) is evicted successfully"
+)
+# kubelet logs this also if the kill timed out, instead of "is evicted successfully".
+_PODS_EVICTED = re.compile(
+    r'"Eviction manager: pods evicted, [a-z ]+" pods="?\[([^]]+)\]'
+    r"|eviction manager: pods (.{1,9999}) evicted, waiting"
+)
+_LEGACY_POD = re.compile(r"([^\s_]{1,253})_([^\s(]{1,63})\([^\s)]{1,99}\)")
+_EVICTING = re.compile(
+    r'(?:"Evicting pod" pod|"Event occurred" object)="(?P<pod>[^"]+)"'
+    r'(?: \w+="?[^"\s]*"?){0,9}? message="(?P<message>.*)'
+)
+# A row of "kubectl get events".
+_EVENT_ROW = re.compile(
+    r"(?:(?P<namespace>[a-z0-9-]+) +)?[0-9]\w*(?: \([\w ]+\))? +Warning +"
+    r"(?P<reason>\w+) +[Pp]od/(?P<name>\S+) +(?P<message>.*)"
+)
+_SYNC_ERROR = re.compile(
+    r'"Error syncing pod, skipping" err="(?P<message>(?:[^"\\]|\\.){0,9999})" pod="(?P<pod>[^"]+)"'
+)
+#: What runc reports if the kernel kills it while it creates a container.
+RUNTIME_KILLED = "container init was OOM-killed"
+# What kubelet and the runtimes put before an error of runc. A pod chooses parts of other errors,
+# such as the name of a missing command, so only these may precede runc's own words.
+_RUNTIME_WRAPPERS = (
+    r"\(combined from similar events\): ",
+    r'failed to "\w+" for "[\w-]+" with CrashLoopBackOff: "back-off [\w =.()-]+", ',
+    r'failed to "\w+" for "[^\s"]+" with \w+: "',
+    r'[Ff]ailed (?:to )?(?:create|start|run) [a-z ]{1,40}(?:"[^\s"]+")?: ',
+    r"(?:Error|Error response from daemon|spec\.\w+\{[\w-]+\}): ",
+    r"rpc error: code = \w+ desc = ",
+    r"(?:OCI runtime|container|runc) (?:create|run) failed: ",
+    r'time="[\w:.+-]+" level=warning msg="[\w ]+"(?: error="[\w :]+")?\s',
+    r'time="[\w:.+-]+" level=error msg="',
+    r"container_linux\.go:[0-9]+: starting container process caused: ",
+    r"unable to start container process: ",
+)
+_RUNTIME_KILL = re.compile(
+    rf"\[?(?:{'|'.join(_RUNTIME_WRAPPERS)}){{0,20}}{RUNTIME_KILLED} \(memory limit too low\?\)"
+    # kubelet lists the errors of several containers.
+    r'(?:: unknown)?["\s]*(?:\]?$|, failed to ")'
+)
+# The reasons of events and container states whose message comes from the runtime.
+_START_FAILURES = (
+    *("Failed", "FailedCreatePodSandBox"),
+    *("StartError", "ContainerCannotRun", "RunContainerError", "CreateContainerError"),
+)
+_LOW_ON_RESOURCE = re.compile(r"The node was low on resource: \[?([\w-]+)")
+_CONTAINER_USAGE = re.compile(
+    r"Container ([a-z0-9-]{1,63}) was using (\w+), .{0,30}?request (?:is|of) (\w+)"
+)
+# Older kubelets put only "Pod " before the reason.
+_REJECTION_PREFIX = re.compile(r"^Pod (?:was rejected: |(?=The node had condition))")
+_OTHER_REASON = re.compile(
+    r"The node had condition: \[[\w ]{1,99}\]"
+    r"|Usage of EmptyDir volume .{1,99}? exceeds the limit [^.]{1,99}"
+    r"|Container \S{1,63} exceeded its local ephemeral storage limit [^.]{1,99}"
+    r"|Pod ephemeral local storage usage exceeds the total limit of containers [^.]{1,99}"
+)
+# Before 1.10, kubelet logged the node condition instead of the resource.
+_CONDITION_RESOURCES = {"MemoryPressure": "memory", "DiskPressure": "disk", "PIDPressure": "pids"}
+
+
+def parse_eviction_message(message: str) -> Eviction | None:
+    """Parse the message in an evicted pod's status or event; return None for other messages."""
+    if match := _LOW_ON_RESOURCE.match(message):
+        containers = tuple(EvictedContainer(*usage) for usage in _CONTAINER_USAGE.findall(message))
+        resource = _CONDITION_RESOURCES.get(match[1], match[1])
+        return Eviction(resource=resource, containers=containers)
+    if match := _OTHER_REASON.match(_REJECTION_PREFIX.sub("", message)):
+        return Eviction(reason=match[0].replace("\\", ""))
+    return None
+
+
+def is_runtime_kill(reason: str, message: str) -> bool:
+    """Return whether an event or a container state reports an OOM kill of the runtime."""
+    return reason in _START_FAILURES and _is_runtime_error(message)
+
+
+def _is_runtime_error(message: str) -> bool:
+    """Return whether the whole message, which may be quoted, is runc's report of its OOM kill."""
+    return bool(_RUNTIME_KILL.match(message.replace("\\n", "\n").replace("\\", "")))
+
+
+def runtime_kill(pod: str) -> OOMEvent | None:
+    """Return the event for an OOM kill of the runtime, or None if the pod's name is invalid."""
+    if not is_pod_reference(pod):
+        return None
+    return OOMEvent(pod=pod, termination=Termination(is_during_start=True))
+
+
+def _pod_names(match: re.Match[str]) -> list[str]:
+    """Return the pods in a match, whose second group has the format of older kubelets."""
+    if match[1]:
+        return re.findall(r'[^\s",\\]+', match[1])
+    return [f"{namespace}/{name}" for name, namespace in _LEGACY_POD.findall(match[2][:9999])]
+
+
+class UserspaceLogParser:
+    """A line-by-line parser for the evictions and userspace OOM kills of one node."""
+
+    def __init__(self) -> None:
+        self.failures: list[HandlerFailure] = []
+        self._events: list[OOMEvent] = []
+        self._evicted_pods: set[str] = set()
+        self._reclaimed_resource: str | None = None
+        self._evicting_pod: str | None = None
+        self._nohang_choice: KilledProcess | None = None
+        self._signaled: set[KilledProcess] = set()
+
+    def feed(self, line: LogLine, position: int) -> bool:
+        """Process the line at `position` in the log, and return whether it is a new event."""
+        header = KLOG_HEADER.match(line.text)
+        # A container that logs to the journal can imitate a klog header, but not the program.
+        if (header and line.may_be_kubelet) or line.program.startswith("kubelet"):
+            found = self._parse_kubelet(line.text[header.end() :] if header else line.text)
+        elif line.program.endswith("]"):
+            # Talos has no journal, and a program that embeds kubelet writes klog headers.
+            event = self._parse_handler(line.text)
+            found = [event] if event and event.killer is not Killer.TALOS else []
+        else:
+            self._parse_talos_details(line)
+            event = self._parse_handler(line.text)
+            found = [event] if event else self._parse_kubelet(line.text)
+        for event in filter(None, found):
+            self._events.append(evolve(event, node=line.node, when=line.when, position=position))
+        return any(found)
+
+    def events(self) -> Iterator[OOMEvent]:
+        """Yield the parsed events.
+
+        Talos logs "OOM controller triggered" and the outcome as separate lines. The "triggered"
+        lines count as events only if the node's log has no Talos outcome lines.
+        """
+        has_outcomes = any(
+            event.killer is Killer.TALOS and event.outcome is not KillOutcome.UNKNOWN
+            for event in self._events
+        )
+        for event in self._events:
+            if event.outcome is not KillOutcome.UNKNOWN or not has_outcomes:
+                yield event
+
+    def _parse_talos_details(self, line: LogLine) -> None:
+        if match := _TALOS_FAILURE.match(line.text):
+            self.failures.append(HandlerFailure(line.node, match[1] or "", line.number))
+        elif _TALOS_EMPTY.match(line.text):
+            previous = self._events[-1] if self._events else OOMEvent()
+            if previous.killer is Killer.TALOS and previous.cgroup:
+                self._events[-1] = evolve(previous, outcome=KillOutcome.NO_VICTIM, was_empty=True)
+
+    def _parse_handler(self, text: str) -> OOMEvent | None:
+        for killer, pattern in _CGROUP_KILLS.items():
+            if match := pattern.match(text):
+                cgroup = "".join(match[1].split()).removeprefix(MOUNT)
+                return OOMEvent(killer=killer, cgroup=cgroup)
+        if _TALOS_TRIGGER.match(text):
+            return OOMEvent(killer=Killer.TALOS, outcome=KillOutcome.UNKNOWN)
+        if _TALOS_NO_VICTIM.match(text):
+            return OOMEvent(killer=Killer.TALOS, outcome=KillOutcome.NO_VICTIM)
+        if match := _EARLYOOM_KILL.match(text):
+            return self._signal(Killer.EARLYOOM, KilledProcess(parse_int(match[1]), match[2]))
+        if _NOHANG_KILL.match(text):
+            return self._signal(Killer.NOHANG, self._nohang_choice)
+        if match := _NOHANG_CHOICE.match(text):
+            self._nohang_choice = KilledProcess(parse_int(match[1]), match[2])
+        return None
+
+    def _signal(self, killer: Killer, process: KilledProcess | None) -> OOMEvent | None:
+        """Return an event for a kill signal, ignoring repeated signals to the same process."""
+        if process is None:
+            return OOMEvent(killer=killer)
+        if process in self._signaled:
+            return None
+        self._signaled.add(process)
+        return OOMEvent(killer=killer, processes=(process,))
+
+    def _parse_kubelet(self, text: str) -> list[OOMEvent | None]:
+        if match := _EVICTING.match(text):
+            return [self._start_eviction(match["pod"], match["message"])]
+        if match := _EVENT_ROW.match(text):
+            pod = "/".join(filter(None, match.group("namespace", "name")))
+            if is_runtime_kill(match["reason"], match["message"]):
+                return [runtime_kill(pod)]
+            if match["reason"] == "Evicted":
+                return [self._start_eviction(pod, match["message"])]
+        if (match := _SYNC_ERROR.match(text)) and _is_runtime_error(match["message"]):
+            return [runtime_kill(match["pod"])]
+        if match := _EVICTED.match(text):
+            self._evicted_pods.update(pods := _pod_names(match))
+            return list(map(self._finish_eviction, pods))
+        if match := _PODS_EVICTED.match(text):
+            pods = [pod for pod in _pod_names(match) if pod not in self._evicted_pods]
+            self._evicted_pods.clear()
+            return list(map(self._finish_eviction, pods))
+        if match := _RECLAIMING.match(text):
+            self._reclaimed_resource = match[1]
+        return []
+
+    def _start_eviction(self, pod: str, message: str) -> OOMEvent | None:
+        # kubelet evicts one pod at a time, and logs each eviction up to three times.
+        eviction = parse_eviction_message(message)
+        if eviction is None or pod == self._evicting_pod or not is_pod_reference(pod):
+            return None
+        self._evicting_pod = pod
+        return OOMEvent(killer=Killer.KUBELET, pod=pod, eviction=eviction)
+
+    def _finish_eviction(self, pod: str) -> OOMEvent | None:
+        is_reported = pod == self._evicting_pod
+        eviction = Eviction(resource=self._reclaimed_resource)
+        self._evicting_pod = self._reclaimed_resource = None
+        if is_reported or not is_pod_reference(pod):
+            return None
+        return OOMEvent(killer=Killer.KUBELET, pod=pod, eviction=eviction)

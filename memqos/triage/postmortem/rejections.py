@@ -1,0 +1,72 @@
+"""Report the pods that kubelet rejected because they did not fit on the NUMA nodes."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import bytes_quantity
+from memqos.base.wording import counted
+from memqos.manifests.owners import workload_name
+from memqos.manifests.pod import Pod, qos_class, to_bytes, workload_of
+from memqos.reporting.advice import fix
+from memqos.reporting.findings import Finding, Location
+from memqos.reporting.rules.postmortem import NUMA_REJECTION
+from memqos.triage.postmortem.causes.remedies import run
+from memqos.triage.postmortem.parsing.api_objects import status_messages
+from memqos.triage.postmortem.parsing.pod_statuses import PodObjects
+
+
+_TOPOLOGY_REASON = "TopologyAffinityError"
+
+
+def find_rejections(
+    pods: Iterable[Pod], objects: PodObjects, *, may_be_static: bool
+) -> Iterator[Finding]:
+    """Yield one warning for each workload and reason. `objects` has the statuses of `pods`."""
+    by_name = {f"{pod.namespace}/{pod.name}": pod for pod in pods}
+    rejected: dict[tuple[str, str, str], list[Pod]] = defaultdict(list)
+    for source, items in objects.items():
+        for name, reason, message in status_messages(items):
+            if (pod := by_name.pop(name, None)) is None:  # Several files can list the pod.
+                continue
+            may_be_pinned = may_be_static and qos_class(pod) is QOSClass.GUARANTEED
+            # Other components also report UnexpectedAdmissionError and OutOfmemory.
+            if "[memorymanager]" in message or (reason == _TOPOLOGY_REASON and may_be_pinned):
+                rejected[workload_of(pod), reason, source].append(pod)
+    for (_, reason, source), replicas in rejected.items():
+        yield _describe(replicas, reason, source)
+
+
+def _describe(replicas: Sequence[Pod], reason: str, source: str) -> Finding:
+    pod = replicas[-1]
+    workload = workload_name(f"{pod.namespace}/{pod.name}", pod.owner or pod.name)
+    cause = "The Memory Manager found no usable set of NUMA nodes with enough free memory."
+    if reason == _TOPOLOGY_REASON:
+        cause = (
+            "The pod's memory might not fit on the permitted NUMA nodes, but CPUs or devices can "
+            "also cause this error."
+        )
+    argv = "memqos", "reserve-memory", "--pod-size", _pod_size(pod)
+    check = "To see whether the pod's memory request fits now, run this on the node:"
+    return Finding(
+        rule=NUMA_REJECTION,
+        pod=pod.path,
+        location=Location(source),
+        summary=f"workload {workload} was rejected with {reason}",
+        message=f"kubelet rejected {counted(len(replicas), 'pod')} of workload {workload} with "
+        f"{reason}. {cause}",
+        advice=fix(NUMA_REJECTION.fix, run(check, *argv, needs_root=True)),
+        evidence={"workload": workload, "count": len(replicas), "reason": reason},
+    )
+
+
+def _pod_size(pod: Pod) -> str:
+    """Return the value for a check of a single container, or a placeholder for any other pod."""
+    if len(pod.containers) != 1 or pod.limits:
+        return "SIZE"
+    (container,) = pod.containers
+    if container.hugepage_limits:
+        return "SIZE,hugepages-PAGE_SIZE=SIZE"
+    return str(bytes_quantity(to_bytes(container.limits.memory)))

@@ -1,0 +1,112 @@
+"""Describe what happened to a victim in a few words, for a headline."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from memqos.base.wording import counted
+from memqos.reporting.rules.postmortem import PROTECTED_PAGE_CACHE
+from memqos.triage.postmortem.causes.incident import is_certain
+from memqos.triage.postmortem.events import KillCause, Killer, KillOutcome
+from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
+
+
+# A summary of this length fits in a headline, together with the status.
+_MAX_SUMMARY_LENGTH = 70
+_TRIGGERS = {
+    KillCause.CONTAINER_LIMIT: "at its memory limit",
+    KillCause.POD_LIMIT: "at its memory limit",
+    KillCause.PODS_LIMIT: "at the combined limit of the pods",
+    KillCause.OTHER_LIMIT: "at a cgroup's memory limit",
+    KillCause.NODE: "when the node ran out of memory",
+    KillCause.SYSRQ: "after a manual SysRq request",
+}
+
+
+def summarize(group: KillGroup) -> tuple[str, str | None]:
+    """Return the `Finding.summary` and the `Finding.predicate` of a group of events."""
+    kill, count = group.example, _count(group)
+    event = kill.event
+    killer = f"the {event.killer} OOM {'killer' if event.killer is Killer.KERNEL else 'handler'}"
+    if event.was_empty:
+        return f"{killer} chose a cgroup that had no processes", None
+    if event.outcome is KillOutcome.NO_VICTIM:
+        return f"{killer} ran{_times(count)} but found nothing to kill", None
+    if event.outcome is KillOutcome.UNKNOWN:
+        return f"{killer} ran, but the log does not name a victim", None
+    if victim_name(kill) is None:
+        return f"{killer} killed {counted(count, 'unidentified process')}", None
+    outcome, circumstance = describe_outcome(group), _circumstance(kill)
+    summary = name_victim(kill, f"{outcome} {circumstance}".rstrip(), outcome)
+    # A predicate follows the name of one pod, so it must not count the events of other pods.
+    own = evolve(group, events=tuple(item for item in group.events if item.pod == kill.pod))
+    return summary, f"{describe_outcome(own)} {circumstance}".rstrip()
+
+
+def name_victim(kill: KillExplanation, *predicates: str) -> str:
+    """Return a clause with the victim's name and the first predicate that fits in a headline.
+
+    If the name is too long, the subject is "a workload".
+    """
+    subjects = filter(None, (victim_name(kill), "a workload"))
+    clauses = [f"{subject} {predicate}" for subject in subjects for predicate in predicates]
+    # A process chooses its own name, and the screen escapes any control characters in it.
+    fitting = (
+        text for text in clauses if len(text.encode("unicode_escape")) <= _MAX_SUMMARY_LENGTH
+    )
+    return next(fitting, clauses[-1])
+
+
+def victim_name(kill: KillExplanation) -> str | None:
+    """Return the subject of a sentence about a victim, such as ``process java``, if known."""
+    event = kill.event
+    if kill.manifest or event.pod:
+        return f"workload {kill.workload}"
+    if event.victim:
+        return f"process {event.victim.name}"
+    if event.programs:
+        return f"process {event.programs[0]}"
+    if kill.pod:
+        return kill.workload
+    return f"cgroup {event.cgroup}" if event.cgroup else None
+
+
+def describe_outcome(group: KillGroup) -> str:
+    """Return what happened to a victim without the reason, such as ``had 5 OOM kills``."""
+    event, count = group.example.event, _count(group)
+    if event.eviction:
+        return f"was {'rejected' if event.is_rejection else 'evicted'}{_times(count)}"
+    if event.killer is Killer.KERNEL:
+        return "was OOM-killed" if count == 1 else f"had {count} OOM kills"
+    qualifier = "probably " if event.action and event.pod else ""
+    return f"was {qualifier}OOM-killed{_times(count)} by {event.killer}"
+
+
+def _count(group: KillGroup) -> int:
+    """Count the events that ended as the group's example did. A truncated report shows no kill."""
+    outcome = group.example.event.outcome
+    return sum(item.event.count for item in group.events if item.event.outcome is outcome)
+
+
+def _times(count: int) -> str:
+    return f" {count} times" if count > 1 else ""
+
+
+def _circumstance(kill: KillExplanation) -> str:
+    """Return when or why the event happened, or an empty string if the input does not prove it."""
+    event, cause = kill.event, kill.diagnoses[0]
+    if eviction := event.eviction:
+        if eviction.rejected_for:
+            return f"because the node had {eviction.rejected_for}"
+        if eviction.resource:
+            return f"because the node was low on {eviction.resource}"
+        return "for exceeding a storage limit" if eviction.reason else ""
+    if kill.may_leak:
+        return "and might leak memory"
+    if cause.rule is PROTECTED_PAGE_CACHE and is_certain(cause):
+        return "because of memory.min"
+    if event.termination and event.termination.is_during_start:
+        return "while it was starting"
+    if event.numa_nodes is not None:
+        return "when a NUMA node ran out of memory"
+    return _TRIGGERS.get(kill.cause, "")
