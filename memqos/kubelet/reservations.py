@@ -1,4 +1,4 @@
-"""Validate and repair ``systemReserved`` and ``kubeReserved``.
+"""Validate and repair ``systemReserved``, ``kubeReserved`` and the reserved totals.
 
 Source: parseResourceList in kubelet's server.go.
 """
@@ -15,6 +15,7 @@ from memqos.base.quantity import (
     Quantity,
     QuantityFormat,
     bytes_quantity,
+    format_bytes,
     is_hugepages,
     nearest_quantity,
     parse_quantity,
@@ -23,10 +24,12 @@ from memqos.base.versions import Feature, first_kubelet, kubelet_has
 from memqos.base.wording import intended_name
 from memqos.errors import InputError, QuantityError
 from memqos.kubelet.config import (
+    MEMORY_AVAILABLE,
     RESERVABLE,
     KubeletConfig,
     eviction_threshold_bytes,
     reservation_bytes,
+    smaller_reservations,
     unknown_reservations,
 )
 from memqos.reporting.advice import MissingInput, MissingInputError
@@ -38,6 +41,8 @@ TALOS_RESERVED: Final = {"cpu": "50m", "ephemeral-storage": "256Mi", "pid": "100
 TALOS_MEMORY: Final = {"controlplane": "512Mi", "worker": "384Mi"}
 _HUGEPAGES = "hugepages-"
 _MIB = 1024 * 1024
+# The same as kubelet's default hard eviction threshold.
+_DEFAULT_RESERVATION = "100Mi"
 
 
 def reservation_error(resource: str, amount: str, minor_version: int) -> str | None:
@@ -171,15 +176,148 @@ def unknown_total(config: KubeletConfig) -> MissingInputError | None:
     )
 
 
+def excess_reservations(
+    config: KubeletConfig, capacity_bytes: int | None, hugepages: Mapping[str, int] | None
+) -> dict[str, str]:
+    """Describe each resource of which more is reserved than the node has, by resource name.
+
+    Source: validateNodeAllocatable in kubelet. `capacity_bytes` and `hugepages` are the node's
+    capacity, or None if it is unknown.
+    """
+    reserved = reserved_hugepages(config)
+    problems = {
+        resource: f"systemReserved and kubeReserved reserve {bytes_quantity(reserved[resource])} "
+        f"of {resource}, but the node has {bytes_quantity(capacity)}."
+        for resource, capacity in (hugepages or {}).items()
+        if reserved.get(resource, 0) > capacity
+    }
+    if capacity_bytes is None:
+        return problems
+    memory = allocatable_reservation(config, capacity_bytes, hugepages).get("memory")
+    if memory is not None and memory.value > capacity_bytes:
+        problems["memory"] = (
+            f"systemReserved, kubeReserved and evictionHard reserve {format_bytes(memory.value)}, "
+            f"but the node has {format_bytes(capacity_bytes)}."
+        )
+    return problems
+
+
+def fit_reservations(
+    config: KubeletConfig,
+    capacity_bytes: int | None,
+    hugepages: Mapping[str, int] | None,
+    recorded_bytes: int = 0,
+) -> KubeletConfig:
+    """Reduce or remove the `excess_reservations`.
+
+    `recorded_bytes` is the total in the checkpoint. Keeping it avoids a drain.
+    """
+    for resource in excess_reservations(config, capacity_bytes, hugepages):
+        if resource != "memory":
+            config = without_reservation(config, resource)
+        elif capacity_bytes is not None:
+            total = recorded_bytes if config.memory_manager_policy == "Static" else 0
+            config = config.with_fields(smaller_reservations(config, capacity_bytes, total))
+    return config
+
+
+def static_reservations(
+    config: KubeletConfig, capacity_bytes: int | None, recorded_bytes: int = 0
+) -> KubeletConfig:
+    """Return reservations whose total ``reservedMemory`` can match, as the Static policy requires.
+
+    If no memory is reserved, ``systemReserved`` gets an amount that matches ``reservedMemory``, or
+    else a default. See `fit_reservations` for the arguments.
+    """
+    config = config.with_fields(_whole_reservations(config))
+    if capacity_bytes is None and config.has_relative_threshold:
+        config = _with_threshold(config, _DEFAULT_RESERVATION)
+    config = config.with_fields(matching_reservations(config, capacity_bytes, recorded_bytes))
+    if "memory" in allocatable_reservation(config, capacity_bytes or 0, None):
+        return config
+    system = {**config.system_reserved, "memory": _DEFAULT_RESERVATION}
+    return evolve(config, system_reserved=system)
+
+
+def _whole_reservations(config: KubeletConfig) -> dict[str, object]:
+    """Return new values for the reservation fields that are not a whole number of bytes.
+
+    A quantity such as 1.1Gi is rounded up to the next byte.
+    """
+    fields: dict[str, object] = {}
+    for name, amounts in (
+        ("systemReserved", config.system_reserved),
+        ("kubeReserved", config.kube_reserved),
+    ):
+        quantity = parse_quantity(amounts.get("memory", "0"))
+        if not quantity.is_integer:
+            fields[name] = {**amounts, "memory": str(bytes_quantity(quantity.value))}
+    threshold = config.memory_available or "0"
+    if not threshold.endswith("%") and not parse_quantity(threshold).is_integer:
+        rounded = bytes_quantity(parse_quantity(threshold).value)
+        fields["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(rounded)}
+    return fields
+
+
+def with_absolute_threshold(
+    config: KubeletConfig, capacity_bytes: int, existing_totals: Collection[int]
+) -> KubeletConfig:
+    """Replace a percentage, which changes with MemTotal at each boot, by an amount.
+
+    The amount keeps the first existing total that is within 1%, or is rounded up to whole MiB.
+    """
+    threshold = eviction_threshold_bytes(config.memory_available, capacity_bytes)
+    if not (config.has_relative_threshold and threshold):
+        return config
+    required = allocatable_reservation(config, capacity_bytes, None)["memory"].value
+    amounts = (
+        threshold + total - required
+        for total in existing_totals
+        if abs(total - required) <= required // 100 and threshold + total > required
+    )
+    amount = next(amounts, -(-threshold // _MIB) * _MIB)
+    return _with_threshold(config, str(bytes_quantity(amount)))
+
+
+def _with_threshold(config: KubeletConfig, amount: str) -> KubeletConfig:
+    return evolve(config, eviction_hard={**(config.eviction_hard or {}), MEMORY_AVAILABLE: amount})
+
+
+def changed_reservations(before: KubeletConfig, after: KubeletConfig) -> dict[str, object]:
+    """Return the new value of each field that differs, of those that make up the totals."""
+    old, new = (
+        {
+            "systemReserved": dict(config.system_reserved),
+            "kubeReserved": dict(config.kube_reserved),
+            "evictionHard": dict(config.eviction_hard or {}),
+            "reservedMemory": [item.document() for item in config.reserved_memory],
+        }
+        for config in (before, after)
+    )
+    if _has_fraction(before) and not _has_fraction(after):
+        del old["reservedMemory"]  # kubelet rejects 1.5Gi, whose document has 1536Mi.
+    return {name: value for name, value in new.items() if value != old.get(name)}
+
+
+def _has_fraction(config: KubeletConfig) -> bool:
+    return any(item.has_fraction for item in config.reserved_memory)
+
+
 def matching_reservations(
-    config: KubeletConfig, capacity_bytes: int | None
+    config: KubeletConfig, capacity_bytes: int | None, recorded_bytes: int = 0
 ) -> dict[str, dict[str, str]]:
     """Return the ``systemReserved`` that makes up the total of a stated ``reservedMemory``.
 
     The result is empty if the input states a reservation of memory or may get one from elsewhere,
     if the total already matches, or if no amount can match. `capacity_bytes` is None if unknown.
+
+    It is also empty if the reservations add up to `recorded_bytes`, the total in the checkpoint.
+    Restoring the recorded ``reservedMemory`` then avoids a drain.
     """
     if _states_reservation(config) or unknown_reservations(config):
+        return {}
+    current = allocatable_reservation(config, capacity_bytes or 0, None).get("memory")
+    if current is not None and current.value == recorded_bytes:
         return {}
     limits = (item.limits for item in config.reserved_memory)
     total = sum(amounts["memory"].value for amounts in limits if "memory" in amounts)

@@ -60,6 +60,8 @@ class NodeFacts:
         knows_cgroup_version: Whether `cgroup_version` was read or stated, and is not the default.
         is_assumed: Whether memqos chose this node from several Node objects because the user did
             not name one.
+        numa_nodes: The IDs of the NUMA nodes, if the machine was read.
+        online_cpus: The IDs of the online CPUs, if the machine was read.
     """
 
     name: str | None = None
@@ -79,6 +81,8 @@ class NodeFacts:
     cgroup_version: int = field(default=2, converter=plain_int)
     knows_cgroup_version: bool = False
     is_assumed: bool = False
+    numa_nodes: tuple[int, ...] | None = None
+    online_cpus: frozenset[int] | None = None
 
     def __attrs_post_init__(self) -> None:
         for name in ("name", "kernel", "kubelet_version", "runtime", "system"):
@@ -219,7 +223,7 @@ class NodeChoice(NamedTuple):
         total = detected.capacity_bytes
         for stated in (self.overrides, *(nodes if len(nodes) == 1 else ())):
             capacity = stated.capacity_bytes
-            if total and capacity is not None and abs(capacity - total) > total / 100:
+            if total and capacity is not None and _has_other_size(capacity, total):
                 subject = "the stated capacity" if stated is self.overrides else "the Node object"
                 raise InputError(
                     f"{subject} ({format_bytes(capacity)}) differs from this node's MemTotal "
@@ -269,6 +273,8 @@ def resolve_node(
             -(node.allocatable_bytes or 0),
         ),
     )
+    if any(_is_other_machine(stated, detected) for stated in (*nodes[:1], overrides)):
+        detected = evolve(detected, hugepages_by_size=None, numa_nodes=None, online_cpus=None)
     facts = merge_node_facts(detected, *nodes[:1], overrides)
     if len(nodes) > 1:
         note = (
@@ -279,6 +285,18 @@ def resolve_node(
             Note(note, MissingInput.NODE_NAME),
         )
     return facts, ()
+
+
+def _is_other_machine(stated: NodeFacts, detected: NodeFacts) -> bool:
+    has_other_name = bool(stated.name and detected.name) and stated.name != detected.name
+    return has_other_name or _has_other_size(stated.capacity_bytes, detected.capacity_bytes)
+
+
+def _has_other_size(stated_bytes: int | None, total_bytes: int | None) -> bool:
+    """Return whether a stated capacity differs from a known MemTotal by more than 1%."""
+    if stated_bytes is None or not total_bytes:
+        return False
+    return abs(stated_bytes - total_bytes) > total_bytes / 100
 
 
 def _capacity_without_hugepages(node: NodeFacts) -> int:

@@ -1,4 +1,4 @@
-"""Read the CPU Manager checkpoint and the online CPUs."""
+"""Read the CPU Manager checkpoint, the online CPUs, and the other hardware that kubelet checks."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ import posixpath
 from collections.abc import Iterable
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.memory import CHECKPOINT_LIMIT
+from memqos.adapters.node.memory import CHECKPOINT_LIMIT, read_capacity, read_machine
 from memqos.errors import HostIOError, InputError
 from memqos.formats.cpu_list import parse_cpu_list
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
+from memqos.kubelet.validation.review import Hardware
 
 
 ONLINE_CPUS = "sys/devices/system/cpu/online"
@@ -47,3 +48,18 @@ def read_online_cpus(host: Host, numa_nodes: Iterable[int]) -> frozenset[int] | 
         return parse_cpu_list(",".join(ranges)) or None
     except InputError:
         return None
+
+
+def read_hardware(host: Host) -> Hardware:
+    """Read what kubelet checks its settings against. Whatever cannot be read is unknown."""
+    try:
+        machine, _ = read_machine(host)
+    except (HostIOError, InputError):
+        return Hardware(capacity_bytes=read_capacity(host), online_cpus=read_online_cpus(host, ()))
+    numa_nodes = tuple(node.id for node in machine.nodes)
+    return Hardware(
+        capacity_bytes=machine.capacity_bytes,
+        hugepages=machine.hugepages_bytes,
+        numa_nodes=numa_nodes,
+        online_cpus=read_online_cpus(host, numa_nodes),
+    )

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
 from attrs import evolve
 
 from memqos.base.versions import DEFAULT_KUBELET, NEWEST_KUBELET
-from memqos.base.wording import intended_name
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import (
-    DRIFT_TOLERANCE_GATE,
     effective_gates,
     repair_gates,
     resolve_gates,
@@ -21,28 +19,18 @@ from memqos.kubelet.validation.allocatable import (
     reservation_errors,
 )
 from memqos.kubelet.validation.choices import new_values
-from memqos.kubelet.validation.cpu_manager import cpu_manager_errors, cpu_option_errors
 from memqos.kubelet.validation.decoding import decode_errors
 from memqos.kubelet.validation.eviction import eviction_errors
 from memqos.kubelet.validation.features import gate_errors, gated_field_errors, swap_errors
-from memqos.kubelet.validation.memory_manager import memory_manager_errors, reserved_memory_errors
-from memqos.kubelet.validation.node import capacity_errors
-from memqos.kubelet.validation.policy_options import policy_option_errors
-from memqos.kubelet.validation.rejections import decide, with_corrections
+from memqos.kubelet.validation.memory_manager import reserved_memory_errors
+from memqos.kubelet.validation.rejections import decide
 from memqos.kubelet.validation.talos import talos_warnings
-from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
+from memqos.kubelet.validation.topology import topology_errors
 from memqos.reporting.findings import Finding, Report, Severity
 from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
 
 
-__all__ = [
-    "assume_version",
-    "cpu_and_topology_errors",
-    "is_rejected",
-    "manager_errors",
-    "misspellings",
-    "validate_config",
-]
+__all__ = ["assume_version", "misspellings", "validate_config"]
 
 
 def validate_config(
@@ -53,8 +41,8 @@ def validate_config(
     The report also has the rejections that depend on unseen files; see `decide`. It lists the
     `new_values` as unchecked.
 
-    If there are no errors, kubelet goes on to the checks of `manager_errors`. With `kep_6232`,
-    kubelet is assumed to have the MemoryManagerDriftTolerance feature gate.
+    If there are no errors, kubelet goes on to the other checks of `review_config`. With
+    `kep_6232`, kubelet is assumed to have the MemoryManagerDriftTolerance feature gate.
 
     >>> report = validate_config(KubeletConfig(memory_throttling_factor=90), 37)
     >>> [error.code for error in report.findings]
@@ -98,17 +86,6 @@ def assume_version(config: KubeletConfig) -> int:
     )
 
 
-def is_rejected(
-    config: KubeletConfig, minor_version: int | None, capacity_bytes: int | None
-) -> bool:
-    """Return whether `validate_config` or `manager_errors` finds an error."""
-    version = minor_version or assume_version(config)
-    return bool(
-        validate_config(config, version, kep_6232=True).findings
-        or manager_errors(config, version, capacity_bytes=capacity_bytes).findings
-    )
-
-
 def _config_dir_errors(config: KubeletConfig) -> Iterator[Finding]:
     if (directory := config.source.missing_config_dir) is not None:
         message = f"The directory {directory} in kubelet's --config-dir does not exist."
@@ -136,45 +113,3 @@ def misspellings(
             summary=summary,
             setting=name,
         )
-
-
-def manager_errors(
-    config: KubeletConfig,
-    minor_version: int,
-    *,
-    capacity_bytes: int | None = None,
-    hugepages: Mapping[str, int] | None = None,
-    kep_6232: bool = False,
-) -> Report:
-    """Return the startup errors of kubelet's resource managers; see `decide`.
-
-    Checks that need the node's NUMA topology are skipped. Unlike kubelet, this function
-    continues after an error, and checks the policy ``static`` as if it were ``Static``.
-
-    Args:
-        config: A configuration whose `MEMORY_FIELDS` pass `validate_config`.
-        minor_version: The kubelet version, such as 37 for 1.37.
-        capacity_bytes: The node's memory, or None if it is unknown.
-        hugepages: The node's hugepage capacity in bytes, keyed by resource name; None if unknown.
-        kep_6232: Whether kubelet implements KEP-6232, or is assumed to.
-    """
-    errors = list(memory_manager_errors(config, capacity_bytes, hugepages))
-    policy = config.memory_manager_policy
-    if policy != "Static" and intended_name(policy, ["Static"]):
-        config = with_corrections(config, errors)
-        errors += memory_manager_errors(config, capacity_bytes, hugepages)
-    if kep_6232 and config.memory_manager_policy in ("None", "Static"):
-        gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on
-        errors += policy_option_errors(config, minor_version, gate=DRIFT_TOLERANCE_GATE in gates)
-    errors += capacity_errors(config, capacity_bytes, hugepages)
-    return cpu_and_topology_errors(config, minor_version) + decide(config, errors, minor_version)
-
-
-def cpu_and_topology_errors(config: KubeletConfig, minor_version: int) -> Report:
-    """Return those of the `manager_errors` that can also be found in an invalid configuration."""
-    # The Static policy requires every NUMA node in reservedMemory to exist.
-    is_static = config.memory_manager_policy == "Static"
-    node_count = len({item.numa_node for item in config.reserved_memory}) if is_static else 1
-    numa_error = numa_limit_error(config, minor_version, node_count)
-    errors = (numa_error, *cpu_manager_errors(config), *cpu_option_errors(config, minor_version))
-    return decide(config, filter(None, errors), minor_version)

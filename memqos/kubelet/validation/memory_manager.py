@@ -4,21 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from memqos.base.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
+from memqos.base.quantity import Quantity, bytes_quantity, is_hugepages
 from memqos.base.wording import intended_name, join_words, sentence
 from memqos.errors import redact
 from memqos.kubelet.config import (
-    MEMORY_AVAILABLE,
     RESERVABLE,
     KubeletConfig,
     MemoryReservation,
-    eviction_threshold_bytes,
 )
 from memqos.kubelet.reservations import (
     allocatable_reservation,
-    matching_reservations,
+    changed_reservations,
+    excess_reservations,
+    fit_reservations,
     split_evenly,
+    static_reservations,
     unknown_total,
+    with_absolute_threshold,
 )
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.validation.choices import MEMORY_POLICIES
@@ -37,6 +39,10 @@ from memqos.reporting.rules import kubelet as rules
 
 
 _MEMORY = "memory"
+_MATCH_TOTALS = (
+    "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard."
+)
+_ADD_HUGEPAGES = "Allocate more hugepages, or remove the reservation."
 _INVALIDATES_CHECKPOINT = (
     "If a node's Memory Manager checkpoint was written with different settings, you will need "
     "to drain the node and reset the checkpoint."
@@ -138,7 +144,7 @@ def static_policy_uncertainty(
 
     Return None if it does, or if the policy is not Static. A total that does not match is an error
     in a complete kubelet or node pool configuration. In a partial one, another file may fix it.
-    The arguments are those of `memory_manager_errors`.
+    The arguments are those of `total_errors`.
     """
     if config.memory_manager_policy != "Static":
         return None
@@ -170,51 +176,72 @@ def static_policy_uncertainty(
     )
 
 
-def memory_manager_errors(
-    config: KubeletConfig, capacity_bytes: int | None, hugepages: Collection[str] | None = None
+def total_errors(
+    config: KubeletConfig,
+    capacity_bytes: int | None,
+    hugepages: Mapping[str, int] | None = None,
+    numa_nodes: Collection[int] | None = None,
 ) -> Iterator[Finding]:
-    """Validate the Memory Manager settings that do not depend on the node's NUMA topology.
+    """Compare the reserved totals with ``reservedMemory``, and with the node's capacity.
 
-    The ``reservedMemory`` totals are not checked if there is a `static_policy_uncertainty`. They
-    are also not checked if the hard eviction threshold is a percentage and the node's capacity is
-    unknown.
+    The totals depend on each other, so every error has the same edit. ``reservedMemory`` is not
+    checked if there is a `static_policy_uncertainty`. Its total is also not checked if the hard
+    eviction threshold is a percentage and the node's capacity is unknown.
 
     Args:
         config: A configuration that `validate_config` accepts.
         capacity_bytes: The node's memory, or None if it is unknown.
-        hugepages: The node's hugepage resource names, or None if they are unknown.
+        hugepages: The node's bytes in hugepages by resource name, or None if they are unknown.
+        numa_nodes: The IDs of the node's NUMA nodes, or None if they are unknown.
     """
-    policy = config.memory_manager_policy
-    yield from unknown_policy_errors(policy)
-    is_relative = config.has_relative_threshold
-    if policy != "Static" or static_policy_uncertainty(config, capacity_bytes, hugepages):
-        return
-    capacity = capacity_bytes or 0
-    reservation = allocatable_reservation(config, capacity, hugepages)
-    is_known = capacity_bytes is not None or not is_relative
-    error = static_policy_error(config.reserved_memory, reservation if is_known else None)
-    if error is None:
-        return
-    fields = whole_reservations(config)
-    if is_relative:  # A percentage changes with MemTotal, so no fixed total keeps matching it.
-        threshold_bytes = eviction_threshold_bytes(config.memory_available, capacity)
-        threshold = bytes_quantity(threshold_bytes) if threshold_bytes else "100Mi"
-        fields["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(threshold)}
-    if matching := matching_reservations(config.with_fields(fields), capacity_bytes):
-        fields |= matching
-    elif _MEMORY not in reservation and not is_relative:
-        fields["systemReserved"] = {**config.system_reserved, _MEMORY: "100Mi"}
-    reservation = allocatable_reservation(config.with_fields(fields), capacity, hugepages)
-    if static_policy_error(config.reserved_memory, reservation):
-        fields["reservedMemory"] = _matching_entries(config.reserved_memory, reservation)
-    yield reject(
-        rules.RESERVED_MEMORY_INVALID,
-        with_total_sources(f"{REPORTS}{error.message}", config),
-        fields,
-        "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard.",
-        map(sentence, state_caution(config)),
-        setting="reservedMemory",
-    )
+    excess = excess_reservations(config, capacity_bytes, hugepages)
+    fixed = fit_reservations(config, capacity_bytes, hugepages)
+    error, effects = None, []
+    is_static = config.memory_manager_policy == "Static"
+    if is_static and not static_policy_uncertainty(config, capacity_bytes, hugepages):
+        is_known = capacity_bytes is not None or not config.has_relative_threshold
+        total = allocatable_reservation(config, capacity_bytes or 0, hugepages)
+        error = static_policy_error(
+            config.reserved_memory, total if is_known else None, numa_nodes
+        )
+        if error or excess:
+            fixed = _with_matching_totals(fixed, capacity_bytes, hugepages, numa_nodes)
+            effects = list(map(sentence, state_caution(config)))
+    fields = changed_reservations(config, fixed)
+    if error:
+        yield reject(
+            rules.RESERVED_MEMORY_INVALID,
+            with_total_sources(f"{REPORTS}{error.message}", config),
+            fields,
+            _MATCH_TOTALS,
+            effects,
+            setting="reservedMemory",
+        )
+    for resource, message in excess.items():
+        explanation = "Lower the reservations." if resource == _MEMORY else _ADD_HUGEPAGES
+        yield reject(rules.RESERVATION_EXCEEDS_CAPACITY, message, fields, explanation, effects)
+
+
+def _with_matching_totals(
+    config: KubeletConfig,
+    capacity_bytes: int | None,
+    hugepages: Mapping[str, int] | None,
+    numa_nodes: Collection[int] | None,
+) -> KubeletConfig:
+    """Return a configuration that the Static policy accepts, without the NUMA nodes' sizes."""
+    entries = [
+        item
+        for item in config.reserved_memory
+        if numa_nodes is None or item.numa_node in numa_nodes
+    ]
+    listed = sum(item.limits[_MEMORY].value for item in entries if _MEMORY in item.limits)
+    config = static_reservations(config, capacity_bytes)
+    config = with_absolute_threshold(config, capacity_bytes or 0, [listed])
+    reservation = allocatable_reservation(config, capacity_bytes or 0, hugepages)
+    if static_policy_error(config.reserved_memory, reservation, numa_nodes) is None:
+        return config
+    nodes = sorted({item.numa_node for item in entries}) or [min(numa_nodes or [0])]
+    return config.with_fields({"reservedMemory": _matching_entries(entries, reservation, nodes)})
 
 
 def total_flags(config: KubeletConfig) -> dict[str, Location | None]:
@@ -274,35 +301,16 @@ def _is_memory(resource: str) -> bool:
     return resource == _MEMORY or is_hugepages(resource)
 
 
-def whole_reservations(config: KubeletConfig) -> dict[str, object]:
-    """Return new values for the reservation fields that are not a whole number of bytes.
-
-    A quantity such as 1.1Gi is rounded up to the next byte.
-    """
-    fields: dict[str, object] = {}
-    for name, amounts in (
-        ("systemReserved", config.system_reserved),
-        ("kubeReserved", config.kube_reserved),
-    ):
-        quantity = parse_quantity(amounts.get(_MEMORY, "0"))
-        if not quantity.is_integer:
-            fields[name] = {**amounts, _MEMORY: str(bytes_quantity(quantity.value))}
-    threshold = config.memory_available or "0"
-    if not threshold.endswith("%") and not parse_quantity(threshold).is_integer:
-        rounded = bytes_quantity(parse_quantity(threshold).value)
-        fields["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(rounded)}
-    return fields
-
-
 def _matching_entries(
-    reserved_memory: Sequence[MemoryReservation], reservation: Mapping[str, Quantity]
+    reserved_memory: Sequence[MemoryReservation],
+    reservation: Mapping[str, Quantity],
+    nodes: Sequence[int],
 ) -> list[dict[str, object]]:
     """Return ``reservedMemory`` entries that add up to `reservation`.
 
-    Quantities that already add up are kept. Otherwise, memory is split evenly across the listed
-    NUMA nodes, and hugepages go to the first one.
+    Quantities that already add up are kept. Otherwise, memory is split evenly across the NUMA
+    `nodes`, and hugepages go to the first one.
     """
-    nodes = sorted({item.numa_node for item in reserved_memory}) or [0]
     limits: dict[int, dict[str, str]] = {}
     for resource, total in reservation.items():
         sizes = {

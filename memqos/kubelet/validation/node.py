@@ -5,49 +5,15 @@ Source: validateKubeletOSConfiguration, NewContainerManager and validateNodeAllo
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
-from memqos.base.quantity import bytes_quantity, format_bytes
 from memqos.base.versions import Feature, kubelet_has
-from memqos.kubelet.config import KubeletConfig, smaller_reservations
-from memqos.kubelet.reservations import (
-    allocatable_reservation,
-    reserved_hugepages,
-    without_reservation,
-)
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.allocatable import enforceable_keys
 from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
 from memqos.kubelet.validation.rejections import reject
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import kubelet as rules
-
-
-def capacity_errors(
-    config: KubeletConfig, capacity_bytes: int | None, hugepages: Mapping[str, int] | None
-) -> Iterator[Finding]:
-    """Check that the memory and hugepage reservations do not exceed the node's capacity."""
-    reserved = reserved_hugepages(config)
-    for resource, capacity in (hugepages or {}).items():
-        if reserved.get(resource, 0) > capacity:
-            fixed = without_reservation(config, resource)
-            yield reject(
-                rules.RESERVATION_EXCEEDS_CAPACITY,
-                f"systemReserved and kubeReserved reserve {bytes_quantity(reserved[resource])} of "
-                f"{resource}, but the node has {bytes_quantity(capacity)}",
-                {"systemReserved": fixed.system_reserved, "kubeReserved": fixed.kube_reserved},
-                "Allocate more hugepages, or remove the reservation.",
-            )
-    if capacity_bytes is None:
-        return
-    memory = allocatable_reservation(config, capacity_bytes, hugepages).get("memory")
-    if memory is not None and memory.value > capacity_bytes:
-        yield reject(
-            rules.RESERVATION_EXCEEDS_CAPACITY,
-            f"systemReserved, kubeReserved and evictionHard reserve {format_bytes(memory.value)}, "
-            f"but the node has {format_bytes(capacity_bytes)}",
-            smaller_reservations(config, capacity_bytes),
-            "Lower the reservations.",
-        )
 
 
 def active_swap_error(config: KubeletConfig) -> Finding | None:

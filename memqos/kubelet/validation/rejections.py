@@ -33,8 +33,8 @@ REPORTS = "At startup, kubelet reports: "
 POOL_ASSUMPTION = "this assumes that no other file configures kubelet"
 #: The settings that reserve CPU.
 RESERVED_CPU = ("reservedSystemCPUs", "systemReserved.cpu", "kubeReserved.cpu")
-#: How often to validate a configuration again, because correcting one error can reveal another.
-VALIDATION_STAGES = 3
+#: How often to check a configuration again, because correcting one error can reveal another.
+MAX_CORRECTIONS = 10
 #: The fields that the Memory Manager's checks read, and that their edits change.
 MEMORY_FIELDS = frozenset(
     (
@@ -165,12 +165,17 @@ def combine_stages(*stages: Report) -> Report:
 
     Each stage must have checked the configuration with the edits of the earlier ones.
     """
-    final = combine_edits([error for stage in stages for error in stage.findings])
+    errors = [error for stage in stages for error in stage.findings]
+    final = combine_edits(errors)
 
     def combine(error: Finding) -> Advice:
-        names = edited_fields(error.advice).keys()
-        if not names:
+        if not edited_fields(error.advice):
             return error.advice
+        # The sum keeps only the first stage's error in a setting.
+        same = (
+            item for item in errors if (item.rule, item.setting) == (error.rule, error.setting)
+        )
+        names = {name: None for item in same for name in edited_fields(item.advice)}.keys()
         if unclear := sorted(names - final.keys()):
             return fix(f"Correct each mistake in {join_words(unclear)}, and run memqos again.")
         edit = Edit(KUBELET_CONFIGURATION, {name: final[name] for name in names})

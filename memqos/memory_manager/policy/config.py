@@ -13,16 +13,16 @@ from memqos.core.iomem import KernelImage
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, MemoryReservation, unknown_reservations
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
-from memqos.kubelet.reservations import allocatable_reservation
-from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
+from memqos.kubelet.reservations import allocatable_reservation, excess_reservations
+from memqos.kubelet.validation import validate_config
 from memqos.kubelet.validation.memory_manager import static_policy_error, static_policy_uncertainty
-from memqos.kubelet.validation.node import capacity_errors
 from memqos.kubelet.validation.policy_options import (
     DRIFT_TOLERANCE,
     option_error,
     policy_option_errors,
 )
 from memqos.kubelet.validation.rejections import decide
+from memqos.kubelet.validation.review import cpu_errors, numa_limit_errors
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
@@ -129,7 +129,8 @@ def settings_from_config(
         errors = validation.findings
         if not errors and reservation_uncertainty(config, machine, machine_known=machine_known):
             # These stop kubelet whatever the total of reservedMemory is.
-            errors = cpu_and_topology_errors(config, minor_version).findings
+            others = numa_limit_errors(config, minor_version) + cpu_errors(config, minor_version)
+            errors = others.findings
         if errors:
             rejection = ConfigRejection(Reason.CONFIG_INVALID, errors[0].message, errors)
         is_sum_known = machine_known or not config.has_relative_threshold
@@ -198,6 +199,11 @@ def recorded_reservations(checkpoint: LoadedCheckpoint | LoadFailure | None) -> 
     }
 
 
+def recorded_total(recorded: SystemReserved) -> int:
+    """Return the bytes of memory that the `recorded_reservations` reserve on all NUMA nodes."""
+    return sum(amounts.get(MEMORY, 0) for amounts in recorded.values())
+
+
 def node_reservation(config: KubeletConfig, machine: Machine) -> Mapping[str, Quantity]:
     """Sum systemReserved, kubeReserved and the hard eviction threshold by resource.
 
@@ -212,11 +218,11 @@ def excess_reservation(config: KubeletConfig, machine: Machine) -> str | None:
 
     kubelet runs this check after the Memory Manager has started.
     """
-    errors = capacity_errors(config, machine.capacity_bytes, machine.hugepages_bytes)
     try:
-        return next((error.message for error in errors), None)
+        problems = excess_reservations(config, machine.capacity_bytes, machine.hugepages_bytes)
     except InputError:  # configuration validation reports this error
         return None
+    return next(iter(problems.values()), None)
 
 
 def check_reserved_memory(

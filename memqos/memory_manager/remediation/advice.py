@@ -22,6 +22,7 @@ from memqos.kubelet.validation.next_start import deleted_flags
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
+    MAX_CORRECTIONS,
     MEMORY_CHECKPOINT,
     MEMORY_FIELDS,
     UNPINNED,
@@ -36,6 +37,8 @@ from memqos.memory_manager.policy.config import (
     POD_LEVEL_GATE,
     ToleranceSource,
     excess_reservation,
+    recorded_reservations,
+    recorded_total,
     reservation_uncertainty,
 )
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
@@ -51,7 +54,6 @@ from memqos.memory_manager.reasons import (
 from memqos.memory_manager.remediation.config_fixes import (
     explain_reservation,
     loses_pinning,
-    recorded_total,
     repair_config,
     setting_errors,
     with_total,
@@ -75,8 +77,6 @@ from memqos.reporting.findings import Finding
 from memqos.reporting.rules.memory_manager import CPU_MANAGER_STATE
 
 
-# Correcting one setting can reveal an error in another.
-_MAX_CORRECTIONS = 10
 # Kernel images reach about 130Mi. A much larger tolerance could hide failed memory.
 _MAX_TOLERANCE_BYTES = 256 * 1024 * 1024
 
@@ -211,7 +211,7 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
 
 def _with_undo(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     """Add the total that the checkpoint records, if kubelet then needs at most a re-baseline."""
-    total = recorded_total(inputs)
+    total = recorded_total(recorded_reservations(inputs.resolved.loaded))
     if inputs.config is None or not total:
         return remedy
     if {"system-reserved", "kube-reserved", "eviction-hard"} & set(deleted_flags(inputs.config)):
@@ -258,7 +258,7 @@ def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     if remedy.action in (Action.NONE, Action.INVESTIGATE):
         return remedy
     fields, effects = dict(remedy.fields), list(remedy.side_effects)
-    for _ in range(_MAX_CORRECTIONS):
+    for _ in range(MAX_CORRECTIONS):
         remaining = _remaining_remedies(_with_fields(inputs, fields))
         correction = next(
             (item for item in remaining if {**fields, **item.fields} != fields), None
@@ -339,7 +339,7 @@ def later_failures(
             return
         yield result, evolve(remedy, explanation=_choose_remedy(inputs, result).explanation)
     applied: dict[str, object] = {}
-    for _ in range(_MAX_CORRECTIONS):
+    for _ in range(MAX_CORRECTIONS):
         if inputs.config is None or result.reason not in _CONFIG_ERRORS:
             return
         if result.reason in RESERVATION_ERRORS and (

@@ -13,51 +13,42 @@ from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
     eviction_threshold_bytes,
-    smaller_reservations,
     unknown_reservations,
 )
-from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.reservations import (
-    matching_reservations,
+    changed_reservations,
+    fit_reservations,
     reserved_hugepages,
+    static_reservations,
     without_reservation,
 )
-from memqos.kubelet.validation import cpu_and_topology_errors, validate_config
-from memqos.kubelet.validation.memory_manager import (
-    memory_manager_errors,
-    unknown_policy_errors,
-    whole_reservations,
-)
-from memqos.kubelet.validation.policy_options import (
-    DRIFT_TOLERANCE,
-    OPTIONS_FIELD,
-    policy_option_errors,
-    repair_options,
-)
+from memqos.kubelet.validation.memory_manager import total_errors
+from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
 from memqos.kubelet.validation.rejections import (
-    VALIDATION_STAGES,
+    combine_edits,
     has_unclear_memory,
     with_corrections,
 )
+from memqos.kubelet.validation.review import ANY_HARDWARE, Hardware, Review, review_config
 from memqos.memory_manager.policy.config import (
     excess_reservation,
     node_reservation,
     recorded_reservations,
+    recorded_total,
     reservation_uncertainty,
-    settings_from_config,
 )
-from memqos.memory_manager.policy.machine import Machine, SystemReserved
+from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
 from memqos.memory_manager.remediation.tolerances import usual_tolerance
-from memqos.memory_manager.startup.other_managers import check_cpu_settings, check_numa_limit
-from memqos.memory_manager.startup.validate import ValidationInput, evaluate, uses_kep_6232
+from memqos.memory_manager.startup.validate import (
+    ValidationInput,
+    evaluate,
+    known_hardware,
+    uses_kep_6232,
+)
 from memqos.memory_manager.state import MEMORY
 from memqos.reporting.findings import Finding
-
-
-# The same as kubelet's default hard eviction threshold.
-_DEFAULT_RESERVATION = "100Mi"
 
 
 def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
@@ -66,68 +57,41 @@ def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
 
 
 def setting_errors(inputs: ValidationInput) -> list[Finding]:
-    """Return the errors of each check that can reject a setting without an edit.
+    """Return the `Review.setting_errors` of the configuration on this node."""
+    return _review(inputs, known_hardware(inputs)).setting_errors
 
-    They include the errors that the edits of earlier ones reveal.
-    """
-    config, version, has_kep = inputs.resolved.config, inputs.minor_version, uses_kep_6232(inputs)
-    errors: list[Finding] = []
-    for _ in range(VALIDATION_STAGES):
-        before = config
-        errors += validate_config(config, version, kep_6232=has_kep).findings
-        errors += unknown_policy_errors(config.memory_manager_policy)
-        config = with_corrections(config, errors)
-        if has_kep and config.memory_manager_policy == "Static":
-            errors += policy_option_errors(config, version, gate=True)
-        errors += check_numa_limit(config, len(inputs.machine.nodes), version).findings
-        errors += check_cpu_settings(config, inputs.online_cpus, version).findings
-        config = with_corrections(config, errors)
-        if config == before:
-            break
-    return errors
+
+def _review(inputs: ValidationInput, hardware: Hardware) -> Review:
+    config, version = inputs.resolved.config, inputs.minor_version
+    return review_config(config, version, hardware, kep_6232=uses_kep_6232(inputs))
 
 
 def repair_config(inputs: ValidationInput) -> dict[str, object]:
     """Return the corrected fields by name, or an empty dict if no valid correction is found."""
-    config = inputs.config
-    if config is None or has_unclear_memory(setting_errors(inputs)):
+    if inputs.config is None or has_unclear_memory(setting_errors(inputs)):
         return {}
     recorded = recorded_reservations(inputs.resolved.loaded).values()
     has_hugepages = any(size for node in recorded for name, size in node.items() if name != MEMORY)
     if has_hugepages and inputs.version_assumed:
         # A fix for the assumed version would remove them, and invalidate the checkpoint.
         return {}
-    fixed = evolve(config, feature_gates=inputs.gates)
-    corrections: dict[str, object] = {}
-    has_kep = inputs.configured_assumption is not None
-    for _ in range(VALIDATION_STAGES):
-        for error in validate_config(fixed, inputs.minor_version, kep_6232=has_kep).findings:
-            corrections.update(edited_fields(error.advice))
-        fixed = fixed.with_fields(corrections)
-    rejection = inputs.resolved.settings.config_rejection
-    if rejection and reservation_uncertainty(
-        fixed, inputs.machine, machine_known=inputs.coverage.machine_known
+    # `complete_remedy` adds the corrections for this machine's CPUs and its number of NUMA nodes.
+    review = _review(inputs, ANY_HARDWARE)
+    corrections = combine_edits(review.setting_errors)
+    if inputs.resolved.settings.config_rejection and reservation_uncertainty(
+        review.corrected, inputs.machine, machine_known=inputs.coverage.machine_known
     ):
-        # A reservedMemory for the amounts in this input could replace a correct one.
-        for error in cpu_and_topology_errors(fixed, inputs.minor_version).findings:
-            corrections.update(edited_fields(error.advice))
-        return corrections
-    fixed = with_corrections(fixed, unknown_policy_errors(fixed.memory_manager_policy))
-    fixed = _fix_options(inputs, fixed)
+        return corrections  # A reservedMemory for this input could replace a correct one.
+    if corrections.get(OPTIONS_FIELD) == {DRIFT_TOLERANCE: "auto"}:
+        corrections[OPTIONS_FIELD] = {DRIFT_TOLERANCE: usual_tolerance(inputs)}
+    corrected = fixed = review.corrected.with_fields(corrections)
     # If another setting was the only error, the reservations must stay as they are.
-    is_corrected = _is_rejected(
-        inputs, evolve(config, feature_gates=inputs.gates)
-    ) and not _is_rejected(inputs, fixed)
+    is_corrected = _is_rejected(inputs, inputs.resolved.config) and not _is_rejected(inputs, fixed)
     if not is_corrected or excess_reservation(fixed, inputs.machine):
-        for repair in (_fix_reservations, _fix_hugepages, _fix_reserved_memory):
-            fixed = repair(inputs, fixed)
+        fixed = _fix_totals(inputs, fixed)
     if _is_rejected(inputs, fixed):
         return {}
-    before = _repairable_fields(config)
-    after = _repairable_fields(fixed)
-    if not is_corrected and any(item.has_fraction for item in config.reserved_memory):
-        corrections["reservedMemory"] = after["reservedMemory"]
-    return corrections | {name: value for name, value in after.items() if value != before[name]}
+    return corrections | changed_reservations(corrected, fixed)
 
 
 def _is_rejected(inputs: ValidationInput, config: KubeletConfig) -> bool:
@@ -137,85 +101,20 @@ def _is_rejected(inputs: ValidationInput, config: KubeletConfig) -> bool:
     return isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
 
 
-def _repairable_fields(config: KubeletConfig) -> dict[str, object]:
-    return {
-        "memoryManagerPolicy": config.memory_manager_policy,
-        "memoryManagerPolicyOptions": dict(config.memory_manager_policy_options),
-        "featureGates": dict(config.feature_gates),
-        "systemReserved": dict(config.system_reserved),
-        "kubeReserved": dict(config.kube_reserved),
-        "evictionHard": dict(config.eviction_hard or {}),
-        "reservedMemory": [item.document() for item in config.reserved_memory],
-    }
-
-
-def _fix_options(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    if not uses_kep_6232(inputs):
+def _fix_totals(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
+    """Correct the totals as `total_errors` does, but with the checkpoint and the NUMA sizes."""
+    machine, hardware = inputs.machine, known_hardware(inputs)
+    recorded = recorded_reservations(inputs.resolved.loaded)
+    total = recorded_total(recorded)
+    config = fit_reservations(config, hardware.capacity_bytes, hardware.hugepages, total)
+    if config.memory_manager_policy != "Static":
         return config
-    fields = repair_options(config, inputs.minor_version)
-    if fields.get(OPTIONS_FIELD) == {DRIFT_TOLERANCE: "auto"}:
-        fields[OPTIONS_FIELD] = {DRIFT_TOLERANCE: usual_tolerance(inputs)}
-    return config.with_fields(fields)
-
-
-def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Reduce or remove reservations that exceed the machine's capacity.
-
-    If the policy is Static and no memory is reserved, add an amount to ``systemReserved``: one
-    that matches ``reservedMemory``, or else a default.
-    """
-    hugepages = reserved_hugepages(config)
-    for resource, capacity in (inputs.machine.hugepages_bytes or {}).items():
-        if hugepages.get(resource, 0) > capacity:
-            config = without_reservation(config, resource)
-    if excess_reservation(config, inputs.machine):
-        # The recorded total keeps the checkpoint valid, which avoids a drain.
-        total = recorded_total(inputs)
-        is_static = config.memory_manager_policy == "Static"
-        fields = smaller_reservations(
-            config, inputs.machine.capacity_bytes, total if is_static else 0
-        )
-        config = evolve(
-            config,
-            system_reserved=fields.get("systemReserved", config.system_reserved),
-            kube_reserved=fields.get("kubeReserved", config.kube_reserved),
-            eviction_hard=fields.get("evictionHard", config.eviction_hard),
-        )
-    if config.memory_manager_policy == "Static":
-        config = config.with_fields(whole_reservations(config))
-        # Without the node's memory, `_fix_reserved_memory` first replaces a percentage.
-        if inputs.coverage.machine_known or not config.has_relative_threshold:
-            config = config.with_fields(
-                keep_reserved_memory(
-                    config, inputs.machine, recorded_reservations(inputs.resolved.loaded)
-                )
-            )
-    reserves_memory = MEMORY in node_reservation(config, inputs.machine)
-    if config.memory_manager_policy == "Static" and not reserves_memory:
-        config = evolve(
-            config, system_reserved={**config.system_reserved, MEMORY: _DEFAULT_RESERVATION}
-        )
-    return config
-
-
-def keep_reserved_memory(
-    config: KubeletConfig, machine: Machine, recorded: SystemReserved
-) -> dict[str, dict[str, str]]:
-    """Return the `matching_reservations`, unless the checkpoint matches the current ones.
-
-    Restoring the ``reservedMemory`` that the checkpoint records then avoids a drain.
-    """
-    total = sum(amounts.get(MEMORY, 0) for amounts in recorded.values())
-    current = node_reservation(config, machine).get(MEMORY)
-    if current is not None and current.value == total:
-        return {}
-    return matching_reservations(config, machine.capacity_bytes)
-
-
-def recorded_total(inputs: ValidationInput) -> int:
-    """Return the bytes of memory that the checkpoint reserves on all NUMA nodes."""
-    recorded = recorded_reservations(inputs.resolved.loaded).values()
-    return sum(amounts.get(MEMORY, 0) for amounts in recorded)
+    if config.has_relative_threshold and hardware.capacity_bytes is None:
+        return with_corrections(config, total_errors(config, None))
+    config = _fix_hugepages(inputs, static_reservations(config, machine.capacity_bytes, total))
+    if unknown_reservations(config):
+        return config
+    return split_reservation(config, machine, recorded, image_headroom(inputs.kernel_image))
 
 
 def with_total(config: KubeletConfig, total: int) -> KubeletConfig:
@@ -231,8 +130,7 @@ def with_total(config: KubeletConfig, total: int) -> KubeletConfig:
 
 def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Update ``systemReserved`` to match the hugepage reservations in the checkpoint."""
-    is_static = config.memory_manager_policy == "Static"
-    if not is_static or not kubelet_has(inputs.minor_version, Feature.RESERVED_HUGEPAGES):
+    if not kubelet_has(inputs.minor_version, Feature.RESERVED_HUGEPAGES):
         return config
     recorded = recorded_reservations(inputs.resolved.loaded).values()
     for resource, capacity in (inputs.machine.hugepages_bytes or {}).items():
@@ -242,22 +140,6 @@ def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletCon
             system = {**config.system_reserved, resource: str(bytes_quantity(total))}
             config = evolve(config, system_reserved=system)
     return config
-
-
-def _fix_reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Adjust ``reservedMemory`` to the sum that Node Allocatable requires, if that is known."""
-    if unknown_reservations(config):
-        return config
-    if config.memory_manager_policy != "Static" or not inputs.machine.nodes:
-        settings = settings_from_config(
-            config, inputs.machine, minor_version=inputs.minor_version, kep_6232=True
-        )
-        return config if settings.config_rejection is None else evolve(config, reserved_memory=())
-    if config.has_relative_threshold and not inputs.coverage.machine_known:
-        error = next(memory_manager_errors(config, None), None)
-        return config.with_fields(edited_fields(error.advice)) if error else config
-    recorded = recorded_reservations(inputs.resolved.loaded)
-    return split_reservation(config, inputs.machine, recorded, image_headroom(inputs.kernel_image))
 
 
 def explain_reservation(config: KubeletConfig, machine: Machine) -> str:

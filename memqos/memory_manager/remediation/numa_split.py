@@ -9,12 +9,10 @@ from attrs import evolve
 from memqos.base.quantity import bytes_quantity
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.config import (
-    MEMORY_AVAILABLE,
     KubeletConfig,
     MemoryReservation,
-    eviction_threshold_bytes,
 )
-from memqos.kubelet.reservations import split_evenly
+from memqos.kubelet.reservations import split_evenly, with_absolute_threshold
 from memqos.memory_manager.policy.config import node_reservation
 from memqos.memory_manager.policy.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.state import MEMORY
@@ -73,8 +71,8 @@ def split_reservation(
     shares = _memory_shares(configured)
     if all(0 < size <= headroom.get(node, 0) for node, size in shares.items()):
         existing.append(shares)
-    if config.has_relative_threshold:
-        config = _with_absolute_threshold(config, machine, [sum(s.values()) for s in existing])
+    existing_totals = [sum(sizes.values()) for sizes in existing]
+    config = with_absolute_threshold(config, machine.capacity_bytes, existing_totals)
     totals = {name: total.value for name, total in node_reservation(config, machine).items()}
     required = totals.pop(MEMORY, 0)
     kept = [sizes for sizes in existing if sum(sizes.values()) == required and not numa_nodes]
@@ -114,27 +112,6 @@ def configured_reservations(config: KubeletConfig) -> SystemReserved:
 
 def _memory_shares(reserved: SystemReserved) -> dict[int, int]:
     return {node: amounts[MEMORY] for node, amounts in reserved.items() if MEMORY in amounts}
-
-
-def _with_absolute_threshold(
-    config: KubeletConfig, machine: Machine, existing_totals: Collection[int]
-) -> KubeletConfig:
-    """Replace a percentage, which changes with MemTotal at each boot, by an amount.
-
-    The amount keeps the first existing total that is within 1%, or is rounded up to whole MiB.
-    """
-    threshold = eviction_threshold_bytes(config.memory_available, machine.capacity_bytes)
-    if not threshold:
-        return config
-    required = node_reservation(config, machine)[MEMORY].value
-    amounts = (
-        threshold + total - required
-        for total in existing_totals
-        if abs(total - required) <= required // 100 and threshold + total > required
-    )
-    amount = bytes_quantity(next(amounts, -(-threshold // _MIB) * _MIB))
-    eviction = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(amount)}
-    return evolve(config, eviction_hard=eviction)
 
 
 def _place_hugepages(

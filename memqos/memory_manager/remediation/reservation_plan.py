@@ -15,11 +15,11 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, config_notes, require_settings
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates, unverified_gates
 from memqos.kubelet.reservations import unknown_total
-from memqos.kubelet.validation import manager_errors, misspellings, validate_config
+from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.choices import new_values, require_known_policy
-from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
-from memqos.kubelet.validation.rejections import decide, state_caution, uncertain_refusal
+from memqos.kubelet.validation.rejections import state_caution, uncertain_refusal
+from memqos.kubelet.validation.review import review_config
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.policy.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.policy.config import placeholder_machine, recorded_reservations
@@ -38,6 +38,7 @@ from memqos.memory_manager.startup.prediction import startup_uncertainty
 from memqos.memory_manager.startup.validate import (
     ValidationInput,
     evaluate,
+    known_hardware,
     seen_state_files,
     uses_kep_6232,
 )
@@ -334,10 +335,7 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
         return Report()
     config, version = reservation.config, inputs.minor_version
     has_kep = inputs.drift_assumption is not None or uses_kep_6232(inputs)
-    report = validate_config(config, version, kep_6232=has_kep)
-    if not report.findings:
-        report += manager_errors(config, version, kep_6232=has_kep)
-        report += decide(config, unreserved_cpu_errors(config), version)
+    report = review_config(config, version, known_hardware(inputs), kep_6232=has_kep).report
     kubelet = f"kubelet 1.{version}{' (assumed)' if inputs.version_assumed else ''}"
     gate_repair, _ = describe_gate_repairs(effective_gates(config, version), version)
     errors = []

@@ -12,6 +12,7 @@ from memqos.base.quantity import format_bytes
 from memqos.base.versions import DEFAULT_KUBELET
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, same_settings
+from memqos.kubelet.reservations import matching_reservations
 from memqos.kubelet.sources.fragment import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
@@ -20,6 +21,7 @@ from memqos.memory_manager.policy.config import (
     excess_reservation,
     node_reservation,
     recorded_reservations,
+    recorded_total,
 )
 from memqos.memory_manager.policy.machine import Machine, SystemReserved, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
@@ -32,7 +34,6 @@ from memqos.memory_manager.remediation.advice import (
 )
 from memqos.memory_manager.remediation.config_fixes import (
     explain_reservation,
-    keep_reserved_memory,
 )
 from memqos.memory_manager.remediation.numa_split import (
     DEFAULT_IMAGE_BYTES,
@@ -191,8 +192,9 @@ def reserve_memory(
                 f"there is no NUMA node {numa_node}; "
                 f"the machine has only {', '.join(map(str, node_ids))}"
             )
+    total = recorded_total(recorded)
     fields = changed_fields(
-        config, reservations or keep_reserved_memory(config, machine, recorded)
+        config, reservations or matching_reservations(config, machine.capacity_bytes, total)
     )
     config = config.with_fields(fields)
     proposed = split_reservation(config, machine, recorded, image_bytes, numa_nodes)

@@ -16,8 +16,6 @@ from memqos.errors import InputError
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.validation.cpu_manager import (
-    cpu_manager_errors,
-    cpu_option_errors,
     has_cpu_option,
     reserved_cpu_count,
     unreserved_cpu_errors,
@@ -36,6 +34,7 @@ from memqos.kubelet.validation.rejections import (
     stand_ins,
     uncertain_refusal,
 )
+from memqos.kubelet.validation.review import cpu_errors
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
 from memqos.memory_manager.checkpoint.cpu import CPUState, is_first_format, parse_cpu_state
 from memqos.reporting.advice import MissingInput, SkippedCheck, fix
@@ -123,20 +122,6 @@ def check_reserved_cgroups(config: KubeletConfig | None) -> Finding | SkippedChe
     return error
 
 
-def check_cpu_settings(
-    config: KubeletConfig | None, online_cpus: frozenset[int] | None, minor_version: int
-) -> Report:
-    """Check the CPU Manager's settings, as kubelet does before it reads the state file."""
-    if config is None:
-        return Report()
-    errors = (
-        *cpu_manager_errors(config, online_cpus),
-        *cpu_option_errors(config, minor_version),
-        *unreserved_cpu_errors(config),
-    )
-    return decide(config, errors, minor_version)
-
-
 def check_cpu_state(
     config: KubeletConfig | None,
     checkpoint: bytes | None,
@@ -158,7 +143,7 @@ def check_cpu_state(
         state = evolve(state, assigned=state.assigned | (state.pod_assigned - state.shared))
     if config is None or (config.source.is_partial and config.cpu_manager_policy == "none"):
         outcome = _check_without_config(state, config, online_cpus)
-    elif any(map(stand_ins, check_cpu_settings(config, online_cpus, minor_version).findings)):
+    elif any(map(stand_ins, cpu_errors(config, minor_version, online_cpus).findings)):
         outcome = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.VALID_KUBELET_CONFIG)
     else:
         outcome = _check_with_config(state, config, online_cpus)

@@ -10,7 +10,7 @@ from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, effective_gates, resolve_gates
 from memqos.kubelet.validation import validate_config
-from memqos.kubelet.validation.rejections import VALIDATION_STAGES, stand_ins
+from memqos.kubelet.validation.rejections import MAX_CORRECTIONS, stand_ins
 from memqos.memory_manager.policy.config import POD_LEVEL_GATE
 from memqos.reporting.findings import Finding
 
@@ -41,7 +41,8 @@ def correct_unrelated(config: KubeletConfig, minor_version: int, *, kep_6232: bo
     faults = (fault for fault in config.source.flag_faults if fault.affects_checkpoint)
     config = with_source(config, flag_faults=tuple(faults))
     settings = _checkpoint_settings(config, minor_version)
-    for _ in range(VALIDATION_STAGES):
+    for _ in range(MAX_CORRECTIONS):
+        before = config
         # All rejected feature gates have the same fix.
         for fields, _errors in groupby(
             errors_of(config), lambda error: edited_fields(error.advice) or stand_ins(error)
@@ -49,6 +50,8 @@ def correct_unrelated(config: KubeletConfig, minor_version: int, *, kep_6232: bo
             corrected = config.with_fields(fields)
             if _checkpoint_settings(corrected, minor_version) == settings:
                 config = corrected
+        if config == before:
+            break
     remaining = errors_of(config)
     return Correction(config, tuple(error for error in original if error not in remaining))
 

@@ -46,6 +46,7 @@ from memqos.kubelet.validation.rejections import (
     MEMORY_CHECKPOINT,
     with_corrections,
 )
+from memqos.kubelet.validation.review import Hardware, cpu_errors
 from memqos.kubelet.validation.talos import receives_options
 from memqos.memory_manager.checkpoint.cpu import is_first_format
 from memqos.memory_manager.checkpoint.encoder import encode_v1
@@ -64,7 +65,6 @@ from memqos.memory_manager.policy.static_policy import check_memory_manager
 from memqos.memory_manager.startup.other_managers import (
     FIRST_FORMAT,
     check_cgroup_version,
-    check_cpu_settings,
     check_cpu_state,
     check_numa_limit,
     check_reserved_cgroups,
@@ -336,6 +336,19 @@ def uses_kep_6232(inputs: ValidationInput) -> bool:
     return is_configured and may_have_kep_6232(_known_version(inputs))
 
 
+def known_hardware(inputs: ValidationInput) -> Hardware:
+    """Return the facts of the machine, without those of a placeholder."""
+    machine = inputs.machine
+    if not inputs.coverage.machine_known:
+        return Hardware(hugepages=machine.hugepages_bytes, online_cpus=inputs.online_cpus)
+    return Hardware(
+        capacity_bytes=machine.capacity_bytes,
+        hugepages=machine.hugepages_bytes,
+        numa_nodes=tuple(node.id for node in machine.nodes),
+        online_cpus=inputs.online_cpus,
+    )
+
+
 def is_draft(inputs: ValidationInput) -> bool:
     """Return whether the node's own configuration has other policies or reservations."""
     own, config = inputs.coverage.own_config, inputs.config
@@ -370,7 +383,7 @@ def evaluate(
     unrelated = inputs.resolved.correction.errors
     if result.is_undecodable:  # The other checks would judge settings that were not read.
         return evolve(result, other_failures=unrelated)
-    cpu = check_cpu_settings(inputs.config, inputs.online_cpus, inputs.minor_version)
+    cpu = cpu_errors(inputs.resolved.config, inputs.minor_version, inputs.online_cpus)
     numa = check_numa_limit(inputs.config, len(machine.nodes), inputs.minor_version)
     undecided = settings.undecided + numa + cpu
     other_checks = (

@@ -12,8 +12,6 @@ from memqos.base.quantity import format_bytes
 from memqos.base.versions import Feature, kubelet_has
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.edits import edited_fields
-from memqos.kubelet.validation import cpu_and_topology_errors, manager_errors, validate_config
-from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
 from memqos.kubelet.validation.features import DRA_GATE
 from memqos.kubelet.validation.node import (
     active_swap_error,
@@ -22,12 +20,10 @@ from memqos.kubelet.validation.node import (
     systemd_driver_errors,
 )
 from memqos.kubelet.validation.rejections import (
-    VALIDATION_STAGES,
     combine_stages,
     decide,
-    has_unclear_memory,
-    with_corrections,
 )
+from memqos.kubelet.validation.review import Hardware, review_config
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod, node_terms, pod_request, to_bytes
@@ -72,49 +68,31 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
 def startup_errors(plan: Plan, *, is_running: bool) -> Report:
     """Return the reasons why kubelet does not start on this node, or may not; see `decide`.
 
-    `swap_rejection` checks swap separately. If kubelet is running, it has already accepted
-    memoryManagerPolicyOptions and the reserved CPUs, so these are not checked.
+    `swap_rejection` checks swap separately. `review_config` describes `is_running`.
     """
     config, node = plan.config, plan.node
     if config.is_undecodable:
         return config.validation
-    # kubelet stops at its first error. Correct those settings to find the errors behind them.
-    corrected, errors, stages = config.kubelet, config.errors, [config.validation]
-    for _ in range(VALIDATION_STAGES):
-        if not errors:
-            break
-        corrected = with_corrections(corrected, errors)
-        errors = validate_config(
-            corrected, config.minor_version, kep_6232=config.version_assumed
-        ).findings
-        stages.append(Report(findings=errors))
-    if has_unclear_memory(errors) or any(
-        error.rule is kubelet_rules.FLAG_INVALID for error in errors
-    ):
-        managers = cpu_and_topology_errors(corrected, config.minor_version)
-    else:
-        managers = manager_errors(
-            corrected,
-            config.minor_version,
-            capacity_bytes=node.capacity_bytes,
-            hugepages=dict(node.hugepages_by_size or ()) or None,
-            kep_6232=config.may_have_kep_6232 and not is_running,
-        )
-    corrected = with_corrections(corrected, managers.findings)
-    others = decide(
-        config.kubelet,
-        _node_startup_errors(plan, corrected, is_running=is_running),
-        config.minor_version,
+    hardware = Hardware(
+        capacity_bytes=node.capacity_bytes,
+        hugepages=dict(node.hugepages_by_size or ()) or None,
+        numa_nodes=node.numa_nodes,
+        online_cpus=node.online_cpus,
     )
-    return combine_stages(*stages, managers, others)
+    review = review_config(
+        config.kubelet,
+        config.minor_version,
+        hardware,
+        kep_6232=config.may_have_kep_6232,
+        is_running=is_running,
+    )
+    others = decide(config.kubelet, _cgroup_errors(plan, review.corrected), config.minor_version)
+    # `config.validation` also says whether the errors depend on the assumed version.
+    return combine_stages(config.validation, *review.settings, review.totals, others)
 
 
-def _node_startup_errors(
-    plan: Plan, corrected: KubeletConfig, *, is_running: bool
-) -> Iterator[Finding]:
+def _cgroup_errors(plan: Plan, corrected: KubeletConfig) -> Iterator[Finding]:
     config, node = plan.config, plan.node
-    if not is_running:
-        yield from unreserved_cpu_errors(corrected)
     if node.cgroup_version == 1 and requires_cgroup_v2(config.kubelet, config.minor_version):
         yield _finding(
             kubelet_rules.CGROUP_V1_REFUSED,

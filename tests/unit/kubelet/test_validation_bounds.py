@@ -11,12 +11,13 @@ import pytest
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.kubelet.sources.loader import parse_kubelet
-from memqos.kubelet.validation import manager_errors, misspellings, validate_config
+from memqos.kubelet.validation import misspellings, validate_config
 from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_errors,
     reserved_cpu_count,
     unreserved_cpu_errors,
 )
+from memqos.kubelet.validation.review import Hardware, review_config
 from memqos.kubelet.validation.topology import numa_limit_error
 
 
@@ -29,9 +30,8 @@ def errors(minor_version: int = 37, **settings: Any) -> list[str]:
     config = parse_kubelet_config(settings)
     report = validate_config(config, minor_version)
     if not report.findings:
-        report = manager_errors(
-            config, minor_version, capacity_bytes=1000 * MIB, hugepages={"hugepages-2Mi": 4 * MIB}
-        )
+        hardware = Hardware(capacity_bytes=1000 * MIB, hugepages={"hugepages-2Mi": 4 * MIB})
+        report = review_config(config, minor_version, hardware).report
     return [item.code for item in report.findings]
 
 

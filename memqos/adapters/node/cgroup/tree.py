@@ -386,16 +386,21 @@ def read_log_names(host: Host) -> tuple[list[str], list[str]]:
 
 
 def read_facts(host: Host) -> NodeFacts:
-    """Read a node's memory capacity, page size and kernel. Unknown fields are None."""
+    """Read a node's hardware, page size and kernel. Unknown fields are None."""
+    from memqos.adapters.node.cpus import read_hardware  # noqa: PLC0415  # slow to import
     from memqos.manifests.node import NodeFacts  # noqa: PLC0415  # slow to import
 
+    hardware = read_hardware(host)
     return NodeFacts(
         name=read_node_name(host),
         capacity_bytes=read_meminfo(host, "MemTotal"),
         swap_bytes=read_meminfo(host, "SwapTotal"),
         page_size=read_page_size(host) or DEFAULT_PAGE_SIZE,
         hugepage_bytes=read_meminfo(host, "Hugetlb"),
+        hugepages_by_size=tuple((hardware.hugepages or {}).items()) or None,
         kernel=host.find_text("proc/sys/kernel/osrelease").strip() or None,
+        numa_nodes=hardware.numa_nodes,
+        online_cpus=hardware.online_cpus,
     )
 
 

@@ -14,6 +14,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
+from memqos.adapters.node.cpus import read_hardware
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet.sources import (
     SourceFinder,
@@ -28,7 +29,6 @@ from memqos.adapters.node.kubelet.sources import (
     running_sources,
 )
 from memqos.adapters.node.kubelet.version import read_kubelet_version
-from memqos.adapters.node.memory import read_capacity
 from memqos.base.distributions import EKS, TALOS, first_recognized
 from memqos.base.versions import unsupported_config
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
@@ -46,7 +46,8 @@ from memqos.kubelet.sources.overrides import (
     keep_reserved_cpu,
 )
 from memqos.kubelet.sources.talos_patch import TalosPatchError
-from memqos.kubelet.validation import is_rejected
+from memqos.kubelet.validation import assume_version
+from memqos.kubelet.validation.review import review_config
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Location, Note
 
@@ -132,7 +133,11 @@ class KubeletReader:
     def _is_rejected(self, config: KubeletConfig | None, host: Host) -> bool:
         if config is None or config.source.running_gates is None:
             return False
-        return is_rejected(config, self.version, read_capacity(host))
+        version = self.version or assume_version(config)
+        review = review_config(
+            config, version, read_hardware(host), kep_6232=True, is_running=True
+        )
+        return bool(review.report.findings)
 
     def _read(self, find: SourceFinder) -> KubeletConfig | None:
         if self.host is None:

@@ -5,11 +5,10 @@ from typing import Any
 import pytest
 
 from memqos.kubelet.validation import (
-    cpu_and_topology_errors,
-    manager_errors,
     misspellings,
     validate_config,
 )
+from memqos.kubelet.validation.review import Hardware, numa_limit_errors, review_config
 from tests.support.plans import ALIGNED, STATIC
 from tests.support.rejections import config_of, reserved_memory
 
@@ -20,13 +19,13 @@ def test_reserved_memory_shows_the_number_of_numa_nodes_only_with_the_static_pol
 ) -> None:
     config = config_of(ALIGNED | settings | reserved_memory(*9 * ["1Gi"]))
 
-    assert [item.code for item in cpu_and_topology_errors(config, 37).findings] == codes
+    assert [item.code for item in numa_limit_errors(config, 37).findings] == codes
 
 
 def test_capacity_is_checked_without_the_correction_of_reserved_memory() -> None:
     config = config_of(STATIC | {"evictionHard": {}})  # The correction reserves 100Mi.
 
-    errors = manager_errors(config, 37, capacity_bytes=64 << 20).findings
+    errors = review_config(config, 37, Hardware(capacity_bytes=64 << 20)).report.findings
 
     assert [item.code for item in errors] == ["reserved-memory-invalid"]
 
@@ -51,7 +50,9 @@ def test_miscased_policy_does_not_hide_an_invalid_option() -> None:
         "featureGates": {"MemoryManagerDriftTolerance": True},
     }
 
-    report = manager_errors(config_of(settings | reserved_memory("100Mi")), 37, kep_6232=True)
+    report = review_config(
+        config_of(settings | reserved_memory("100Mi")), 37, kep_6232=True
+    ).report
 
     assert [item.setting for item in report.findings] == [
         "memoryManagerPolicy",

@@ -6,11 +6,11 @@ import pytest
 
 from memqos.base.distributions import TALOS
 from memqos.kubelet.validation.memory_manager import (
-    memory_manager_errors,
     reserved_memory_errors,
     static_policy_error,
     static_policy_uncertainty,
 )
+from memqos.kubelet.validation.review import Hardware, review_config
 from tests.support.plans import STATIC
 from tests.support.rejections import config_of, corrections, reserved_memory
 
@@ -32,11 +32,7 @@ def threshold(memory: str) -> dict[str, Any]:
         (threshold("1") | reserved_memory("1"), None, None),
         (threshold("25%") | reserved_memory("256Mi"), GIB, None),
         (threshold("25%") | reserved_memory("255Mi"), None, None),
-        (
-            threshold("25%") | reserved_memory("255Mi"),
-            GIB,
-            threshold("256Mi") | reserved_memory("256Mi"),
-        ),
+        (threshold("25%") | reserved_memory("255Mi"), GIB, threshold("255Mi")),
         (threshold("25%"), None, threshold("100Mi") | reserved_memory("100Mi")),
         # 1.1Gi is 1181116006.4 bytes.
         (threshold("1.1Gi"), None, threshold("1181116007") | reserved_memory("1181116007")),
@@ -59,7 +55,9 @@ def threshold(memory: str) -> dict[str, Any]:
 def test_correction_changes_only_what_keeps_the_policy_from_starting(
     settings: Any, capacity_bytes: int | None, corrected: Any
 ) -> None:
-    errors = memory_manager_errors(config_of(STATIC | settings), capacity_bytes)
+    hardware = Hardware(capacity_bytes=capacity_bytes)
+
+    errors = review_config(config_of(STATIC | settings), 38, hardware).report.findings
 
     assert corrections(errors) == ([] if corrected is None else [corrected])
 

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from memqos.kubelet.validation import manager_errors
 from memqos.kubelet.validation.policy_options import repair_options
+from memqos.kubelet.validation.review import review_config
 from tests.support.plans import STATIC
 from tests.support.rejections import config_of
 
@@ -57,16 +57,16 @@ def test_options_in_a_partial_configuration_fail_only_if_no_other_file_can_help(
 ) -> None:
     config = config_of(settings, is_partial=True)
 
-    assert manager_errors(config, 37, kep_6232=True).status() == status
+    assert review_config(config, 37, kep_6232=True).report.status() == status
 
 
 def test_options_are_ignored_without_kep_6232() -> None:
-    assert not manager_errors(config_of(tolerance("yes")), 37).findings
+    assert not review_config(config_of(tolerance("yes")), 37).report.findings
 
 
 def test_options_are_not_checked_against_an_unknown_policy() -> None:
     config = config_of({"memoryManagerPolicy": "On"} | tolerance("auto"))
 
-    errors = manager_errors(config, 37, kep_6232=True).findings
+    errors = review_config(config, 37, kep_6232=True).report.findings
 
     assert [item.setting for item in errors] == ["memoryManagerPolicy"]

@@ -1,0 +1,158 @@
+"""The one list of kubelet's checks of a configuration, which every command runs."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from attrs import frozen
+
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
+from memqos.kubelet.validation import validate_config
+from memqos.kubelet.validation.choices import MEMORY_POLICIES
+from memqos.kubelet.validation.cpu_manager import (
+    cpu_manager_errors,
+    cpu_option_errors,
+    unreserved_cpu_errors,
+)
+from memqos.kubelet.validation.decoding import decode_errors
+from memqos.kubelet.validation.memory_manager import total_errors, unknown_policy_errors
+from memqos.kubelet.validation.policy_options import policy_option_errors
+from memqos.kubelet.validation.rejections import (
+    MAX_CORRECTIONS,
+    combine_stages,
+    decide,
+    has_unclear_memory,
+    with_corrections,
+)
+from memqos.kubelet.validation.topology import numa_limit_error
+from memqos.reporting.findings import Finding, Report
+
+
+@frozen(kw_only=True)
+class Hardware:
+    """The facts of a node that kubelet checks its settings against. None means unknown.
+
+    Attributes:
+        capacity_bytes: The node's memory.
+        hugepages: The bytes in hugepages, by resource name.
+        numa_nodes: The IDs of the NUMA nodes.
+        online_cpus: The IDs of the online CPUs.
+    """
+
+    capacity_bytes: int | None = None
+    hugepages: Mapping[str, int] | None = None
+    numa_nodes: tuple[int, ...] | None = None
+    online_cpus: frozenset[int] | None = None
+
+
+ANY_HARDWARE: Final = Hardware()
+
+
+class Review(NamedTuple):
+    """The result of `review_config`.
+
+    Attributes:
+        corrected: The configuration after the edits of the `setting_errors`.
+        settings: The report of each check that ran, in order.
+        totals: The errors in the reserved totals of `corrected`.
+    """
+
+    corrected: KubeletConfig
+    settings: Sequence[Report]
+    totals: Report
+
+    @property
+    def setting_errors(self) -> list[Finding]:
+        """The errors of the `settings`. One that has no edit can be repeated."""
+        return [error for report in self.settings for error in report.findings]
+
+    @property
+    def report(self) -> Report:
+        """All errors, each with an edit that corrects every mistake in its fields."""
+        return combine_stages(*self.settings, self.totals)
+
+
+def review_config(
+    config: KubeletConfig,
+    minor_version: int,
+    hardware: Hardware = ANY_HARDWARE,
+    *,
+    kep_6232: bool = False,
+    is_running: bool = False,
+) -> Review:
+    """Return why kubelet rejects a configuration, or may reject it; see `decide`.
+
+    kubelet stops at its first error. This applies each correction and starts over, to find the
+    errors behind it.
+
+    Args:
+        config: The configuration to check.
+        minor_version: The kubelet version, such as 37 for 1.37.
+        hardware: What is known about the node.
+        kep_6232: Whether kubelet implements KEP-6232, or is assumed to.
+        is_running: Whether kubelet runs, which shows that it has accepted its
+            ``memoryManagerPolicyOptions`` and has reserved CPUs.
+    """
+
+    def checks(config: KubeletConfig) -> Iterator[Report]:
+        yield validate_config(config, minor_version, kep_6232=kep_6232)
+        yield numa_limit_errors(config, minor_version, hardware.numa_nodes)
+        yield cpu_errors(config, minor_version, hardware.online_cpus, is_running=is_running)
+        yield decide(config, unknown_policy_errors(config.memory_manager_policy), minor_version)
+        if kep_6232 and not is_running:
+            yield _option_errors(config, minor_version)
+
+    reports: list[Report] = []
+    errors: list[Finding] = []
+    for _ in range(MAX_CORRECTIONS):
+        before = config
+        for report in checks(before):
+            reports.append(report)
+            errors += report.findings
+            config = with_corrections(before, errors)
+            if config != before:
+                break
+        if config == before:
+            break
+    if has_unclear_memory(errors) or decode_errors(config, minor_version).findings:
+        return Review(config, reports, Report())
+    # The totals come last, because an earlier correction can change them.
+    totals = total_errors(config, hardware.capacity_bytes, hardware.hugepages, hardware.numa_nodes)
+    return Review(config, reports, decide(config, totals, minor_version))
+
+
+def numa_limit_errors(
+    config: KubeletConfig, minor_version: int, numa_nodes: Collection[int] | None = None
+) -> Report:
+    """Check the number of NUMA nodes against the Topology Manager's limit."""
+    if numa_nodes is None and config.memory_manager_policy == "Static":
+        # That policy requires every NUMA node in reservedMemory to exist.
+        numa_nodes = {item.numa_node for item in config.reserved_memory}
+    error = numa_limit_error(config, minor_version, len(numa_nodes or ()))
+    return decide(config, [error] if error else [], minor_version)
+
+
+def cpu_errors(
+    config: KubeletConfig,
+    minor_version: int,
+    online_cpus: frozenset[int] | None = None,
+    *,
+    is_running: bool = False,
+) -> Report:
+    """Check the CPU Manager's settings, as kubelet does before it reads its checkpoint."""
+    errors = (
+        *cpu_manager_errors(config, online_cpus),
+        *cpu_option_errors(config, minor_version),
+        *(() if is_running else unreserved_cpu_errors(config)),
+    )
+    return decide(config, errors, minor_version)
+
+
+def _option_errors(config: KubeletConfig, minor_version: int) -> Report:
+    if config.memory_manager_policy not in MEMORY_POLICIES:
+        return Report()
+    gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on
+    errors = policy_option_errors(config, minor_version, gate=DRIFT_TOLERANCE_GATE in gates)
+    return decide(config, errors, minor_version)
