@@ -96,3 +96,11 @@ def test_later_duplicate_wins_only_on_talos_where_a_patch_appends_it(
     errors = reserved_memory_errors(config_of({"reservedMemory": entries}, **source))
 
     assert corrections(errors) == [reserved_memory(kept)]
+
+
+def test_misspelled_name_next_to_the_correct_one_gets_no_edit() -> None:
+    entries = [{"numaNode": 0, "limits": {"memory": "1Gi", "memroy": "2Gi"}}]
+
+    (error,) = reserved_memory_errors(config_of({"reservedMemory": entries}))
+
+    assert (error.code, error.advice.edits) == ("reserved-memory-invalid", ())

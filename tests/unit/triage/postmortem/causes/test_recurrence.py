@@ -130,6 +130,18 @@ def test_leak_follows_a_pod_that_was_recreated_at_the_higher_limit() -> None:
     assert (finding.pod, finding.evidence["earlier_limit_bytes"]) == (f"Pod/a/{C}", 64 * MIB)
 
 
+def test_only_container_may_leak_from_the_limit_of_its_pod_to_its_own() -> None:
+    pod = replica(UID, containers=(Container("app", ContainerRole.APP),))
+    at_own_limit = log_text(cgroup_report(pid=20), "[   20.000000] ")
+
+    (finding,) = explain_text(kernel_log([(10, UID, 256)]) + at_own_limit, [pod]).report.findings
+
+    assert finding.evidence["earlier_limit_bytes"] == 256 * MIB
+    assert [edit.fields for edit in finding.advice.edits] == [
+        {"containers[app].resources.limits.memory": "1Gi"}
+    ]
+
+
 def test_containers_with_equal_limits_each_get_their_edit() -> None:
     ids = {"web": "a" * 64, "proxy": "b" * 64}
     containers = tuple(Container(name, ContainerRole.APP) for name in ids)

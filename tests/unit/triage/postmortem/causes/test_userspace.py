@@ -760,3 +760,18 @@ def test_deletion_of_a_pod_explains_exit_code_137_but_not_an_oom_kill(
     report = explain_text(BOOT, [listed], pod_objects={"pods.json": [pod]}).report
 
     assert [item.code for item in report.findings] == codes
+
+
+def test_eviction_has_the_time_of_its_own_condition_and_not_of_a_readiness_gate() -> None:
+    gate = {"type": "example.com/ready", "lastTransitionTime": "2026-03-02T08:00:00Z"}
+    disruption = {
+        "type": "DisruptionTarget",
+        "reason": "TerminationByKubelet",
+        "lastTransitionTime": "2026-03-09T10:30:00Z",
+    }
+    status = {"reason": "Evicted", "message": MESSAGE, "conditions": [gate, disruption]}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "status": status}
+
+    (eviction,) = explain_text(json.dumps(pod)).events
+
+    assert eviction.event.when == "2026-03-09T10:30:00Z"
