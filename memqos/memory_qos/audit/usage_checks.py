@@ -59,12 +59,26 @@ def usage_findings(node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:
         cause = causes.get(path)
         if cause:
             yield evolve(stall, cause=cause.cause, advice=cause.advice)
-        else:
+        elif not _is_released(stall.path or "", node):
             predicate = _stall_predicate(stall, node)
             summarized = evolve(stall, summary=f"a cgroup {predicate}", predicate=predicate)
             yield _with_enforced_limit(_with_own_limit(summarized, node, names, node_bytes), node)
     for kill in _check_kills(node.tree):
         yield _with_enforced_limit(kill, node)
+
+
+def _is_released(path: str, node: AuditedNode) -> bool:
+    """Return whether a container's pressure is left over from a memory.high that was cleared."""
+    lineage = list(node.lineage(path))
+    pod = next((item for item in lineage if item.kind == "pod"), None)
+    if pod is None or pod is lineage[0] or "memory.events" not in (pod.actual or {}):
+        return False
+    own = lineage[: lineage.index(pod)]  # crun runs a container in a child cgroup.
+    return (
+        lineage[0].stat("high", "memory.events") > 0
+        and all((item.actual or {}).get("memory.high", "").strip() == "max" for item in own)
+        and not any(item.stat("max", "memory.events") for item in (*own, pod))
+    )
 
 
 def _stall_predicate(stall: Finding, node: AuditedNode) -> str:

@@ -1,4 +1,4 @@
-"""Test that the fix for a stall agrees with the fix for a kill at the same limit."""
+"""Test which stalls doctor reports, and that their fixes agree with those for kills."""
 
 from pathlib import Path
 
@@ -29,3 +29,31 @@ def test_stall_does_not_double_a_limit_that_contains_a_runaway(
 
     (stall,) = (item for item in report["findings"] if item["code"] == "pressure")
     assert ("256Mi" in stall["advice"]["explanation"]) is is_doubled
+
+
+@pytest.mark.parametrize(
+    ("is_pod", "file", "text", "is_stalled"),
+    [
+        (False, "memory.events", "high 9\nmax 0\n", False),
+        (False, "memory.events", "high 0\nmax 0\n", True),
+        (False, "memory.events", "high 9\nmax 1\n", True),
+        (True, "memory.events", "high 9\nmax 1\n", True),
+        (False, "memory.high", f"{511 << 20}\n", True),
+        (False, "memory.high", None, True),
+        (True, "memory.events", None, True),
+    ],
+)
+def test_only_a_cleared_memory_high_explains_a_stall_away(
+    tmp_path: Path, is_pod: bool, file: str, text: str | None, is_stalled: bool
+) -> None:
+    extract_archive(CASES / "doctor/released-container-is-still-stalled/node.tar.gz", tmp_path)
+    pressures = tmp_path.rglob("*.scope/memory.pressure")
+    (container,) = (path.parent for path in pressures if "avg10=16.26" in path.read_text())
+    path = (container.parent if is_pod else container) / file
+    path.unlink()
+    if text:
+        path.write_text(text)
+
+    report = memqos("doctor", tmp_path, "-o", "json").json
+
+    assert ("pressure" in [item["code"] for item in report["findings"]]) is is_stalled
