@@ -46,6 +46,7 @@ from memqos.triage.doctor.kills import (
     NO_KERNEL_LOG,
     KillRecords,
     analyze_kills,
+    lower_cured_evictions,
     oom_area,
     was_log_read,
 )
@@ -136,6 +137,8 @@ def diagnose_node(
         uptime=uptime,
         suppressions=suppressions,
     )
+    if audit is not None:
+        kills = lower_cured_evictions(kills, audit, pods or ())
     if inputs is not None:
         kills = evolve(kills, report=inputs.place_fixes(kills.report))
     areas = (startup, reboot, cgroups, kills)

@@ -46,6 +46,8 @@ from memqos.reporting.serialize import pick
 _CLOSE_PERCENT = 5
 _LISTED = 3
 _MIB = 1 << 20
+# A pod or the daemons can cause a shortage only if they exceed their share by more than this.
+_FAR_ABOVE_BYTES = 32 * _MIB
 # A new threshold is a tenth of the node, between kubelet's default and the example in its docs.
 _MIN_THRESHOLD_MIB, _MAX_THRESHOLD_MIB = 100, 500
 # A part of the memory explains a difference from this share on.
@@ -78,8 +80,8 @@ class NodeMemory:
         daemons_bytes: The working set of the cgroups outside kubepods.
         reserved_bytes: The sum of ``kubeReserved`` and ``systemReserved``.
         allocatable_bytes: The most that all pods together can use.
-        above_request: The ``namespace/name``, working set and request of up to three pods in the
-            pod list whose usage is furthest above their request.
+        above_request: The ``namespace/name``, working set and request of the pods in the pod list
+            whose usage is far above their request, furthest first.
         pod_excess: The name of each pod, and how far its working set is above its request.
         daemons_fix: How to free the memory of the largest daemon, in complete sentences.
     """
@@ -106,6 +108,14 @@ class NodeMemory:
             available is not None and available - size_bytes < (threshold or 0) + _spare(self)
             for available, threshold in signals
         )
+
+    @property
+    def is_within_shares(self) -> bool:
+        """Whether no pod or daemon is far above its request or reservation. False if unknown."""
+        if self.daemons_bytes is None or self.reserved_bytes is None:
+            return False
+        excess = [self.daemons_bytes - self.reserved_bytes, *(size for _, size in self.pod_excess)]
+        return max(excess) <= _FAR_ABOVE_BYTES
 
     def to_dict(self) -> dict[str, int | None]:
         """Convert the figures to JSON."""
@@ -257,8 +267,9 @@ def _is_below_limits(stall: Finding, node: AuditedNode, names: CgroupNames) -> b
 
 
 def _above_request(pods: Iterable[_PodUsage]) -> list[_PodUsage]:
-    above = (pod for pod in pods if pod.is_listed and pod.working_set > pod.request)
-    return sorted(above, key=lambda pod: pod.request - pod.working_set)[:_LISTED]
+    listed = (pod for pod in pods if pod.is_listed)
+    above = (pod for pod in listed if pod.working_set - pod.request > _FAR_ABOVE_BYTES)
+    return sorted(above, key=lambda pod: pod.request - pod.working_set)
 
 
 def _largest_pods(
@@ -266,7 +277,7 @@ def _largest_pods(
 ) -> tuple[str, list[_PodUsage]]:
     """Return sentences about the pods that fill a node, if they add to `named`, and those pods."""
     by_size = sorted(pods, key=lambda pod: -pod.working_set)[:_LISTED]
-    label, shown = "Usage is furthest above the request in", _above_request(pods)
+    label, shown = "Usage is furthest above the request in", _above_request(pods)[:_LISTED]
     if not all(pod.is_listed for pod in by_size):
         label, shown = "The most memory is held by", by_size
     if named and all(pod in named or pod.working_set <= pod.request for pod in shown):

@@ -21,6 +21,7 @@ from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, Severity, expand_findings
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.memory_manager import STAYS_DOWN
+from memqos.reporting.rules.postmortem import EVICTION
 
 
 if TYPE_CHECKING:
@@ -63,6 +64,8 @@ def reconcile_fixes(
     for main in findings:
         for finding in (main, *main.symptoms):
             advice = overruled.get(id(finding), finding.advice)
+            if finding.rule is EVICTION and finding.evidence.get("pods"):
+                advice = _include_running_pods(advice)
             is_victim = finding.evidence.get("recent_node_shortage")
             # The victim's memory is free only until its replacement has grown.
             size = to_bytes(sum(_sizes(finding).values()))
@@ -77,6 +80,14 @@ def reconcile_fixes(
 
 def _begin_with(remedy: str, advice: Advice) -> Advice:
     return evolve(advice, explanation=f"{remedy} {advice.explanation}")
+
+
+def _include_running_pods(advice: Advice) -> Advice:
+    remedy = (
+        "Also match the requests of the running pods named above to their normal usage, or "
+        "kubelet may evict them next."
+    )
+    return evolve(advice, explanation=f"{advice.explanation} {remedy}", raises_request=True)
 
 
 def _free_outside_pods(
@@ -107,12 +118,42 @@ def _free_in_pods(memory: NodeMemory) -> str:
     return remedy
 
 
+class Workloads:
+    """The workloads in a pod list."""
+
+    def __init__(self, pods: Sequence[Pod]) -> None:
+        self._pods = pods
+        self._by_pod = workloads_by_pod(pods)
+        self._by_name = {
+            f"Pod/{pod.namespace}/{pod.owner}": workload_of(pod) for pod in pods if pod.owner
+        }
+
+    def find(self, pod: str) -> str:
+        """Return the workload of a finding's pod, which may no longer be listed."""
+        name = workload_name(pod)
+        return self._by_pod.get(pod) or self._by_name.get(name, name)
+
+    def is_applied(self, finding: Finding) -> bool:
+        """Return whether the current pods request at least what a fix would make them request."""
+        sizes = _sizes(finding)
+        if not (finding.pod and sizes and finding.advice.raises_request):
+            return False
+        workload = self.find(finding.pod)
+        current = [
+            {memory_field(item): item.requests.memory or 0 for item in pod.containers}
+            for pod in self._pods
+            if self._by_pod[pod.path] == workload and pod.active and not pod.is_being_deleted
+        ]
+        return bool(current) and all(
+            requests.get(field, 0) >= size for requests in current for field, size in sizes.items()
+        )
+
+
 def _overruled_fixes(
     findings: Sequence[Finding], pods: Sequence[Pod], kills: Iterable[Incident]
 ) -> dict[int, Advice]:
     """Return new advice for each fix that is outdated or loses a field, by the finding's id."""
-    listed = workloads_by_pod(pods)
-    by_name = {f"Pod/{pod.namespace}/{pod.owner}": workload_of(pod) for pod in pods if pod.owner}
+    workloads = Workloads(pods)
     outgrown = {
         (workload_name(f"Pod/{kill.pod_name}"), kill.event.limit_bytes)
         for kill in kills
@@ -126,9 +167,8 @@ def _overruled_fixes(
         if finding.pod is None:
             continue
         name = workload_name(finding.pod)
-        workload = listed.get(finding.pod) or by_name.get(name, name)
-        rivals = kept.setdefault(workload, [])
-        if _is_applied(finding, (pod for pod in pods if listed[pod.path] == workload)):
+        rivals = kept.setdefault(workloads.find(finding.pod), [])
+        if workloads.is_applied(finding):
             overruled[id(finding)] = fix(
                 "Check whether the problem continues, because the workload's current pods already "
                 "have a higher request."
@@ -160,21 +200,6 @@ def _by_precedence(findings: Iterable[Finding]) -> list[Finding]:
         findings,
         key=lambda item: (urgency(item), sorted(_sizes(item).values(), reverse=True)),
         reverse=True,
-    )
-
-
-def _is_applied(finding: Finding, replicas: Iterable[Pod]) -> bool:
-    """Return whether the current pods request at least what a fix would raise the request to."""
-    sizes = _sizes(finding)
-    if not (sizes and finding.advice.raises_request):
-        return False
-    current = [
-        {memory_field(item): item.requests.memory or 0 for item in pod.containers}
-        for pod in replicas
-        if pod.active and not pod.is_being_deleted
-    ]
-    return bool(current) and all(
-        requests.get(field, 0) >= size for requests in current for field, size in sizes.items()
     )
 
 

@@ -20,10 +20,12 @@ from memqos.memory_qos.audit.headroom import missing_threshold
 from memqos.memory_qos.audit.usage_checks import pods_killed_from_outside
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
 from memqos.reporting.advice import Advice, MissingInput, SkippedCheck, fix
-from memqos.reporting.findings import Finding, Report
+from memqos.reporting.findings import Finding, Report, expand_findings
 from memqos.reporting.rules import memory_qos as rules
+from memqos.reporting.rules.postmortem import EVICTION
 from memqos.reporting.suppressions import ANNOTATIONS, Suppressions, suppress
 from memqos.triage.doctor.areas import Area, AreaName, Omission, as_warning, findings_of
+from memqos.triage.doctor.fixes import Workloads
 
 
 if TYPE_CHECKING:  # A healthy node needs few of these.
@@ -251,6 +253,7 @@ def _kill_findings(
         else [(item, None) for item in analysis.groups]
     )
     ages = [(_smallest_age(map(age_of, group.events)), group, change) for group, change in groups]
+    has_named_pods = False
     for age, group, change in sorted(ages, key=lambda it: math.inf if it[0] is None else it[0]):
         kill = group.example
         main, *others = (
@@ -259,6 +262,8 @@ def _kill_findings(
         )
         if kill.is_node_shortage and _is_recent(age):
             main = evolve(main, evidence={**main.evidence, "recent_node_shortage": True})
+        if kill.is_node_shortage and kill.event.eviction and not (change or has_named_pods):
+            main, has_named_pods = _with_pods_above_request(main, kill), True
         for finding in (_with_cause_from_cgroups(main, kill, audit), *others):
             dated = _with_age(_without_outdated_advice(finding, kill, audit), age, group)
             yield change.apply(dated) if change else dated
@@ -267,6 +272,31 @@ def _kill_findings(
         yield finding if recent else as_warning(finding)
     if audit is not None:
         yield from _check_threshold(recent, audit)
+
+
+def _with_pods_above_request(eviction: Finding, kill: KillExplanation) -> Finding:
+    """Add the running pods that share the blame. kubelet's message names only its victim."""
+    if not kill.node.above_request:
+        return eviction
+    return evolve(
+        eviction,
+        message=f"{eviction.message} {kill.node.describe_above_request()}",
+        evidence={**eviction.evidence, "pods": [name for name, _, _ in kill.node.above_request]},
+    )
+
+
+def lower_cured_evictions(area: Area, audit: Audit, pods: Sequence[Pod]) -> Area:
+    """Make an eviction a warning if its fix is applied, and nothing points to another one."""
+    memory = audit.memory
+    is_short = memory.available_bytes is None or findings_of(audit, rules.EVICTION_HEADROOM)
+    if is_short or not memory.is_within_shares or not area.recent_kills:
+        return area
+    workloads = Workloads(pods)
+    findings = (
+        as_warning(item) if item.rule is EVICTION and workloads.is_applied(item) else item
+        for item in expand_findings(area.report.findings)
+    )
+    return evolve(area, report=evolve(area.report, findings=findings))
 
 
 def _check_threshold(kills: Iterable[KillExplanation], audit: Audit) -> Iterator[Finding]:

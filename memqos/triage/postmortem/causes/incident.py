@@ -7,7 +7,8 @@ from collections.abc import Collection, Mapping
 from attrs import evolve, field, frozen
 
 from memqos.base.qos import QOSClass
-from memqos.base.wording import join_words
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import counted, join_words
 from memqos.cgroup.paths import find_pod
 from memqos.kubelet.reservation_advice import KubeletSetup
 from memqos.manifests.owners import workload_name
@@ -18,6 +19,9 @@ from memqos.reporting.findings import Finding, Rule
 from memqos.reporting.rules.postmortem import PROTECTED_PAGE_CACHE, UNDETERMINED
 from memqos.triage.postmortem.causes.accounting import MemoryAccount
 from memqos.triage.postmortem.events import KillCause, OOMEvent, recorded_bytes
+
+
+_LISTED_PODS = 5
 
 
 def diagnosis(
@@ -68,6 +72,17 @@ class KnownNode:
         """Return whether a usage is known to be most of the memory that pods can use."""
         return 0 < (self.allocatable_bytes or self.capacity_bytes or 0) < 2 * usage_bytes
 
+    def describe_above_request(self, omitted: str | None = None) -> str:
+        """Name the running pods that are far above their requests, or return ``""``."""
+        pods = [
+            f"{name} (uses {format_bytes(used)}, requests {format_bytes(requested)})"
+            for name, used, requested in self.above_request
+            if name != omitted
+        ]
+        if len(pods) > _LISTED_PODS:
+            pods[_LISTED_PODS:] = [counted(len(pods) - _LISTED_PODS, "more pod")]
+        return f"Usage is now above the request in {join_words(pods)}." if pods else ""
+
 
 UNKNOWN_NODE = KnownNode()
 
@@ -92,6 +107,7 @@ class Incident:
         min_equals_max: See `explain_text`.
         names_container: Whether advice includes the container's name and the size of its limit.
         is_blamed: Whether the advice for another event is to limit the victim's program.
+        is_repeated: Whether the input has other Talos records of the same workload.
         peak: See `ReachedLimit`.
         replacement: A current pod of the same workload, if the victim's pod has ended.
     """
@@ -110,6 +126,7 @@ class Incident:
     min_equals_max: Mapping[str, Advice | None] = field(factory=dict)
     names_container: bool = True
     is_blamed: bool = False
+    is_repeated: bool = False
     peak: Peak | None = None
     replacement: Pod | None = None
 

@@ -13,7 +13,7 @@ from functools import partial
 from attrs import evolve
 
 from memqos.base.quantity import format_bytes
-from memqos.base.wording import counted, join_words
+from memqos.base.wording import counted
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.manifests.pod import Pod, pod_request, to_bytes
 from memqos.reporting.advice import Advice, AdviceType, MissingInput, SkippedCheck
@@ -80,16 +80,13 @@ def _diagnose(incident: Incident) -> tuple[Finding, ...]:
 
 def _pods_above_request(incident: Incident) -> Iterator[str]:
     """Name the pods that exceed their requests. The log shows only the usage of the victim."""
-    others = {
-        name: f"{name} (uses {format_bytes(used)}, requests {format_bytes(requested)})"
-        for name, used, requested in incident.node.above_request
-    }
+    named = None
     if incident.manifest and (usage := remedies.usage_above_request(incident)):
-        others.pop(incident.pod or "", None)
+        named = incident.pod
         request = format_bytes(to_bytes(pod_request(incident.manifest)))
         yield f"Pod {incident.pod} used at least {format_bytes(usage)}, but requests {request}."
-    if others:
-        yield f"Usage is now above the request in {join_words(list(others.values()))}."
+    if others := incident.node.describe_above_request(omitted=named):
+        yield others
 
 
 def blamed_programs(incident: Incident) -> Iterator[Hashable]:

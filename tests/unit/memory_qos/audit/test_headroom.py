@@ -611,9 +611,9 @@ def test_request_of_an_unlisted_pod_is_estimated_from_its_cgroup(
 
 
 @pytest.mark.parametrize(
-    ("used", "above"), [(100, ()), (101, (("default/a", 101 * MIB, 100 * MIB),))]
+    ("used", "above"), [(132, ()), (133, (("default/a", 133 * MIB, 100 * MIB),))]
 )
-def test_pod_at_its_request_is_not_above_it(used: int, above: Any) -> None:
+def test_pod_barely_above_its_request_is_no_cause(used: int, above: Any) -> None:
     assert audit({BURSTABLE_POD: usage(used)}, pods=[running_pod()]).memory.above_request == above
 
 
