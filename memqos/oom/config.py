@@ -44,7 +44,7 @@ from memqos.oom.config_loader import (
     load_source,
     set_expressions,
 )
-from memqos.oom.talos_versions import talos_rules, version_notes
+from memqos.oom.talos_versions import talos_rules, upgrade_target, version_notes
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Evidence, Finding, Note, Report
 from memqos.reporting.rules.oom import INVALID_CONFIG, UNSUPPORTED_EXPRESSION
@@ -343,7 +343,9 @@ def _parse_strict_ordering(
     name = "strictCgroupClassOrdering"
     if not rules.has_class_ordering:
         if name in document:
-            message = "The field is unknown in this Talos version. Upgrade to 1.12.9 or 1.13.4."
+            message = (
+                f"The field is unknown in this Talos version. Upgrade to {upgrade_target(rules)}."
+            )
             problems.append(_invalid(name, message))
         return False
     value = plain_scalar(document.get(name))

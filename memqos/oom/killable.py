@@ -30,7 +30,7 @@ from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYT
 from memqos.oom.config import OOMConfig, ranking_notes
 from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.lint_variables import lint_variables
-from memqos.oom.talos_versions import upgrade_target
+from memqos.oom.talos_versions import FIXED_1_13, upgrade_target
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Note, Report
 from memqos.reporting.rules import oom as rules
@@ -349,5 +349,5 @@ def _with_remedy(result: KillablePod, pod: Pod, config: OOMConfig) -> KillablePo
 
 def _upgrade_remedy(config: OOMConfig) -> str:
     if config.talos.has_class_ordering:  # It is turned off, and no 1.12 release helps then.
-        return "upgrade to Talos 1.13.6 or later"
+        return f"upgrade to Talos {FIXED_1_13} or later"
     return f"upgrade to {upgrade_target(config.talos)}"

@@ -87,7 +87,7 @@ def lint_config(config: OOMConfig) -> Iterator[Finding]:
                 ),
             )
         elif warning.rule is rules.ROOT_PRESSURE and not config.talos.has_qos_variables:
-            upgrade = "Upgrade to Talos 1.12.2 or later, which has the qos_* variables."
+            upgrade = f"Upgrade to {upgrade_target(config.talos)}, which has the qos_* variables."
             yield evolve(warning, advice=fix(f"{upgrade} {warning.advice.explanation}"))
         else:
             yield warning

@@ -33,6 +33,9 @@ _TRIGGERS = {
     (1, 13, 6): _WITH_WAIT,
     (1, 14, 0): DEFAULT_TRIGGER,
 }
+#: The first releases with all fixes to the handler. The last fix protects the memory of the
+#: podruntime cgroup (siderolabs/talos#13782). 1.13.0 to 1.13.6 are newer, but lack it.
+FIXED_1_12, FIXED_1_13 = "1.12.11", "1.13.7"
 
 
 def talos_rules(text: str) -> TalosRules:
@@ -86,7 +89,7 @@ def version_notes(rules: TalosRules) -> Iterator[Note]:
 
 
 def upgrade_target(rules: TalosRules) -> str:
-    """Name the nearest release that waits after a kill and accepts a single expression."""
-    if rules.version and parse_talos_version(rules.version) < (1, 12, 10):
-        return "Talos 1.12.10"  # Not "or later": 1.13.0 to 1.13.5 lack these fixes.
-    return "Talos 1.13.6 or later"
+    """Name the nearest release that has all fixes to the handler."""
+    if rules.version and parse_talos_version(rules.version) < parse_talos_version(FIXED_1_12):
+        return f"Talos {FIXED_1_12}"
+    return f"Talos {FIXED_1_13} or later"

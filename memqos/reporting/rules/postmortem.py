@@ -202,11 +202,11 @@ TALOS_KILL_STORM = CAUSES.add(
     summary="The Talos OOM handler killed again within five seconds.",
     cause="The trigger does not wait for the pressure to fall. The default trigger waits since "
     "Talos 1.13.6 and 1.12.10.",
-    fix="Use the default OOM trigger of Talos 1.12.10 or 1.13.6, which waits between kills. "
+    fix="Use the default OOM trigger of Talos 1.12.11 or 1.13.7, which waits between kills. "
     "Alternatively, set both `triggerExpression` and `cgroupRankingExpression` in the OOMConfig, "
     'and require `time_since_trigger > duration("5s")` in every `||` branch of the trigger.',
     example="twelve kills 0.5 seconds apart on Talos 1.13.4",
-    correction="Talos 1.13.6",
+    correction="Talos 1.13.7",
     source="https://github.com/siderolabs/talos/issues/13622",
 )
 TALOS_HANDLER_FAILS = CAUSES.add(

@@ -165,14 +165,14 @@ class TalosAction:
         score: The victim's score.
         usage_bytes: The memory.current of each class. Older versions log 0 for Guaranteed.
         stall_percent: The full memory pressure of each class, averaged over 10 seconds.
-        node_stall_percent: The same for the whole node, or 0 if it was not logged.
+        node_stall_percent: The same for the whole node, or None if it was not logged.
     """
 
     time: float | None
     score: float
     usage_bytes: Mapping[OOMClass, int]
     stall_percent: Mapping[OOMClass, float]
-    node_stall_percent: float = 0.0
+    node_stall_percent: float | None = None
 
     @property
     def largest_class(self) -> OOMClass | None:

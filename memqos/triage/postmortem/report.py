@@ -39,7 +39,10 @@ from memqos.triage.postmortem.causes.recurrence import (
     find_rising_limits,
 )
 from memqos.triage.postmortem.causes.status_rules import describe_termination
-from memqos.triage.postmortem.causes.talos_memory import fired_on_node_pressure
+from memqos.triage.postmortem.causes.talos_memory import (
+    fired_on_node_pressure,
+    suggests_unprotected_runtime,
+)
 from memqos.triage.postmortem.causes.userspace_rules import (
     diagnose_talos_nodes,
     diagnose_userspace_kill,
@@ -262,6 +265,7 @@ def explain_log(
     if node.capacity_bytes is None:
         incidents = _add_logged_capacity(incidents)
     incidents = add_peaks(_mark_blamed(_add_replacements(incidents, pod_index.values())))
+    incidents = _mark_repeated(incidents)
     reports = list(map(_diagnose, incidents))
     keyed = _with_group_keys(list(map(_explain, incidents, reports)))
     explanations = tuple(explanation for _, explanation in keyed)
@@ -335,6 +339,15 @@ def _mark_blamed(incidents: list[Incident]) -> list[Incident]:
     blamed = {program for item in incidents for program in blamed_programs(item)}
     return [
         evolve(item, is_blamed=not blamed.isdisjoint(victim_program(item))) for item in incidents
+    ]
+
+
+def _mark_repeated(incidents: list[Incident]) -> list[Incident]:
+    """Mark the Talos records that can share a finding, which must not give one victim's size."""
+    counts = Counter(_workload(item) for item in incidents if item.event.action)
+    return [
+        evolve(item, is_repeated=counts[_workload(item)] > 1) if item.event.action else item
+        for item in incidents
     ]
 
 
@@ -523,7 +536,11 @@ def _group_key(kill: KillExplanation) -> Hashable:
         bool(eviction.containers),
         bool(find_runaway(eviction)),
     )
-    holder = event.action and (event.action.largest_class, fired_on_node_pressure(event.action))
+    holder = event.action and (
+        event.action.largest_class,
+        fired_on_node_pressure(event.action),
+        suggests_unprotected_runtime(kill),
+    )
     return kill.workload, identity, event.killer, trigger, reason, holder, kill.diagnoses[0].code
 
 

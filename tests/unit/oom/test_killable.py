@@ -78,13 +78,13 @@ def test_custom_ranking_has_no_order_but_that_of_the_classes(
 
 
 def test_old_talos_kills_a_limited_pod_last_and_the_upgrade_has_a_cooldown() -> None:
-    """1.13.4 spares such a pod, but lacks the cooldown that 1.12.10 has. 1.13.6 has both."""
+    """1.13.4 spares such a pod, but lacks the cooldown that 1.12.10 has. 1.13.7 has both."""
     manifests = (pod("app", container(memory="1Gi")), pod("agent", container()))
 
     results = evaluate(*manifests, talos="1.12.10", strict=False)
 
     assert [item.order for item in results] == [2, 1]
-    assert all("1.13.6" in str(item.remedy) for item in results)
+    assert all("1.13.7" in str(item.remedy) for item in results)
 
 
 def test_limit_is_not_advised_if_the_ranking_ignores_it() -> None:
@@ -143,7 +143,7 @@ def test_talos_that_kills_zero_scores_is_upgraded_before_limits_are_set() -> Non
     assert str(result.remedy).index("upgrade") < str(result.remedy).index("limit")
 
 
-@pytest.mark.parametrize(("talos", "target"), [("1.12.6", "1.12.10"), ("1.13.2", "1.13.6")])
+@pytest.mark.parametrize(("talos", "target"), [("1.12.6", "1.12.11"), ("1.13.2", "1.13.7")])
 def test_advised_patch_release_spares_a_pod_with_a_limit(talos: str, target: str) -> None:
     limited = pod("db", container(memory="1Gi"))
 

@@ -229,7 +229,7 @@ def _classes_text(action: TalosAction | None) -> str:
         if not usage[OOMClass.GUARANTEED]:
             sizes[OOMClass.GUARANTEED] = "0 or not measured"
         parts = [f"{_class_name(key)} {size}" for key, size in sizes.items()]
-        text += _paragraph(f"Memory usage: {', '.join(parts)}")
+        text += _paragraph(f"Memory, including page cache: {', '.join(parts)}")
     return text
 
 

@@ -11,6 +11,7 @@ from memqos.core.expression import OOMClass
 from memqos.core.victim import to_oom_class
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.oom.killable import component_limit, control_plane_limit
+from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
 from memqos.reporting.advice import Advice, Step, fix
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.causes.remedies import run, talosctl
@@ -53,6 +54,10 @@ _MAX_GROWTH = 1.1
 _NODE_CLAUSE_PERCENT = 75.0
 _SERVICES_CLAUSE_PERCENT = 5.0
 _RAISE_LIMIT = "If a pod is waiting for memory at its own limit, raise that limit."
+_UPGRADE_FIRST = (
+    f"First upgrade Talos if it is a 1.12 release before {FIXED_1_12} or a 1.13 release before "
+    f"{FIXED_1_13}, because those do not protect the memory of the Podruntime services."
+)
 
 
 def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
@@ -74,7 +79,7 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
             f"({action.node_stall_percent:g}%), as Talos 1.12.0 and 1.12.1 do. Their default "
             "trigger can fire even if the node has free RAM."
         )
-        upgrade = "Upgrade to Talos 1.12.10."
+        upgrade = f"Upgrade to Talos {FIXED_1_12}."
         return evidence, _resize_pods(
             f"{upgrade} {_RAISE_LIMIT} If the node's memory is full, reduce its load.",
             stalls,
@@ -87,27 +92,45 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
     holders, remedy = _HOLDERS[action.largest_class]
     held, total = action.usage_bytes[action.largest_class], sum(action.usage_bytes.values())
     evidence = (
-        f"Talos recorded {format_bytes(total)} of memory in use, of which {holders} used "
+        f"Talos recorded {format_bytes(total)} including page cache, of which {holders} held "
         f"{format_bytes(held)}."
     )
-    sizes = _victim_sizes(incident, action)
-    if sizes and min(sizes) > total / 2:
+    if _victim_held_most(incident, action):
         evidence += (
-            " If the node uses Talos' default ranking of victims, this victim used most of the "
-            "memory in use."
+            " If the node uses Talos' default ranking of victims, this victim held most of the "
+            "recorded memory."
         )
         return evidence, _fit_victim(incident, action, peaks)
-    if size := describe_small_victim(incident):
+    if not incident.is_repeated and (size := describe_small_victim(incident)):
         evidence += f" {size}"
     if _only_pods_stalled(action):
         return (f"{evidence} Talos' own services hardly waited for memory."), _resize_pods(
             f"{_RAISE_LIMIT} {_caveat(action)} Otherwise, {remedy}.", stalls, peaks
         )
     explanation = f"{_caveat(action)} Otherwise, {remedy}. You can also add RAM to the node."
+    if suggests_unprotected_runtime(incident):
+        evidence += (
+            " The Podruntime services waited for memory more than the node as a whole "
+            f"({action.node_stall_percent:g}% of the time)."
+        )
+        explanation = f"{_UPGRADE_FIRST} If the kills continue, {remedy}. {_caveat(action)}"
     if action.largest_class in (OOMClass.PODRUNTIME, OOMClass.SYSTEM):
         return evidence, fix(explanation, peaks)
     raises_request = action.largest_class is not OOMClass.GUARANTEED
     return evidence, evolve(_resize_pods(explanation, peaks), raises_request=raises_request)
+
+
+def suggests_unprotected_runtime(incident: Incident) -> bool:
+    """Return whether Podruntime stalled more than the node, and the victim does not explain it."""
+    action = incident.event.action
+    if action is None or action.largest_class is None or _victim_held_most(incident, action):
+        return False
+    runtime, node = action.stall_percent.get(OOMClass.PODRUNTIME, 0), action.node_stall_percent
+    return node is not None and runtime > node and runtime >= _MIN_STALL_PERCENT
+
+
+def _victim_held_most(incident: Incident, action: TalosAction) -> bool:
+    return min(_victim_sizes(incident, action), default=0) > sum(action.usage_bytes.values()) / 2
 
 
 def _resize_pods(explanation: str, *steps: Step, side_effects: Sequence[str] = ()) -> Advice:
@@ -117,18 +140,18 @@ def _resize_pods(explanation: str, *steps: Step, side_effects: Sequence[str] = (
 
 
 def describe_small_victim(incident: Incident) -> str:
-    """Say how little the victim used, or return ``""`` unless its record shows a small share."""
+    """Say how little the victim held, or return ``""`` unless its record shows a small share."""
     action = incident.event.action
     if action is None or action.largest_class is None:
         return ""
     usage = action.usage_bytes
     own_bytes = usage[to_oom_class(incident.qos)] if incident.qos else None
     if own_bytes is not None and own_bytes < usage[action.largest_class] * _SMALL_SHARE:
-        return f"The victim's QoS class used only {format_bytes(own_bytes)}."
+        return f"The victim's QoS class held only {format_bytes(own_bytes)}."
     sizes = _victim_sizes(incident, action)
     if sizes and max(sizes) < sum(usage.values()) * _SMALL_SHARE:
         return (
-            "If the node uses Talos' default ranking of victims, this victim used at most "
+            "If the node uses Talos' default ranking of victims, this victim held at most "
             f"{format_bytes(max(sizes))}."
         )
     return ""
@@ -152,7 +175,7 @@ def _services_stall_percent(action: TalosAction) -> float:
 
 def fired_on_node_pressure(action: TalosAction) -> bool:
     """Return whether only the node-wide clause of the default trigger before Talos 1.14 held."""
-    if not action.stall_percent:
+    if not (action.stall_percent and action.node_stall_percent):
         return False
     services = _services_stall_percent(action)
     return (
@@ -222,7 +245,7 @@ def _only_pods_stalled(action: TalosAction) -> bool:
         key for key, percent in action.stall_percent.items() if percent >= _MIN_STALL_PERCENT
     }
     if not stalled:  # Before 1.14, only the node's value includes Guaranteed pods.
-        return action.node_stall_percent >= _MIN_STALL_PERCENT
+        return (action.node_stall_percent or 0) >= _MIN_STALL_PERCENT
     return stalled <= {OOMClass.BURSTABLE, OOMClass.GUARANTEED}
 
 

@@ -221,7 +221,7 @@ def _parse_talos_action(resource: Mapping[str, Any]) -> OOMEvent:
                 OOMClass(key): min(max(int(size), 0), MAX_INT64) for key, size in usage.items()
             },
             stall_percent={OOMClass(key): percent for key, percent in stalls.items()},
-            node_stall_percent=values.get("memory_full_avg10", 0.0),
+            node_stall_percent=values.get("memory_full_avg10"),
         ),
         was_empty=action.outcome == ActionOutcome.EMPTY,
     )

@@ -175,7 +175,9 @@ def test_verdict_names_a_decisive_assumed_release(
 
 
 @pytest.mark.parametrize(("version", "upgrade"), [("1.12.1", True), ("1.12.2", False)])
-def test_advice_to_use_qos_variables_names_their_release(version: str, upgrade: bool) -> None:
+def test_advice_to_use_qos_variables_names_a_release_with_them(
+    version: str, upgrade: bool
+) -> None:
     report = check_config(config("memory_full_avg10 > 60.0"), talos=version).report
     (finding,) = (item for item in report.findings if item.code == "root-pressure")
-    assert ("1.12.2" in finding.advice.explanation) is upgrade
+    assert ("1.12.11" in finding.advice.explanation) is upgrade

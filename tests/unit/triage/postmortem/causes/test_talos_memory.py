@@ -150,7 +150,9 @@ def test_advice_names_guaranteed_pods_if_they_may_be_unmeasured(guaranteed: int)
 def test_limit_is_suspected_if_only_classes_with_limits_stalled(
     stalls: dict[str, float], is_suspected: bool
 ) -> None:
-    (finding,) = explain_text(action(0, 10, qos_memory_full_avg10=stalls)).report.findings
+    record = action(0, 10, qos_memory_full_avg10=stalls, memory_full_avg10=10 * bool(stalls))
+
+    (finding,) = explain_text(record).report.findings
 
     assert ("own limit" in finding.advice.explanation) is is_suspected
     assert ("add RAM" in finding.advice.explanation) is not is_suspected
@@ -263,3 +265,42 @@ def test_search_for_a_stalled_pod_ignores_stalls_below_one_percent(
     (finding,) = explain_text(record).report.findings
 
     assert any("--preset=psi" in item.argv for item in finding.advice.commands) is is_advised
+
+
+@pytest.mark.parametrize(
+    ("runtime", "node", "score", "upgrades"),
+    [
+        (8.6, 0.7, 1 << 20, True),
+        (8.6, 0, 1 << 20, True),
+        (8.6, 8.6, 1 << 20, False),
+        (0.5, 0.1, 1 << 20, False),
+        (8.6, 0.7, 3 << 30, False),
+    ],
+)
+def test_upgrade_comes_first_if_the_runtime_stalled_more_than_the_node(
+    runtime: float, node: float, score: int, upgrades: bool
+) -> None:
+    record = action(
+        0,
+        10,
+        score=score,
+        qos_memory_current={"0": 4 << 30},
+        qos_memory_full_avg10={"3": runtime},
+        memory_full_avg10=node,
+    )
+
+    (finding,) = explain_text(record).report.findings
+
+    assert finding.advice.explanation.startswith("First upgrade") is upgrades
+
+
+@pytest.mark.parametrize(("kills", "has_size"), [(1, True), (2, False)])
+def test_size_of_a_victim_is_given_only_for_a_single_kill(kills: int, has_size: bool) -> None:
+    records = "".join(
+        action(number, 10 * number, score=1 << 20, qos_memory_current={"0": 4 << 30})
+        for number in range(kills)
+    )
+
+    (finding,) = explain_text(records).report.findings
+
+    assert ("at most 1Mi" in finding.message) is has_size
