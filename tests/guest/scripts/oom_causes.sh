@@ -113,7 +113,17 @@ busybox swapoff /dev/vdd
 # The kernel limits full reports to ten in five seconds.
 sleep 5
 create "$container" 16M
-run "$container" -1000 /tmp/worker if=/dev/zero of=/dev/null bs=32M count=1 &
-until busybox dmesg | grep -q 'no killable processes'; do sleep 0.1; done
+# An unkillable worker prints reports until they overwrite the first one in the kernel's buffer.
+# The guard stops it after that report. As a real-time task on the same CPU, it cannot fall behind.
+busybox taskset -p 1 $$ > /dev/null
+start_service guard 1 "os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
+log = os.open('/dev/kmsg', os.O_RDONLY)
+os.lseek(log, 0, os.SEEK_END)
+os.write(3, b'.')
+while b'no killable processes' not in os.read(log, 8192):
+    pass
+os.write(os.open('$cgroups/$container/cgroup.kill', os.O_WRONLY), b'1')"
+run "$container" -1000 /tmp/worker if=/dev/zero of=/dev/null bs=32M count=1
+stop_service
 save nothing-killable
 sed -i '/no killable processes/q' nothing-killable.log
