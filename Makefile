@@ -14,7 +14,10 @@ STAMP := $(VENV)/.installed
 PIP_STAMP := $(VENV)/.pip-installed
 RUNTIME_STAMP := $(VENV)/.runtime-installed
 CONSTRAINTS := hack/constraints.txt
-PIP := $(BIN)/python -m pip --disable-pip-version-check -qq
+TIMEOUT := timeout --foreground --verbose 900
+# Only GNU timeout has these options, and the demo must also work without it.
+TIMEOUT := $(shell $(TIMEOUT) true 2>/dev/null && echo $(TIMEOUT))
+PIP := $(TIMEOUT) $(BIN)/python -m pip --disable-pip-version-check -qq
 INSTALL := $(PIP) install --constraint $(CONSTRAINTS)
 ONLY_PYTHON := not tools and not guest and not cluster
 
@@ -46,8 +49,9 @@ test-tools: $(STAMP) ## Run the tests that need other tools, such as Helm
 test-cluster: $(STAMP) ## Test against a real API server (needs micromamba)
 	$(BIN)/python -m pytest -m cluster
 
+test-guest: PYTEST_ARGS =
 test-guest: $(STAMP) ## Run the tests on real kernels under QEMU
-	$(BIN)/python -m pytest -m guest
+	$(BIN)/python -m pytest -m guest $(PYTEST_ARGS)
 
 conformance: $(STAMP) ## Compare with real kubelets (the first build takes an hour)
 	$(BIN)/python hack/generate_gate_table.py
@@ -97,7 +101,7 @@ interface: $(STAMP) ## Update the listing of the public interface, and the refer
 
 constraints: $(PIP_STAMP) ## Pin the development packages (UV_ARGS=--upgrade renews all)
 	@$(PIP) install --group constraints
-	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-annotate \
+	$(TIMEOUT) $(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-annotate \
 		--custom-compile-command "make constraints" --output-file $(CONSTRAINTS) $(UV_ARGS) \
 		pyproject.toml $(addprefix --group=,build dev docs mutants)
 

@@ -41,15 +41,34 @@ def test_sample(case): pass
 @pytest.mark.parametrize("case", "gh")
 def test_table(case): pass
 """
+FAILING_MODULE = """\
+import subprocess
+import pytest
+from tests.support.guest import GuestError
+
+pytestmark = pytest.mark.{marker}
+
+@pytest.fixture(scope="module")
+def node():
+    {setup}
+
+def test_first(node):
+    {call}
+
+def test_second(node): pass
+
+def test_third(node): pass
+"""
 
 
 def run_pytest(directory: Path, *options: str, ci: str = "") -> subprocess.CompletedProcess[str]:
     """Run the tests in a directory with no other plugin."""
-    support = Path(__file__).with_name("support")
-    markers = "markers=slow\nsource_build\nsweep"
+    root = Path(__file__).parents[1]
+    plugin = "tests.support.ci_plugin"
+    markers = "markers=cluster\nguest\nslow\nsource_build\nsweep"
     return subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "ci_plugin", "-o", markers, *options],
-        env={"CI": ci, "PYTHONPATH": str(support), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+        [sys.executable, "-m", "pytest", "-p", plugin, "-o", markers, *options],
+        env={"CI": ci, "PYTHONPATH": str(root), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         cwd=directory,
         capture_output=True,
         text=True,
@@ -72,6 +91,32 @@ def test_skip_fails_only_in_ci(ci: str, exit_code: int, summary: str, tmp_path: 
     result = run_pytest(tmp_path, "--continue-on-collection-errors", ci=ci)
 
     assert result.returncode == exit_code
+    assert summary in result.stdout
+    assert ("slowest 10 durations" in result.stdout) == bool(ci)
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize(
+    ("marker", "setup", "call", "summary"),
+    [
+        ("guest", "pass", "raise TimeoutError", "1 failed, 1 passed, 2 skipped in"),
+        ("guest", "pass", "raise ConnectionRefusedError", "1 failed, 1 passed, 2 skipped in"),
+        ("guest", "raise GuestError", "pass", "1 passed, 2 skipped, 1 error in"),
+        ("guest", "pass", "assert False", "1 failed, 3 passed in"),
+        ("cluster", "pass", "raise subprocess.TimeoutExpired('', 1)", "1 passed, 2 skipped in"),
+        ("slow", "pass", "raise TimeoutError", "1 failed, 3 passed in"),
+    ],
+)
+def test_only_a_stuck_machine_ends_its_module(
+    marker: str, setup: str, call: str, summary: str, tmp_path: Path
+) -> None:
+    module = FAILING_MODULE.format(marker=marker, setup=setup, call=call)
+    (tmp_path / "test_failing.py").write_text(module)
+    (tmp_path / "test_next.py").write_text("def test_next(): pass\n")
+
+    result = run_pytest(tmp_path, ci="true")
+
+    assert result.returncode == 1
     assert summary in result.stdout
 
 

@@ -13,7 +13,8 @@ if [ ! -e "$root/opt/builder" ]; then
     hack/release/debian.sh bullseye "$root" python3.9 libpython3.9 python3-distutils \
         binutils libc-bin libstdc++6 bash
     chroot "$root" /sbin/ldconfig
-    "$PYTHON" -m pip --disable-pip-version-check --quiet install --target "$root/opt/partial" \
+    timeout --foreground --verbose 600 \
+        "$PYTHON" -m pip --disable-pip-version-check --quiet install --target "$root/opt/partial" \
         --no-compile --no-deps --python-version 3.9 --only-binary :all: -r hack/release/pyinstaller.txt
     mv "$root/opt/partial" "$root/opt/builder"
 fi

@@ -4,7 +4,8 @@
 #   hack/release/debian.sh SUITE DIR PACKAGE…
 #
 # Nothing is installed. apt resolves dependencies against an empty system, so the result does not
-# depend on the host. The downloaded packages are kept in DIR.debs.
+# depend on the host. The downloaded packages are kept in DIR.debs. Each download may take
+# DOWNLOAD_SECONDS, which is 600 by default.
 set -eu
 
 suite=$1
@@ -15,9 +16,10 @@ mirror=${DEBIAN_MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Created-B
     grep -m 1 '/debian/$' || echo https://deb.debian.org/debian/)}
 
 apt() {
-    apt-get -qq -o Dir::State="$work" -o Dir::State::status="$work/status" -o Dir::Cache="$work" \
-        -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=/dev/null \
-        -o APT::Sandbox::User=root -o Acquire::Retries=2 "$@"
+    timeout --foreground --verbose "${DOWNLOAD_SECONDS:-600}" \
+        apt-get -qq -o Dir::State="$work" -o Dir::State::status="$work/status" \
+        -o Dir::Cache="$work" -o Dir::Etc::SourceList="$work/sources.list" \
+        -o Dir::Etc::SourceParts=/dev/null -o APT::Sandbox::User=root -o Acquire::Retries=2 "$@"
 }
 
 rm -rf "$root" "$work"

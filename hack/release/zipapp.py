@@ -16,6 +16,7 @@ ROOT = Path(__file__).parents[2]
 _SOURCES = (ROOT / "memqos", ROOT / "cli" / "memqos_cli")
 # Compiled files are not portable. PyYAML falls back to pure Python.
 _EXCLUDED = ("__pycache__", "*.so", "bin", "RECORD", "direct_url.json")
+_DOWNLOAD_SECONDS = 600
 # Valid syntax in every Python version, so that an old one prints a clear error.
 _MAIN = """\
 import sys
@@ -38,7 +39,8 @@ def install(
     command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet", "install"]
     command += ["--target", str(directory), "--no-deps", "--no-compile"]
     command += ["--python-version", python_version, "--only-binary", ":all:"]
-    subprocess.run([*command, "-r", str(ROOT / "hack" / "release" / requirements)], check=True)
+    command += ["-r", str(ROOT / "hack" / "release" / requirements)]
+    subprocess.run(command, check=True, timeout=_DOWNLOAD_SECONDS)
 
 
 def copy_packages(site: Path, directory: Path) -> None:

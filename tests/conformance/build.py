@@ -231,6 +231,7 @@ def _go(directory: Path, *arguments: str) -> str:
             env={**os.environ, "GOFLAGS": "-mod=mod -buildvcs=false", "GOTOOLCHAIN": _TOOLCHAIN},
             stdout=subprocess.PIPE,
             text=True,
+            timeout=2 * 3600,  # A build also downloads modules, and the first takes an hour.
         )
     except OSError as error:
         raise UnavailableError(f"go: {error.strerror}") from error

@@ -1,16 +1,32 @@
-"""A pytest plugin that selects the tests that can run, and fails a skipped one if CI=true."""
+"""A pytest plugin that selects the tests that can run, and ends a module whose guest is stuck.
+
+If CI=true, it also fails a skipped test, and lists the slowest tests.
+"""
 
 import os
 from collections import defaultdict
 from collections.abc import Generator
+from subprocess import TimeoutExpired
 from typing import TypeVar
 
 import pytest
+
+from tests.support.guest import GuestError, kill_guest
 
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
 _IN_CI = os.environ.get("CI") == "true"
+#: What a test raises if its guest or API server hangs or has crashed.
+_NO_RESPONSE = (ConnectionError, GuestError, TimeoutError, TimeoutExpired)
+#: The name of the test in which a module got stuck.
+_STUCK_IN = pytest.StashKey[str]()
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """List the slowest tests in CI."""
+    if _IN_CI and config.option.durations is None:
+        config.option.durations = 10
 
 
 @pytest.hookimpl(tryfirst=True)  # The option -m must see the new marks.
@@ -41,10 +57,31 @@ def _mark_sweeps(items: list[pytest.Item]) -> None:
                 case.add_marker("slow")
 
 
+@pytest.hookimpl(tryfirst=True)  # before any fixture waits for the guest
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Skip the rest of a module that is stuck."""
+    if test := _module_stash(item).get(_STUCK_IN, None):
+        pytest.skip(f"the guest or API server stopped responding in {test}")
+
+
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Fail a skipped test."""
-    return _fail_if_skipped((yield))
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Notice that a module is stuck. Fail a test that is skipped for any other reason."""
+    report = yield
+    stash = _module_stash(item)
+    if _STUCK_IN in stash:
+        return report
+    has_machine = item.get_closest_marker("guest") or item.get_closest_marker("cluster")
+    if has_machine and report.failed and call.excinfo and call.excinfo.errisinstance(_NO_RESPONSE):
+        stash[_STUCK_IN] = item.name
+        kill_guest()
+    return _fail_if_skipped(report)
+
+
+def _module_stash(item: pytest.Item) -> pytest.Stash:
+    return (item.getparent(pytest.Module) or item).stash
 
 
 @pytest.hookimpl(wrapper=True)

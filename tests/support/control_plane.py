@@ -47,7 +47,8 @@ def wait_for(
     """Call `probe` until it returns a true value, and return that value."""
     deadline = time.monotonic() + seconds
     while not (value := probe()):
-        assert time.monotonic() < deadline, f"timed out waiting for {description}"
+        if time.monotonic() >= deadline:
+            raise TimeoutError(f"timed out waiting for {description}")
         time.sleep(interval_seconds)
     return value
 

@@ -54,6 +54,9 @@ _PACKAGES = (
     "prometheus_client",
 )
 
+#: The machines that this process has started, and that have not exited.
+_running: set[subprocess.Popen[bytes]] = set()
+
 
 class GuestError(Exception):
     """The guest returned no result. The message includes the last lines of its console."""
@@ -199,6 +202,13 @@ def prepare_guest() -> Guest:
     return Guest(image, _site(image))
 
 
+def kill_guest() -> None:
+    """Kill the machine that another thread runs, if any. Its `Guest.run` raises `GuestError`."""
+    for process in list(_running):
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+
+
 @contextmanager
 def _empty_directory(work: Path) -> Iterator[Path]:
     shutil.rmtree(work, ignore_errors=True)  # left by a run that was killed
@@ -239,11 +249,14 @@ def _boot(command: list[str], work: Path, timeout: int) -> None:
             start_new_session=True,
             preexec_fn=_exit_with_parent,  # noqa: PLW1509  # one system call, no lock
         )
+        _running.add(process)
         try:
-            process.wait(timeout)
+            if process.wait(timeout) == -signal.SIGKILL:
+                raise GuestError(f"the machine was killed{_tail(work)}")
         except subprocess.TimeoutExpired:
             raise GuestError(f"the machine was killed after {timeout} s{_tail(work)}") from None
         finally:
+            _running.remove(process)
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)
                 process.wait()

@@ -3,14 +3,16 @@
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
-from typing import cast
-from xmlrpc.client import ServerProxy
+from subprocess import TimeoutExpired
+from typing import Any, cast
+from xmlrpc.client import ServerProxy, Transport
 
 from attrs import frozen
 
 from tests.support.control_plane import HOST_FROM_GUEST, VERSION, ControlPlane, free_port, wait_for
-from tests.support.guest import Guest, GuestResult
+from tests.support.guest import Guest, GuestResult, kill_guest
 from tests.support.tools import conda_program
 
 
@@ -21,6 +23,23 @@ KERNEL_PARAMETERS = "clearcpuid=erms,fsrm,smap mitigations=off init_on_alloc=0 n
 _SCRIPT = Path(__file__).parents[1] / "guest" / "scripts" / "join.py"
 
 
+@contextmanager
+def kill_on_timeout() -> Iterator[None]:
+    """Kill the guest if the enclosed code times out, so that no cleanup waits for it again."""
+    try:
+        yield
+    except (TimeoutError, TimeoutExpired):
+        kill_guest()
+        raise
+
+
+class _TransportWithTimeout(Transport):
+    def make_connection(self, host: Any) -> HTTPConnection:
+        connection = super().make_connection(host)
+        connection.timeout = NODE_TIMEOUT_SECONDS
+        return connection
+
+
 @frozen
 class GuestNode:
     """A running node."""
@@ -29,7 +48,8 @@ class GuestNode:
 
     def shell(self, command: str) -> str:
         """Run a command as root on the node, and return its output."""
-        with ServerProxy(f"http://127.0.0.1:{self.port}") as server:
+        url = f"http://127.0.0.1:{self.port}"
+        with kill_on_timeout(), ServerProxy(url, _TransportWithTimeout()) as server:
             status, output = cast("tuple[int, str]", server.shell(command))
         assert status == 0, output
         return output
@@ -76,7 +96,8 @@ def join_guest(guest: Guest, plane: ControlPlane, image: bytes) -> Iterator[Gues
             )
 
         try:
-            wait_for("node-1", is_ready, NODE_TIMEOUT_SECONDS)
-            yield node
+            with kill_on_timeout():
+                wait_for("node-1", is_ready, NODE_TIMEOUT_SECONDS)
+                yield node
         finally:
             node.stop(run)

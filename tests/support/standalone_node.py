@@ -14,7 +14,12 @@ from attrs import frozen
 
 from tests.support.control_plane import HOST_FROM_GUEST, VERSION, ControlPlane, free_port, wait_for
 from tests.support.guest import Guest
-from tests.support.guest_node import KERNEL_PARAMETERS, NODE_TIMEOUT_SECONDS, GuestNode
+from tests.support.guest_node import (
+    KERNEL_PARAMETERS,
+    NODE_TIMEOUT_SECONDS,
+    GuestNode,
+    kill_on_timeout,
+)
 from tests.support.tools import conda_program
 
 
@@ -78,7 +83,8 @@ def pod_object(metadata: dict[str, Any], *containers: dict[str, Any]) -> dict[st
 
 def wait(description: str, probe: Callable[[], T | None]) -> T:
     """Call `probe` until it returns a true value. Frequent calls would slow the guest down."""
-    return wait_for(description, probe, NODE_TIMEOUT_SECONDS, interval_seconds=2)
+    with kill_on_timeout():
+        return wait_for(description, probe, NODE_TIMEOUT_SECONDS, interval_seconds=2)
 
 
 def kubelet_config(**changes: Any) -> str:

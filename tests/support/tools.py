@@ -33,7 +33,7 @@ PACKAGES = {
 HELM, KUSTOMIZE = "kubernetes-helm=4.2.0", "kustomize=5.8.1"
 
 _UPDATE_SECONDS = 60
-_DOWNLOAD_SECONDS = 120
+_DOWNLOAD_SECONDS = 300
 _RETRY_SECONDS = 600
 
 
@@ -75,13 +75,18 @@ def conda_program(name: str, package: str) -> Path:
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / ".conda.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # only one test worker downloads
-        if not prefix.exists():
+        if not prefix.exists() and not _failed_recently(package):
+            partial = Path(f"{prefix}.partial")
+            shutil.rmtree(partial, ignore_errors=True)  # left by a download that timed out
             command = [micromamba, "create", "--yes", "--channel", "conda-forge", package]
             try:
-                _run([*command, "--prefix", f"{prefix}.partial"], Path(), _DOWNLOAD_SECONDS)
+                _run([*command, "--prefix", str(partial)], Path(), _DOWNLOAD_SECONDS)
             except subprocess.SubprocessError:
-                pytest.skip(f"cannot install {package} from conda-forge")
-            Path(f"{prefix}.partial").rename(prefix)
+                (CACHE / f".{package}.failed").touch()
+            else:
+                partial.rename(prefix)
+    if not prefix.exists():
+        pytest.skip(f"cannot install {package} from conda-forge")
     return prefix / "bin" / name
 
 
