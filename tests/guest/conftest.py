@@ -8,6 +8,22 @@ from tests.support.guest import Guest, prepare_guest
 
 
 HERE = Path(__file__).parent
+#: The modules that protect memqos' main jobs. .ci/run runs them, and .ci/full runs the others.
+ESSENTIAL = {
+    "test_audit.py",
+    "test_kill.py",
+    "test_real_kubelet.py",
+    "test_rebaseline.py",
+    "test_standalone_node.py",
+}
+#: The modules that wait for memory pressure or race with processes, and so need an idle machine.
+ALONE = {
+    "test_audit.py",
+    "test_compare_throttling.py",
+    "test_kill.py",
+    "test_units.py",
+    "test_watch_oom.py",
+}
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m deselects
@@ -16,6 +32,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     slow = [item for item in items if item.path.is_relative_to(HERE)]
     for item in slow:
         item.add_marker(pytest.mark.guest)
+        if item.path.name not in ESSENTIAL:
+            item.add_marker(pytest.mark.full)
+        if item.path.name in ALONE:
+            item.add_marker(pytest.mark.alone)
     items[:] = [item for item in items if item not in slow] + slow
 
 

@@ -31,7 +31,9 @@ BUILT = [
 with_qos = pytest.mark.parametrize("kubelet", [*BUILT, "1.34.3"], indirect=True, scope="module")
 
 
-@pytest.fixture(scope="module", params=[*BUILT, "1.34.3", "1.31.4"])
+@pytest.fixture(
+    scope="module", params=[*BUILT, "1.34.3", pytest.param("1.31.4", marks=pytest.mark.full)]
+)
 def kubelet(request: pytest.FixtureRequest) -> bytes:
     """Return the kubelet binary of a conda-forge release, or of a minor version that was built."""
     if isinstance(request.param, str):
