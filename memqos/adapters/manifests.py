@@ -31,7 +31,7 @@ from memqos.formats.documents import (
 )
 from memqos.formats.fields import SIZE_HINT
 from memqos.manifests.amounts import MEMORY_AMOUNT, MEMORY_KEY, is_compose
-from memqos.manifests.kinds import resembles_manifest
+from memqos.manifests.kinds import may_render_pods, resembles_manifest
 from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.objects import detach_item, is_manifest
@@ -158,7 +158,7 @@ def found_entries(
 
     Raises:
         HostIOError: The file cannot be read.
-        RenderError: The file is the template of a manifest.
+        RenderError: The file is the template of a manifest that may have pods.
         InputError: The file looks like a manifest, but cannot be parsed.
     """
     content = _read_found(path)
@@ -177,10 +177,12 @@ def found_entries(
                 others.append(document)
     except InputError as error:
         if options.strict or has_manifests or resembles_manifest(content):
-            yield from amount_entries(others, path)
-            if is_template_error(error, content):
-                raise RenderError(str(error), Cause.TEMPLATE) from None
-            raise
+            is_template = is_template_error(error, content)
+            if options.strict or not is_template or may_render_pods(content):
+                yield from amount_entries(others, path)
+                if is_template:
+                    raise RenderError(str(error), Cause.TEMPLATE) from None
+                raise
         values = _parse_if_memory(content, path)  # Helm accepts a repeated key.
         (omissions.files if values else omissions.unparsed).append(path)
         others = values or others
@@ -216,6 +218,13 @@ def has_unparsed_amounts(path: str) -> bool:
     content = _read_found(path)
     has_amount = MEMORY_AMOUNT.search(content.decode("utf-8", "replace")) is not None
     return has_amount and not _parse_if_memory(content, path)
+
+
+def is_template_without_pods(path: str, error: InputError) -> bool:
+    """Return whether an error in a parsed file is due to a placeholder that hides no pod."""
+    with suppress(HostIOError):
+        return is_template_error(error) and not may_render_pods(_read_found(path))
+    return False
 
 
 def syntax_error(path: str, *, allow_repeated_keys: bool) -> MemqosError | None:

@@ -86,6 +86,14 @@ GROUPS_WITH_TEMPLATES = (
     "kubeflow.org",
     "ray.io",
 )
+_POD_WORDS = re.compile(
+    rb"""containers|memory|helmrelease|(?:pod|job)[ _-]?(?:template|spec)|\btemplate["']? *:""",
+    re.IGNORECASE,
+)
+_ACTION = re.compile(rb"(?:\{[{%]|<%).*?(?:\}\}|%[}>]|\Z)|[$%]\{[^}]*", re.DOTALL)
+# These functions insert text from elsewhere, which can be a whole pod.
+_INSERTION = re.compile(rb"\b(?:include|template|tpl|toYaml)\b")
+_KIND_LINE = re.compile(rb"""^([^#\n]*?)\bkind["']? *: *["']?([^\s"',]*)""", re.MULTILINE)
 
 
 def is_supported(kind: str, group: str | None) -> bool:
@@ -116,3 +124,18 @@ def resembles_manifest(content: bytes) -> bool:
         re.search(rb"""(?m)^(?![ \t]*#).*?\b(?:apiVersion|kind|containers)["']?[ \t]*:""", content)
         is not None
     )
+
+
+def may_render_pods(template: bytes) -> bool:
+    """Return whether the output of a template could have a pod, or a memory request or limit."""
+    if _POD_WORDS.search(template) or any(map(_INSERTION.search, _ACTION.findall(template))):
+        return True
+    kinds = (kind for text in template.split(b"\n---") for kind in _own_kinds(text))
+    return any(kind in WORKLOAD_KINDS or not kind.isalnum() for kind in kinds)
+
+
+def _own_kinds(document: bytes) -> list[str]:
+    """Return the kind of a document or its items, without references such as scaleTargetRef."""
+    found = [(len(start), kind.decode("latin-1")) for start, kind in _KIND_LINE.findall(document)]
+    top, top_kind = min(found, default=(0, ""))
+    return [kind for column, kind in found if column == top or top_kind.endswith("List")]

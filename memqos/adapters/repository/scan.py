@@ -21,6 +21,7 @@ from memqos.adapters.manifests import (
     documents_with_memory,
     found_entries,
     has_unparsed_amounts,
+    is_template_without_pods,
     named_entries,
     syntax_error,
 )
@@ -119,7 +120,10 @@ class Scan:
         def on_error(entry: Entry, error: InputError) -> None:
             if entry.role is Role.OBJECTS:  # The user named the file.
                 raise error from None
-            self.record.failures.append(file_failure(entry.source, error))
+            if is_template_without_pods(entry.source, error) and not self.options.strict:
+                self.record.omissions.documents.append(entry.source)
+            else:
+                self.record.failures.append(file_failure(entry.source, error))
 
         self._paths = names
         entries = track(self._plain_entries(names, allow_empty=allow_empty))

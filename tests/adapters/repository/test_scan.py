@@ -634,9 +634,9 @@ def test_run_exits_3_if_no_target_renders_and_none_states_an_amount() -> None:
         (f"{{% if enabled %}}\n{FAILING}{{% endif %}}", True),
         (deployment(name="{{ name }}"), True),
         (deployment("'${LIMIT}'"), True),
-        (f"{CONFIG_MAP}data:\n  a: {{{{ a }}}}\n  b: c\n", True),
-        (f"{CONFIG_MAP}data:\n  a: b\n  ${{MORE}}\n\n  c: d\n", True),
-        (f"{CONFIG_MAP}data:\n  $MORE\n  c: d\n", True),
+        (f"{CONFIG_MAP}data:\n  a: {{{{ a }}}}\n  memory: c\n", True),
+        (f"{CONFIG_MAP}data:\n  a: b\n  ${{MORE}}\n\n  memory: d\n", True),
+        (f"{CONFIG_MAP}data:\n  $MORE\n  memory: d\n", True),
         (f"{CONFIG_MAP}data:\n  a: '{{{{ $labels.pod }}}}'\n  b: c\n d: e\n", False),
         (f"{CONFIG_MAP}data:\n  a: |\n    ${{HOME}}\n  b: c\n  d: e: f\n", False),
         ("kind: Deployment\nmetadata: {name: a}\nspec: {template: {spec: {}}}", False),
@@ -652,6 +652,23 @@ def test_found_template_is_a_warning_but_a_broken_manifest_is_not(
     expected = (0, {"a.yaml": "template"}) if is_template else (3, {})
     assert (result.code, unrendered(result)) == expected
     assert memqos("plan-cgroups", "a.yaml", "web.yaml").code == 3
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{CONFIG_MAP}data:\n  a: {{{{ a }}}}\n  b: c\n",
+        f"{CONFIG_MAP}---\n{{{{- if .A }}}}\n{CONFIG_MAP}{{{{- end }}}}\n",
+        "apiVersion: node.k8s.io/v1\nkind: RuntimeClass\nmetadata: {name: '${NAME}'}",
+        "apiVersion: '${VERSION}'\nkind: Queue\nmetadata: {name: a}",
+    ],
+)
+def test_template_without_pods_is_no_warning(text: str) -> None:
+    write_files({"a.yaml": text, "web.yaml": deployment()})
+
+    result = plan()
+
+    assert (result.code, unrendered(result)) == (0, {})
 
 
 def test_kustomization_that_is_a_template_is_a_warning() -> None:
