@@ -26,7 +26,7 @@ from memqos.manifests.workload import MEMORY_REQUEST, Workload
 from memqos.memory_qos.plan.pod_edits import container_to_edit
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Finding, Location, Note, Report, expand_findings
-from memqos.reporting.rules.memory_qos import REQUEST_ABOVE_ALLOCATABLE
+from memqos.reporting.rules.memory_qos import INIT_PEAK, REQUEST_ABOVE_ALLOCATABLE
 
 
 _AMOUNT_FIELD = re.compile(r"resources\.(requests|limits)\.(cpu|memory)$")
@@ -83,7 +83,8 @@ class SourceMap:
         # A pod-level finding points at the container that its fix changes.
         container = finding.container or container_to_edit(finding)
         amounts = _amount_fields([finding.evidence.get("field", ""), *fields])
-        key = MEMORY_REQUEST if finding.rule is REQUEST_ABOVE_ALLOCATABLE else "resources"
+        is_large_request = finding.rule in (REQUEST_ABOVE_ALLOCATABLE, INIT_PEAK)
+        key = MEMORY_REQUEST if is_large_request else "resources"
         return self.locate_pod(finding.pod, container, amounts, key)
 
     def locate_pod(

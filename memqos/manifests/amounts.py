@@ -21,12 +21,16 @@ from memqos.manifests.rendering import has_template_syntax, is_template_error
 
 
 SIDES = ("requests", "limits")
+#: The fields of a LimitRange's item by the side that they stand for, from smallest to largest.
+LIMIT_RANGE_KEYS = {"min": "min", "requests": "defaultRequest", "limits": "default", "max": "max"}
 #: Text without this states no memory amount, and need not be parsed.
 MEMORY_KEY = re.compile(r"""memory[\\"']* *:|/resources/(?:requests|limits)/memory""")
 #: Text with this seems to state a memory amount, as a number or as a template's expression.
 MEMORY_AMOUNT = re.compile(r"""memory["']* *: *["']?(?:[0-9]|\{\{)""")
 #: The lowest memory limit that CRI-O accepts with runc.
 RUNTIME_MINIMUM_BYTES = 12 << 20
+#: No container starts with a memory limit below this.
+UNUSABLE_LIMIT_BYTES = 1 << 20
 #: A memory limit from this size on may have Gi in place of Mi.
 HUGE_LIMIT_BYTES = 64 << 30
 _WORKLOAD_RESOURCES = re.compile(
@@ -35,7 +39,7 @@ _WORKLOAD_RESOURCES = re.compile(
 #: The path of a JSON patch whose value lacks the keys that make it recognizable.
 _PATCH_PATH = re.compile(r"/resources/((?:requests|limits)(?:/memory)?)$")
 #: An intended quantity, even an invalid one. Anything else is a pattern or a variable.
-_AMOUNT = re.compile(r"[0-9][\w.,+ ]{0,63}")
+_AMOUNT = re.compile(r"[+.]?[0-9][\w.,+ ]{0,63}")
 _SKIPPED_KEYS = (
     "openAPIV3Schema",
     "reservedMemory",  # These limits of kubelet belong to no pod.
@@ -79,6 +83,8 @@ class RawQuantity:
 class ResourcesBlock:
     """A mapping with ``requests`` or ``limits`` that states an amount of memory.
 
+    An item of a LimitRange is such a mapping too. Its sides are those of `LIMIT_RANGE_KEYS`.
+
     Attributes:
         source: The name of its file, or of the target that rendered it.
         field: Its JSON path in the object or document, without the ``$``.
@@ -86,10 +92,12 @@ class ResourcesBlock:
         misspelled: The line of each key that resembles ``requests`` or ``limits``.
         error: For YAML in a string, why it cannot be parsed. There are then no `amounts`.
         implied_keys: How many keys of an amount are in the ``path`` of a JSON patch instead.
+        is_limit_range: Whether it is an item of a LimitRange.
         container: The ``name`` beside the mapping, as a container has it.
         owner: The name and the annotation of its Kubernetes object, if any.
         origin: The file that Helm or kustomize rendered the object from, or None.
-        is_workload: Whether the object is a workload that memqos plans, or a patch for one.
+        is_workload: Whether the object is part of a plan, as a workload or LimitRange, or is a
+            patch for one.
         is_rendered: Whether memqos rendered the object.
     """
 
@@ -99,6 +107,7 @@ class ResourcesBlock:
     misspelled: Mapping[str, int | None]
     error: InputError | None = None
     implied_keys: int = 0
+    is_limit_range: bool = False
     container: str | None = None
     owner: Pod | None = None
     origin: str | None = None
@@ -132,6 +141,8 @@ def find_resources(
     for path, value, container in _search(data):
         if _patched_keys(value):
             yield from _in_patch(value, f"{path}.value", locate, source)
+        elif _is_limit_range(value):
+            yield from _in_limit_range(value, path, locate, source)
         elif isinstance(value, dict):
             yield ResourcesBlock(
                 source=source,
@@ -177,7 +188,9 @@ def _search(data: object) -> Iterator[tuple[str, Any, str | None]]:
         if isinstance(value, str):
             yield entry
         elif isinstance(value, list) or not _is_schema(value):
-            if isinstance(value, dict) and (_states_memory(value) or _patched_keys(value)):
+            if isinstance(value, dict) and (
+                _states_memory(value) or _patched_keys(value) or _is_limit_range(value)
+            ):
                 yield entry
             pending += reversed(list(_children(value, path)))
 
@@ -231,6 +244,31 @@ def _in_patch(
             misspelled={},
             implied_keys=len(keys),
         )
+
+
+def _is_limit_range(value: object) -> bool:
+    is_kind = fields.lookup(value, "kind") == "LimitRange"
+    return is_kind and isinstance(fields.lookup(value, "spec", "limits"), list)
+
+
+def _in_limit_range(
+    body: Any, path: str, locate: _Locator, source: str
+) -> Iterator[ResourcesBlock]:
+    for index, item in enumerate(body["spec"]["limits"]):
+        item_path = f"{path}.spec.limits[{index}]"
+        amounts = {}
+        for side, key in LIMIT_RANGE_KEYS.items():
+            if text := _amount_text(fields.lookup(item, key, "memory")):
+                anchor = f"{item_path}.{key}.memory"
+                amounts[side, "memory"] = RawQuantity(text, locate(anchor), anchor)
+        if amounts:
+            yield ResourcesBlock(
+                source=source,
+                field=_field(item_path),
+                amounts=amounts,
+                misspelled={},
+                is_limit_range=True,
+            )
 
 
 @lru_cache(maxsize=256)

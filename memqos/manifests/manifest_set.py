@@ -5,18 +5,25 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from collections.abc import Set as AbstractSet
+from itertools import takewhile
+from operator import eq
+from typing import TypeVar
 
 from attrs import Factory, evolve, frozen
 
 from memqos.errors import FileKind, UnexpectedManifestsError
 from memqos.formats.api_fields import FieldValidation
-from memqos.manifests.admission import LimitRangeItem, default_requests
+from memqos.manifests.admission import default_requests
 from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.chart import Template
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod, Resources
+from memqos.manifests.owners import STATIC_POD
+from memqos.manifests.pod import LimitRangeItem, Pod, Resources
 from memqos.manifests.workload import Workload
 from memqos.reporting.findings import Note, Report
+
+
+_T = TypeVar("_T")
 
 
 @frozen(kw_only=True)
@@ -85,6 +92,21 @@ class ManifestSet:
         """Return the manifests without the workloads that do not define one of `pods`."""
         return evolve(self, definitions={pod.path: self.definitions[pod.path] for pod in pods})
 
+    def with_limit_ranges(self, workload: Workload) -> Pod:
+        """Return the pod of a workload with its `Pod.limit_ranges`. No default is applied."""
+        pod, source = workload.pod, workload.source
+        if workload.is_stored and pod.owner_kind == STATIC_POD:  # kubelet runs it in any case.
+            return pod
+        items: list[LimitRangeItem] = []
+        for by_file in self.limit_ranges.get(pod.namespace, {}).values():
+            if files := [file for file in by_file if not _are_alternatives(self, file, source)]:
+                items += _nearest({file: by_file[file] for file in files}, source)
+        return evolve(pod, limit_ranges=tuple(items)) if items else pod
+
+    def overheads_for(self, workload: Workload) -> dict[str, Resources]:
+        """Return the overhead of each RuntimeClass in a workload's environment, by name."""
+        return {name: _nearest(files, workload.source) for name, files in self.overheads.items()}
+
     def running(self) -> tuple[Pod, ...]:
         """Return the pods that have a UID, which shows that they were created in a cluster.
 
@@ -95,7 +117,8 @@ class ManifestSet:
         for item in workloads:
             if item.error is not None:
                 raise item.locate(item.error)
-        return tuple(default_requests(item.pod) for item in workloads if item.is_stored)
+        stored = (item for item in workloads if item.is_stored)
+        return tuple(default_requests(self.with_limit_ranges(item)) for item in stored)
 
     def require_running(self, *sources: str) -> tuple[Pod, ...]:
         """Return the `running` pods, and refuse the named `sources` if they would go unused.
@@ -141,3 +164,29 @@ def _labeled(manifests: ManifestSet, target: str, paths: Collection[str]) -> Man
         labeled(item) if path in paths else item for path, item in manifests.definitions.items()
     )
     return evolve(manifests, definitions={item.pod.path: item for item in items})
+
+
+def _are_alternatives(manifests: ManifestSet, first: str, second: str) -> bool:
+    """Return whether two files are in sibling directories that define the same workload.
+
+    Such directories are different environments, so they do not share LimitRanges.
+    """
+    depth = _shared_depth(first, second)
+    one, other = (tuple(file.split("/")[:-1][: depth + 1]) for file in (first, second))
+    if not len(one) == len(other) == depth + 1:
+        return False
+    repeated_in = manifests.repeated_in
+    return not repeated_in.get(one, set()).isdisjoint(repeated_in.get(other, ()))
+
+
+def _nearest(by_file: Mapping[str, _T], source: str) -> _T:
+    """Return the definition that is closest to a file. Among equally close ones, the last wins.
+
+    With one directory per environment, this is the definition for the file's environment.
+    """
+    file = max(reversed(list(by_file)), key=lambda name: _shared_depth(name, source))
+    return by_file[file]
+
+
+def _shared_depth(first: str, second: str) -> int:
+    return sum(takewhile(bool, map(eq, first.split("/"), second.split("/"))))

@@ -7,10 +7,10 @@ Source: the packages component-helpers/resource and kubectl/pkg/util/qos.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from operator import attrgetter
 
-from attrs import evolve, fields, frozen
+from attrs import evolve, field, fields, frozen
 
 from memqos.base._util import StrEnum
 from memqos.base.qos import QOSClass
@@ -60,6 +60,7 @@ class Container:
 
     `swap_limit_bytes` is its ``limits.swap``. `max_ram_percentage` is the JVM's option
     ``-XX:MaxRAMPercentage`` in its environment or command, unless a fixed heap size overrides it.
+    `small_amounts` has the text of a memory request or limit that may be a number of Mi, by side.
     """
 
     name: str
@@ -71,6 +72,22 @@ class Container:
     hugepage_requests: Hugepages = ()
     hugepage_limits: Hugepages = ()
     max_ram_percentage: float | None = None
+    small_amounts: tuple[tuple[str, str], ...] = ()
+
+
+@frozen(kw_only=True, eq=False)
+class LimitRangeItem:
+    """One item of ``LimitRange.spec.limits``, after the API server fills in its omitted values.
+
+    Amounts and ratios are in 10^-9 units. `type` is ``Container`` or ``Pod``.
+    """
+
+    type: str
+    default: Mapping[str, int]
+    default_request: Mapping[str, int]
+    minimum: Mapping[str, int]
+    maximum: Mapping[str, int]
+    max_ratio: Mapping[str, int]
 
 
 class ResizeState(StrEnum):
@@ -148,6 +165,7 @@ class Pod:
         hugepage_limits: Pod-level hugepage limits.
         has_empty_resources: ``spec.resources`` is present, but has no requests or limits.
         has_null_amount: A request or limit has no value, and was read as 0.
+        limit_ranges: The items of the LimitRanges that a new pod like this one must satisfy.
     """
 
     kind: str
@@ -186,6 +204,7 @@ class Pod:
     hugepage_limits: Hugepages = ()
     has_empty_resources: bool = False
     has_null_amount: bool = False
+    limit_ranges: tuple[LimitRangeItem, ...] = field(default=(), eq=False, repr=False)
 
     @property
     def is_unscheduled(self) -> bool:

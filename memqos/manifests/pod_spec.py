@@ -41,6 +41,8 @@ NULL_AMOUNT_HINT = (
 SIGKILL_EXIT_CODE = 137
 #: The API server rounds every amount up to a thousandth, which is this many 10^-9 units.
 _MILLI = 10**6
+#: A plain number below this is plausible as a size in Mi.
+_PLAUSIBLE_MIB = 100_000
 _TALOS_ANNOTATION = "talos.dev/config-version"
 _CRITICAL_PRIORITY = 2_000_000_000
 _CRITICAL_CLASSES = ("system-node-critical", "system-cluster-critical")
@@ -382,7 +384,16 @@ def _parse_container(value: object, role: ContainerRole, path: str) -> Container
         hugepage_requests=_hugepages(resources.requests),
         hugepage_limits=_hugepages(resources.limits),
         max_ram_percentage=max_ram_percentage(container),
+        small_amounts=tuple(_small_amounts(container.get("resources"), resources)),
     )
+
+
+def _small_amounts(written: Any, parsed: Requirements) -> Iterator[tuple[str, str]]:
+    """Yield `Container.small_amounts`. Only the text tells 16000m from 16."""
+    for side, amounts in (("requests", parsed.requests), ("limits", parsed.limits)):
+        if 0 < to_bytes(amounts.get("memory")) < _PLAUSIBLE_MIB:
+            value = written[side]["memory"]
+            yield side, value if isinstance(value, str) else fields.number_text(value)
 
 
 def _cpu_and_memory(amounts: ResourceList) -> Resources:

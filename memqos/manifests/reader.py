@@ -18,7 +18,7 @@ from memqos.formats import fields
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
 from memqos.formats.client_objects import ManifestInput
 from memqos.formats.documents import Document
-from memqos.manifests.admission import LimitRangeItem, parse_limit_range, parse_overhead
+from memqos.manifests.admission import parse_limit_range, parse_overhead
 from memqos.manifests.amounts import (
     HUGE_LIMIT_BYTES,
     MEMORY_KEY,
@@ -34,7 +34,7 @@ from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import APIObject, is_manifest, iterate_objects
-from memqos.manifests.pod import Container, Pod, Resources, ignore_false_mirrors
+from memqos.manifests.pod import Container, LimitRangeItem, Pod, Resources, ignore_false_mirrors
 from memqos.manifests.pod_spec import may_record_kill, namespace_of, resource_errors
 from memqos.manifests.resolve import admit_valid
 from memqos.manifests.workload import Workload, identify, origin_of, parse_workload
@@ -319,6 +319,7 @@ class _Collector:
             name = str(item.metadata.get("name") or f"#{len(by_name)}")
             items = parse_limit_range(item.body.get("spec"), f"{item.path}.spec")
             by_name.setdefault(name, {})[source] = items
+            self._add_amounts(self._find_amounts(item, source, document), item, document)
         elif item.kind == "RuntimeClass":
             name = fields.string(item.metadata.get("name"), f"{item.path}.metadata.name")
             self.overheads.setdefault(name, {})[source] = parse_overhead(item.body, item.path)

@@ -4,20 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from itertools import takewhile
-from operator import eq
-from typing import TypeVar
 
 from attrs import evolve, frozen
 
 from memqos.base.versions import DEFAULT_KUBELET
 from memqos.base.wording import counted, format_names
 from memqos.errors import FileKind, InputError, RequestAboveLimitError
-from memqos.manifests.admission import LimitRangeItem, admit_pod, default_requests
-from memqos.manifests.amounts import resembles_resources
+from memqos.manifests.admission import admit_pod, default_requests
+from memqos.manifests.amounts import UNUSABLE_LIMIT_BYTES, resembles_resources
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import NO_RESOURCES, Pod, owner_path
+from memqos.manifests.pod import NO_RESOURCES, LimitRangeItem, Pod, owner_path, to_bytes
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT
 from memqos.manifests.workload import Workload, accepting_annotation
 from memqos.reporting.advice import MissingInput, SkippedCheck, fix
@@ -39,12 +36,15 @@ REQUEST_WITHIN_LIMIT = fix(
     "Lower the request or raise the limit, so that the request does not exceed the limit."
 )
 _HELM_RELEASE = "HelmRelease.helm.toolkit.fluxcd.io"
-_T = TypeVar("_T")
 # A terminal truncates long messages, so a long list is split into several notes.
 _KINDS_PER_NOTE = 20
 # A workload can stand for objects of a lower rank. Every other kind has the highest rank.
 _OWNER_RANKS = {"Pod": 0, "Job": 1, "ReplicaSet": 1, "ReplicationController": 1}
 _HIGHEST_RANK = 2
+
+
+class _TinyLimitRangeError(InputError):
+    """A pod is rejected only because of a mistake in a LimitRange, which has its own finding."""
 
 
 @frozen
@@ -95,6 +95,8 @@ def admit(
                 pod = _admit_pod(manifests, workload, minor_version)
             except InputError as error:
                 errors[path] = error
+                if isinstance(error, _TinyLimitRangeError):
+                    left_out[path] = "rejected because a LimitRange's memory limit is too small"
                 continue
             count = workload.replicas if replicas else 1
             is_same = pod is workload.pod and count == workload.replicas
@@ -104,7 +106,9 @@ def admit(
     has_pods = any(
         item.replicas and not (pod_nodes and item.pod.is_new_and_unbound) for item in workloads
     )
-    has_content = has_pods or errors or any(not item.error for item in manifests.amounts)
+    # Neither must a LimitRange.
+    amounts = (item for item in manifests.amounts if not (pod_nodes and item.is_limit_range))
+    has_content = has_pods or errors or any(not item.error for item in amounts)
     report = Report(
         findings=_findings(manifests.definitions, errors),
         skipped=_skipped_checks(manifests, name),
@@ -194,48 +198,28 @@ def _owner_rank(workload: Workload) -> int:
 
 
 def _admit_pod(manifests: ManifestSet, workload: Workload, minor_version: int) -> Pod:
-    pod, source = workload.pod, workload.source
+    pod = manifests.with_limit_ranges(workload)
     if workload.is_stored:
         return default_requests(pod, minor_version=minor_version)
-    items: list[LimitRangeItem] = []
-    for by_file in manifests.limit_ranges.get(pod.namespace, {}).values():
-        if files := [file for file in by_file if not _are_alternatives(manifests, file, source)]:
-            items += _nearest({file: by_file[file] for file in files}, source)
-    overheads = {name: _nearest(by_file, source) for name, by_file in manifests.overheads.items()}
-    return admit_pod(pod, items, overheads, minor_version=minor_version)
+    overheads = manifests.overheads_for(workload)
+    try:
+        return admit_pod(pod, pod.limit_ranges, overheads, minor_version=minor_version)
+    except InputError as error:
+        plausible = [item for item in pod.limit_ranges if not _has_tiny_limit(item)]
+        admit_pod(pod, plausible, overheads, minor_version=minor_version)  # the pod's own mistake
+        raise _TinyLimitRangeError(error.message) from None
 
 
-def _are_alternatives(manifests: ManifestSet, first: str, second: str) -> bool:
-    """Return whether two files are in sibling directories that define the same workload.
-
-    Such directories are different environments, so they do not share LimitRanges.
-    """
-    depth = _shared_depth(first, second)
-    one, other = (tuple(file.split("/")[:-1][: depth + 1]) for file in (first, second))
-    if not len(one) == len(other) == depth + 1:
-        return False
-    repeated_in = manifests.repeated_in
-    return not repeated_in.get(one, set()).isdisjoint(repeated_in.get(other, ()))
-
-
-def _nearest(by_file: Mapping[str, _T], source: str) -> _T:
-    """Return the definition that is closest to a file. Among equally close ones, the last wins.
-
-    With one directory per environment, this is the definition for the file's environment.
-    """
-    file = max(reversed(list(by_file)), key=lambda name: _shared_depth(name, source))
-    return by_file[file]
-
-
-def _shared_depth(first: str, second: str) -> int:
-    return sum(takewhile(bool, map(eq, first.split("/"), second.split("/"))))
+def _has_tiny_limit(item: LimitRangeItem) -> bool:
+    sizes = (to_bytes(amounts.get("memory")) for amounts in (item.default, item.maximum))
+    return any(0 < size < UNUSABLE_LIMIT_BYTES for size in sizes)
 
 
 def _findings(
     definitions: Mapping[str, Workload], errors: Mapping[str, InputError]
 ) -> Iterator[Finding]:
     for path, workload in definitions.items():
-        if path in errors:
+        if path in errors and not isinstance(errors[path], _TinyLimitRangeError):
             finding = _finding(INVALID_WORKLOAD, workload, errors[path])
             if workload.error is None and not path.startswith("Pod/"):
                 # Admission, such as by a LimitRange, rejects the pods but not their controller.

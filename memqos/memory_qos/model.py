@@ -432,6 +432,7 @@ class Plan:
     def mapping_count(self) -> int:
         """The number of ``resources`` blocks that were checked besides the pods."""
         stated = [item for item in self.amounts if not (item.is_rendered or item.error)]
+        stated = [item for item in stated if not item.is_limit_range]
         return sum(not item.is_workload for item in stated) if self.pods else len(stated)
 
     @property

@@ -243,6 +243,7 @@ class Advice:
         setting: The kubelet field to change, if the advice has no exact edit for it.
         raises_request: Whether it advises a higher memory request, with or without an edit.
         condition: The start of `explanation`, if a person must confirm that the steps apply.
+        rejected_edit: The edit that `steps` lack, because a LimitRange does not allow it.
     """
 
     type: AdviceType
@@ -254,6 +255,7 @@ class Advice:
     setting: str | None = None
     raises_request: bool = field(default=False, repr=False)
     condition: str = field(default="", repr=False)
+    rejected_edit: Edit | None = field(default=None, repr=False)
 
     @property
     def commands(self) -> tuple[Command, ...]:

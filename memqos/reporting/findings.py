@@ -83,7 +83,7 @@ class Evidence(TypedDict, total=False):
     # Plans
     anon_bytes: int  # A running container's anonymous memory.
     config: str  # "current" if the finding is about the configuration before a change.
-    container: str  # The container with the largest request.
+    container: str  # The container whose request is too large.
     containers: int  # The number of affected containers.
     field: str  # The path of the field in the manifest.
     high_bytes: int  # The planned memory.high.

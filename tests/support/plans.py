@@ -295,13 +295,18 @@ CASES: list[Any] = [
         "request-below-page",
         "error",
         (TIERED, {"pods": [pod(resources("4095"))]}),
-        (TIERED, {"pods": [pod(resources("4096"))]}),
+        (TIERED, {"pods": [pod(resources("1M"))]}),
     ),
     (
         "request-below-page",
         "error",
         (TIERED, {"pods": [pod(resources("4096"))], "page_size": 65536}),
+    ),
+    (
+        "request-below-page",
+        "warning",
         ({}, {"pods": [pod(resources("65536"))], "page_size": 65536}),
+        ({}, {"pods": [pod(resources("0"))]}),
     ),
     (
         "empty-pod-resources",

@@ -11,28 +11,31 @@ from typing import Any, NamedTuple
 from attrs import evolve
 
 from memqos.base.qos import QOSClass
-from memqos.base.quantity import bytes_quantity, parse_quantity
+from memqos.base.quantity import parse_quantity
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.base.wording import format_names, sentence
 from memqos.core.calculator import request_protection
 from memqos.errors import QuantityError
 from memqos.formats.api_fields import FieldValidation
-from memqos.manifests.amounts import SIDES, ResourcesBlock, intended_side
+from memqos.manifests.admission import limit_range_violation
+from memqos.manifests.amounts import LIMIT_RANGE_KEYS, SIDES, ResourcesBlock, intended_side
 from memqos.manifests.chart import Template, is_named_after
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.pod import to_bytes
+from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, to_bytes
 from memqos.manifests.resolve import REQUEST_WITHIN_LIMIT
 from memqos.manifests.workload import Workload, accepting_annotation
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pod_checks import (
+    CORRECT_UNIT,
     FILE_CACHE_KILL,
     USE_MEBIBYTES,
     below_page,
     implausible_limit,
-    intended_bytes,
+    implausible_request,
+    in_mebibytes,
     node_wide_fix,
 )
-from memqos.memory_qos.plan.pod_edits import container_to_edit
+from memqos.memory_qos.plan.pod_edits import container_to_edit, with_rejection
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Edit, Step, fix
 from memqos.reporting.findings import Evidence, Finding, Location, Rule, Severity, expand_findings
 from memqos.reporting.rules.manifests import (
@@ -42,7 +45,7 @@ from memqos.reporting.rules.manifests import (
 )
 from memqos.reporting.rules.memory_qos import (
     INIT_PEAK,
-    LIMIT_TOO_SMALL,
+    LIMIT_FAR_ABOVE_REQUEST,
     MIN_EQUALS_MAX,
     PROTECTION_EXCEEDS_ALLOCATABLE,
     REQUEST_ABOVE_ALLOCATABLE,
@@ -50,7 +53,8 @@ from memqos.reporting.rules.memory_qos import (
 )
 
 
-_REQUEST, _LIMIT = ((side, "memory") for side in SIDES)
+_REQUEST, _LIMIT, _MAX = ((side, "memory") for side in (*SIDES, "max"))
+_POD_RESOURCES = re.compile(r"spec\.(?:(containers|initContainers)\[\d+\]\.)?resources$")
 # These rules depend on the whole pod or the node, so a values file alone never breaks them.
 _LOWER_REQUEST_RULES = (
     PROTECTION_EXCEEDS_ALLOCATABLE,
@@ -61,8 +65,11 @@ _LOWER_REQUEST_RULES = (
 
 
 class _Problem(NamedTuple):
+    """A finding about a block. `conflict` has a request and its limit, if it compares them."""
+
     stated: ResourcesBlock
     finding: Finding
+    conflict: tuple[tuple[str, str], ...] = ()
 
     @property
     def key(self) -> object:
@@ -73,16 +80,6 @@ class _Problem(NamedTuple):
     def needs_plan(self) -> bool:
         """Whether it depends on the QoS class of a workload, which only the plan can tell."""
         return self.stated.is_workload and self.finding.rule is MIN_EQUALS_MAX
-
-    @property
-    def conflict(self) -> list[tuple[str, str]]:
-        """The request and the limit, if it is about how they compare."""
-        if not (
-            self.finding.advice is REQUEST_WITHIN_LIMIT or self.finding.rule is MIN_EQUALS_MAX
-        ):
-            return []
-        name = self.finding.evidence["field"].rpartition(".")[2]
-        return [(side, name) for side in SIDES]
 
 
 def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
@@ -98,10 +95,9 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
 
     def problems(items: Iterable[ResourcesBlock]) -> Iterator[_Problem]:
         for item in items:
-            findings = _check(item, plan)
+            yield from _check(item, plan)
             if not ignores_fields:
-                findings += _check_spelling(item)
-            yield from (_Problem(item, finding) for finding in findings)
+                yield from (_Problem(item, finding) for finding in _check_spelling(item))
 
     merger = _Merger(plan, problems(item for item in amounts if not item.is_rendered))
     values = defaultdict(list)  # by file
@@ -115,7 +111,7 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
             for item in workload.amounts:
                 in_pod = evolve(item, owner=workload.pod, origin=workload.origin, is_workload=True)
                 for problem in problems([in_pod]):
-                    merger.add(problem, target, own_values)
+                    merger.add(_admitted(problem, workload, target, plan), target, own_values)
                 if template := target.templates.get(workload.origin or ""):
                     merger.trace_request(in_pod, own_values, template)
         if target.source_files:
@@ -138,6 +134,38 @@ def _checked_workloads(target: ManifestSet, planned: Collection[str]) -> Iterato
         is_gated = workload.pod.has_scheduling_gates and workload.pod.is_unscheduled
         if not is_gated or path in planned:
             yield workload
+
+
+def _admitted(problem: _Problem, workload: Workload, target: ManifestSet, plan: Plan) -> _Problem:
+    """Replace the edit of a unit with the reason, if a LimitRange rejects the corrected pod."""
+    advice = problem.finding.advice
+    if not (advice.edits and _POD_RESOURCES.search(problem.stated.field)):
+        return problem
+    pod = _with_corrected_units(target.with_limit_ranges(workload), workload.amounts, plan)
+    if violation := limit_range_violation(pod):
+        advice = with_rejection(fix(CORRECT_UNIT), advice.edits[0], violation)
+    return problem._replace(finding=evolve(problem.finding, advice=advice))
+
+
+def _with_corrected_units(pod: Pod, blocks: Iterable[ResourcesBlock], plan: Plan) -> Pod:
+    """Apply the edits of all units. An invalid pod gets its containers from the blocks."""
+    containers = {item.name: item for item in pod.containers}
+    for block in blocks:
+        if not (match := _POD_RESOURCES.search(block.field)):
+            continue
+        nanos, _ = _parse_amounts(block)
+        for side, text in _corrections(block, nanos, plan).items():
+            nanos[side, "memory"] = _nanos(text)
+        requests, limits = (
+            Resources(nanos.get((side, "cpu")), nanos.get((side, "memory"))) for side in SIDES
+        )
+        if not match[1]:
+            pod = evolve(pod, requests=requests, limits=limits)
+        elif name := block.container:
+            role = ContainerRole.APP if match[1] == "containers" else ContainerRole.INIT
+            container = containers.get(name, Container(name, role))
+            containers[name] = evolve(container, requests=requests, limits=limits)
+    return evolve(pod, containers=tuple(containers.values()))
 
 
 class _Merger:
@@ -173,6 +201,9 @@ class _Merger:
         if index is None:
             if not candidates and not problem.needs_plan:
                 self._stated[id(problem.finding)] = problem.finding
+            if problem.finding.advice.rejected_edit:
+                for key in self._stated.keys() & {id(item.finding) for item in candidates}:
+                    self._stated[key] = evolve(self._stated[key], advice=problem.finding.advice)
             return
         if template := target.templates.get(rendered.origin or ""):
             sources = candidates or _overrides(problem, values, template)
@@ -349,34 +380,21 @@ def _label_owners(amounts: Sequence[ResourcesBlock]) -> tuple[ResourcesBlock, ..
     )
 
 
-def _check(stated: ResourcesBlock, plan: Plan) -> list[Finding]:
+def _check(stated: ResourcesBlock, plan: Plan) -> Iterator[_Problem]:
     if stated.error:
         message = (
             "memqos did not check the requests and limits in this string, because it cannot "
             f"parse the YAML. {sentence(stated.error.message)}"
         )
-        return [_finding(stated, stated.field, stated.error.line, INVALID_EMBEDDED_YAML, message)]
-    findings = []
-    nanos = {}
-    for key, amount in stated.amounts.items():
-        try:
-            nanos[key] = _nanos(amount.text)
-        except QuantityError as error:
-            findings.append(_about_amount(stated, key, INVALID_WORKLOAD, sentence(error.message)))
-    page = plan.node.page_size
-    tiny = [key for key in (_REQUEST, _LIMIT) if 0 < to_bytes(nanos.get(key)) < page]
-    findings += (_below_page(stated, key, nanos) for key in tiny)
-    if found := implausible_limit(
-        to_bytes(nanos.get(_REQUEST)), to_bytes(nanos.get(_LIMIT)), page
-    ):
-        finding = _about_amount(stated, _LIMIT, found.rule, found.message)
-        findings.append(
-            evolve(
-                finding, severity=found.severity, summary=found.summary, predicate=found.predicate
-            )
-        )
-        if found.rule is LIMIT_TOO_SMALL:
-            tiny.append(_LIMIT)
+        finding = _finding(stated, stated.field, stated.error.line, INVALID_EMBEDDED_YAML, message)
+        yield _Problem(stated, finding)
+        return
+    nanos, invalid = _parse_amounts(stated)
+    mistakes = dict(_unit_mistakes(stated, nanos, plan))
+    yield from (_Problem(stated, finding) for finding in (*invalid, *mistakes.values()))
+    tiny = {
+        key for key, finding in mistakes.items() if finding.rule is not LIMIT_FAR_ABOVE_REQUEST
+    }
     for name in ("memory", "cpu"):
         request, limit = ("requests", name), ("limits", name)
         if 0 < nanos.get(limit, 0) < nanos.get(request, 0):
@@ -387,10 +405,12 @@ def _check(stated: ResourcesBlock, plan: Plan) -> list[Finding]:
             finding = _about_amount(
                 stated, request, INVALID_WORKLOAD, message, advice=REQUEST_WITHIN_LIMIT
             )
-            if limit in tiny:  # The limit, which was reported last, is the mistake.
-                finding = evolve(finding, cause=findings[-1].cause, location=findings[-1].location)
-            findings.append(finding)
-    if not tiny and 0 < nanos.get(_LIMIT, 0) == nanos.get(_REQUEST) and _sets_min(plan):
+            if limit in tiny:  # The limit is the mistake.
+                mistake = mistakes[limit]
+                finding = evolve(finding, cause=mistake.cause, location=mistake.location)
+            yield _Problem(stated, finding, (request, limit))
+    is_equal = 0 < nanos.get(_LIMIT, 0) == nanos.get(_REQUEST)
+    if is_equal and not (tiny or stated.is_limit_range) and _sets_min(plan):
         message = (
             f"The memory request equals the limit. If the pod is Guaranteed, {FILE_CACHE_KILL}."
         )
@@ -400,8 +420,19 @@ def _check(stated: ResourcesBlock, plan: Plan) -> list[Finding]:
         )
         finding = _about_amount(stated, _REQUEST, MIN_EQUALS_MAX, message, advice=advice)
         summary = "cached files can cause an OOM kill if a pod is Guaranteed"
-        findings.append(evolve(finding, severity=Severity.INFO, summary=summary, predicate=None))
-    return findings
+        finding = evolve(finding, severity=Severity.INFO, summary=summary, predicate=None)
+        yield _Problem(stated, finding, (_REQUEST, _LIMIT))
+
+
+def _parse_amounts(stated: ResourcesBlock) -> tuple[dict[tuple[str, str], int], list[Finding]]:
+    """Return the valid amounts in 10^-9 units, and a finding for each of the others."""
+    nanos, findings = {}, []
+    for key, amount in stated.amounts.items():
+        try:
+            nanos[key] = _nanos(amount.text)
+        except QuantityError as error:
+            findings.append(_about_amount(stated, key, INVALID_WORKLOAD, sentence(error.message)))
+    return nanos, findings
 
 
 @lru_cache(maxsize=4096)
@@ -418,13 +449,47 @@ def _sets_min(plan: Plan) -> bool:
     return "memory.min" in files
 
 
-def _below_page(
-    stated: ResourcesBlock, key: tuple[str, str], nanos: Mapping[tuple[str, str], int]
-) -> Finding:
-    size = min(intended_bytes(nanos[key]), intended_bytes(nanos.get(_LIMIT) or nanos[key]))
-    edit = Edit(stated.subject, {_field(stated, *key): str(bytes_quantity(size))})
-    rule, message = below_page(key[0], to_bytes(nanos[key]))
-    return _about_amount(stated, key, rule, message, advice=fix(USE_MEBIBYTES, Step(edit=edit)))
+def _unit_mistakes(
+    stated: ResourcesBlock, nanos: Mapping[tuple[str, str], int], plan: Plan
+) -> Iterator[tuple[tuple[str, str], Finding]]:
+    """Yield each memory amount that is too small or too large to be meant, with its finding."""
+    page = plan.node.page_size
+    request, limit, maximum = (to_bytes(nanos.get(key)) for key in (_REQUEST, _LIMIT, _MAX))
+    corrections = _corrections(stated, nanos, plan)
+    for key, size, found in (
+        (_REQUEST, request, implausible_request(request, limit, page)),
+        (_LIMIT, limit, implausible_limit(request, limit, page)),
+        (_MAX, maximum, implausible_limit(0, maximum, page)),
+    ):
+        if 0 < size < page:
+            advice = fix(CORRECT_UNIT)
+            if text := corrections.get(key[0]):
+                edit = Edit(stated.subject, {_field(stated, *key): text})
+                advice = fix(USE_MEBIBYTES, Step(edit=edit))
+            yield key, _about_amount(stated, key, *below_page(key[0], size), advice=advice)
+        elif found:
+            finding = _about_amount(stated, key, found.rule, found.message, advice=found.advice)
+            yield (
+                key,
+                evolve(
+                    finding,
+                    severity=found.severity,
+                    summary=found.summary,
+                    predicate=found.predicate,
+                ),
+            )
+
+
+def _corrections(
+    stated: ResourcesBlock, nanos: Mapping[tuple[str, str], int], plan: Plan
+) -> dict[str, str]:
+    """Return the evident meaning of the memory amounts that are less than a page, by side."""
+    texts = {
+        key[0]: stated.amounts[key].text
+        for key in (_REQUEST, _LIMIT, _MAX)
+        if 0 < to_bytes(nanos.get(key)) < plan.node.page_size
+    }
+    return in_mebibytes(texts, {side: nanos.get((side, "memory")) for side in LIMIT_RANGE_KEYS})
 
 
 def _check_spelling(stated: ResourcesBlock) -> Iterator[Finding]:
@@ -473,4 +538,6 @@ def _finding(
 
 
 def _field(stated: ResourcesBlock, *keys: str) -> str:
+    if stated.is_limit_range:
+        keys = (LIMIT_RANGE_KEYS[keys[0]], *keys[1:])
     return ".".join([stated.field, *keys[stated.implied_keys :]]).removeprefix(".")

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
 from attrs import evolve
 
 from memqos.base._util import parse_int
 from memqos.base.qos import ADVISED_RATIO, QOSClass, ReservationPolicy
-from memqos.base.quantity import NANO, format_bytes
+from memqos.base.quantity import format_bytes, parse_quantity
 from memqos.base.versions import Feature, kubelet_has
 from memqos.base.wording import counted
 from memqos.kubelet.feature_gates import effective_gates
 from memqos.kubelet.reservation_advice import KubeletSetup
 from memqos.kubelet.validation.features import POLICY_GATE
 from memqos.manifests.affinity import selects_pool
-from memqos.manifests.amounts import HUGE_LIMIT_BYTES, RUNTIME_MINIMUM_BYTES
+from memqos.manifests.amounts import HUGE_LIMIT_BYTES, RUNTIME_MINIMUM_BYTES, UNUSABLE_LIMIT_BYTES
 from memqos.manifests.pod import (
     Container,
     ContainerRole,
@@ -29,7 +30,7 @@ from memqos.manifests.pod import (
 from memqos.memory_qos.advice import configure, list_resets
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan, PlannedCgroup
-from memqos.memory_qos.plan.pod_edits import apply_edit, edit_memory, memory_field, scale_requests
+from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
 from memqos.reporting.advice import Advice, Command, Edit, Step, fix, no_action
@@ -42,23 +43,22 @@ FILE_CACHE_KILL = (
     "memory.min equals the limit and the kernel cannot reclaim the container's page cache. If "
     "cached files fill the limit, the container can be OOM-killed"
 )
-USE_MEBIBYTES = "Use the unit Mi. A plain number means bytes, and the suffix m means millibytes."
+_UNITS = "A plain number means bytes, and the suffix m means millibytes."
+USE_MEBIBYTES = f"Use the unit Mi. {_UNITS}"
+CORRECT_UNIT = f"Write the size that you meant, with a unit such as Mi or Gi. {_UNITS}"
 _RESET_LEFTOVERS = Step(
     "Running containers will keep their old values. After kubelet restarts, run this on the node "
     "to list the commands that clear those values:",
     list_resets(is_rollback=False),
 )
-_FILLS_NODE = (
-    "At the upper bound, the pod will request all of the node's allocatable memory, so it will "
-    "not fit beside other pods that request memory, including DaemonSet pods."
-)
 # A ratio of request to limit that leaves almost no range for throttling.
 _NEAR_LIMIT = 0.95
 # The largest ratio of limit to request in 816 pairs from public repositories is 102.
 _IMPLAUSIBLE_RATIO = 1000
-_MIB = 1 << 20
-# The plain numbers that are plausible as a size in Mi.
-_PLAUSIBLE_MIB = range(10, 100_000)
+# People request 1M or 1Mi on purpose, but nothing between that and 0.
+_SMALLEST_REQUEST = 10**6
+# A smaller plain number, such as 16, can as well mean Gi.
+_SMALLEST_PLAIN_MIB = 100
 
 
 def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iterator[Finding]:
@@ -149,21 +149,30 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
     schedulable = plan.allocatable.status
     if schedulable is None or request <= schedulable:
         return
-    container, size = _largest_request(plan, pod)
-    advice = _lower_to_fit(plan, pod, container, size - (request - schedulable))
+    container = _largest_request(plan, pod)
     evidence: Evidence = {"container": container.name} if container else {}
+    message = (
+        f"The pod requests {format_bytes(request)}, but only {format_bytes(schedulable)} is "
+        "allocatable after reservations, the eviction threshold, and hugepages are subtracted. "
+        "The pod cannot be scheduled on this node."
+    )
+    advice = edit_memory(pod, "Lower the request to what the pod needs, or use a larger node.")
+    selects_nodes = pod.node is None and selects_pool(node_terms(pod))
+    if selects_nodes:
+        message += " It selects its own nodes, which can be larger."
+        advice = fix("Check that the selected nodes are large enough. If not, lower the request.")
+    elif not fits_node(plan, evolve(pod, containers=(), requests=None)):  # overhead and devices
+        advice = fix("Use a larger node.")
     yield Finding(
         rule=rules.REQUEST_ABOVE_ALLOCATABLE,
         cause=(pod.path, "requests.memory"),
         severity=Severity.WARNING,
-        message=f"The pod requests {format_bytes(request)}, but only {format_bytes(schedulable)} "
-        "is allocatable after reservations, the eviction threshold, and hugepages are "
-        "subtracted. The pod cannot be scheduled on this node.",
+        message=message,
         pod=pod.path,
         evidence=evidence,
         advice=advice,
     )
-    if pod.node is None and selects_pool(node_terms(pod)):  # Its own nodes can be larger.
+    if selects_nodes:
         return
     absolute = plan.allocatable.absolute
     if plan.config.protects and plan.node.cgroup_version == 2 and absolute is not None:
@@ -180,35 +189,13 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
         )
 
 
-def _largest_request(plan: Plan, pod: Pod) -> tuple[Container | None, int]:
-    """Return the container with the largest request, or None for the pod level, and the bytes."""
+def _largest_request(plan: Plan, pod: Pod) -> Container | None:
+    """Return the container with the largest request, or None for the pod level."""
     own = to_bytes(pod.requests.memory) if pod.requests and plan.config.pod_level_resources else 0
     # A pod-level request that equals the containers' total is usually the API server's default.
     if own > to_bytes(largest_phase(pod.containers, requests=True)):
-        return None, own
-    container = max(pod.containers, key=lambda item: item.requests.memory or 0)
-    return container, to_bytes(container.requests.memory)
-
-
-def _lower_to_fit(plan: Plan, pod: Pod, largest: Container | None, size: int) -> Advice:
-    """Advise `size` bytes for the largest request, if it stays the largest and the pod fits."""
-    if size > 0:
-        advice = edit_memory(
-            pod,
-            "Lower the request to what the pod needs, or use a larger node. This edit shows the "
-            "upper bound for an empty node, not a recommended size.",
-            {memory_field(largest): size},
-            side_effects=[_FILLS_NODE],
-        )
-        edited = apply_edit(pod, advice.edits[0])
-        largest_after, _ = _largest_request(plan, edited)
-        if memory_field(largest_after) == memory_field(largest) and fits_node(plan, edited):
-            return advice
-    if not fits_node(plan, evolve(pod, containers=(), requests=None)):  # overhead and devices
-        return fix("Use a larger node.")
-    return edit_memory(
-        pod, "Lower the requests to what the containers need, or use a larger node."
-    )
+        return None
+    return max(pod.containers, key=lambda item: item.requests.memory or 0)
 
 
 def _check_empty_resources(pod: Pod) -> Iterator[Finding]:
@@ -271,13 +258,14 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
     if peak <= running_bytes:
         return
     sidecars = 0
-    sizes = {}
+    phases = {}
     for container in pod.containers:
         request = to_bytes(container.requests.memory)
         if container.role is ContainerRole.SIDECAR:
             sidecars += request
-        elif container.role is ContainerRole.INIT and request + sidecars > running_bytes:
-            sizes[memory_field(container)] = running_bytes - sidecars
+        elif container.role is ContainerRole.INIT:
+            phases[container.name] = request + sidecars
+    name = max(phases, key=phases.__getitem__)
     yield Finding(
         rule=rules.INIT_PEAK,
         severity=Severity.INFO,
@@ -285,16 +273,17 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
         "as the pod runs, although the other containers request only "
         f"{format_bytes(running_bytes)}.",
         pod=pod.path,
-        advice=edit_memory(pod, "Lower the init container's request.", sizes),
+        evidence={"container": name},
+        advice=edit_memory(pod, f"Lower the request of init container {name} to what it needs."),
     )
 
 
 def _check_units(plan: Plan, pod: Pod, container: Container) -> Iterator[Finding]:
-    limit = to_bytes(container.limits.memory)
-    request = to_bytes(container.requests.memory)
+    request, limit = _own_sizes(pod, container, plan.node.page_size)
     is_new = pod.uid is None or pod.is_at_admission
-    if is_new and (finding := implausible_limit(request, limit, plan.node.page_size)):
-        yield evolve(finding, pod=pod.path, container=container.name)
+    for check in (implausible_limit, implausible_request) if is_new else ():
+        if finding := check(request, limit, plan.node.page_size):
+            yield evolve(finding, pod=pod.path, container=container.name)
     if 0 < limit < plan.node.page_size:
         rule, message = below_page("limits", limit)
     elif 0 < request < plan.node.page_size:
@@ -311,6 +300,22 @@ def _check_units(plan: Plan, pod: Pod, container: Container) -> Iterator[Finding
         container=container.name,
         advice=_use_mebibytes(pod, container),
     )
+
+
+def _own_sizes(pod: Pod, container: Container, page_size: int) -> tuple[int, int]:
+    """Return the request and limit in bytes, with 0 for a mistake that a LimitRange has made."""
+    request, limit = to_bytes(container.requests.memory), to_bytes(container.limits.memory)
+    # The text of a pod in a cluster includes its defaults.
+    written = {} if pod.uid else dict(container.small_amounts)
+    for item in (item for item in pod.limit_ranges if item.type == "Container"):
+        default_request = to_bytes(item.default_request.get("memory"))
+        default = to_bytes(item.default.get("memory"))
+        is_wrong = default < page_size or implausible_limit(default_request, default, page_size)
+        if limit == default and is_wrong and "limits" not in written:
+            limit = 0
+        if request == default_request < _SMALLEST_REQUEST and not written:
+            request = 0
+    return request, limit
 
 
 def below_page(side: str, size: int) -> tuple[Rule, str]:
@@ -330,7 +335,8 @@ def implausible_limit(request: int, limit: int, page_size: int) -> Finding | Non
     All sizes are in bytes. An amount of less than a page is left to `below_page`.
     """
     if page_size <= limit < RUNTIME_MINIMUM_BYTES:
-        severity, verb = (Severity.ERROR, "is") if limit < _MIB else (Severity.WARNING, "can be")
+        is_unusable = limit < UNUSABLE_LIMIT_BYTES
+        severity, verb = (Severity.ERROR, "is") if is_unusable else (Severity.WARNING, "can be")
         problem = f"memory limit of {format_bytes(limit)} {verb} too small to start a container"
         return Finding(
             rule=rules.LIMIT_TOO_SMALL,
@@ -348,26 +354,56 @@ def implausible_limit(request: int, limit: int, page_size: int) -> Finding | Non
     return None
 
 
+def implausible_request(request: int, limit: int, page_size: int) -> Finding | None:
+    """Like `implausible_limit`, for a request of a few kilobytes."""
+    if not page_size <= request < _SMALLEST_REQUEST:
+        return None
+    if request == limit or limit >= HUGE_LIMIT_BYTES:  # The limit's finding covers the request.
+        return None
+    size = format_bytes(request)
+    return Finding(
+        rule=rules.REQUEST_BELOW_PAGE,
+        severity=Severity.WARNING,
+        message=f"A memory request of {size} probably has the wrong unit. The scheduler reserves "
+        "almost no memory for it.",
+        summary=f"a memory request is only {size}",
+        predicate=f"requests only {size} of memory",
+        advice=fix(CORRECT_UNIT),
+    )
+
+
 def _use_mebibytes(pod: Pod, container: Container) -> Advice:
     if any(resources and resources.memory for resources in (pod.requests, pod.limits)):
-        return fix(USE_MEBIBYTES)  # The API server rejects a size above the pod-level values.
-    request, limit = container.requests.memory, container.limits.memory
-    sizes = {}
-    if request:
-        size = min(intended_bytes(request), intended_bytes(limit or request))
-        sizes[memory_field(container)] = size
-    if limit and to_bytes(limit) < _PLAUSIBLE_MIB.stop:
-        sizes[memory_field(container, "limits")] = intended_bytes(limit)
-    return edit_memory(pod, USE_MEBIBYTES, sizes)
+        return fix(CORRECT_UNIT)  # The API server rejects a size above the pod-level values.
+    nanos = {"requests": container.requests.memory, "limits": container.limits.memory}
+    texts = dict(container.small_amounts)
+    if "limits" in texts and nanos["requests"] == nanos["limits"]:  # The limit is the default.
+        texts = {"requests": texts["limits"], **texts}
+    sizes = {
+        memory_field(container, side): size for side, size in in_mebibytes(texts, nanos).items()
+    }
+    is_complete = sizes and len(sizes) == len(texts)
+    return edit_memory(pod, USE_MEBIBYTES if is_complete else CORRECT_UNIT, sizes)
 
 
-def intended_bytes(nanos: int) -> int:
-    """Guess the intended size of a mistyped quantity: ``128`` and ``128m`` both mean 128Mi."""
-    size = to_bytes(nanos)
-    if size >= _PLAUSIBLE_MIB.stop:
-        return size
-    is_milli = nanos % NANO or size < _PLAUSIBLE_MIB.start  # 2000m equals 2.
-    return to_bytes(nanos * 1000 if is_milli else nanos) * _MIB
+def in_mebibytes(texts: Mapping[str, str], nanos: Mapping[str, int | None]) -> dict[str, str]:
+    """Correct the quantities whose meaning is evident: ``128m`` and ``128`` both mean 128Mi.
+
+    Args:
+        texts: The quantities that have a wrong unit, by side.
+        nanos: The amount of every side, in the order in which they must not decrease.
+
+    Returns:
+        The corrected quantities by side. It is empty if they would break that order.
+    """
+    corrected = {}
+    for side, text in texts.items():
+        match = re.fullmatch(r"\+?([0-9.]+)(m?)", text.strip(" "))
+        if match and (match[2] or float(match[1]) >= _SMALLEST_PLAIN_MIB):
+            corrected[side] = f"{match[1]}Mi"
+    results = {**nanos, **{side: parse_quantity(text).nanos for side, text in corrected.items()}}
+    sizes = [size for size in results.values() if size is not None]
+    return corrected if sizes == sorted(sizes) else {}
 
 
 def _check_throttling(

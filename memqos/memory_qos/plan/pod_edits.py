@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from attrs import evolve
 
 from memqos.base.quantity import bytes_quantity, parse_quantity
+from memqos.manifests.admission import limit_range_violation
 from memqos.manifests.owners import STATIC_POD
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, to_bytes
 from memqos.reporting.advice import Advice, Edit, Step, fix
@@ -32,17 +33,23 @@ def memory_field(container: Container | None, section: str = "requests") -> str:
     return f"{prefix}resources.{section}.memory"
 
 
+def intended_edit(advice: Advice) -> Edit | None:
+    """Return the first edit of a fix, even if a LimitRange rejects it."""
+    return next(iter(advice.edits), advice.rejected_edit)
+
+
 def container_to_edit(finding: Finding) -> str | None:
     """Return the container in the first field that a fix changes, or else in the evidence."""
-    fields = (name for edit in finding.advice.edits for name in edit.fields)
-    match = re.match(r"(?:containers|initContainers)\[(.+?)\]", next(fields, ""))
+    edit = intended_edit(finding.advice)
+    path = next(iter(edit.fields), "") if edit else ""
+    match = re.match(r"(?:containers|initContainers)\[(.+?)\]", path)
     return match[1] if match else finding.evidence.get("container")
 
 
 def edit_memory(
     pod: Pod | str | None,
     explanation: str,
-    sizes: Mapping[str, int] | None = None,
+    sizes: Mapping[str, int | str] | None = None,
     *,
     place: str = "",
     for_any_pod: bool = False,
@@ -52,13 +59,14 @@ def edit_memory(
     """Build a fix that changes memory requests or limits.
 
     If the pod has a controller, the change belongs in the pod template. The API server rejects
-    most such changes to a running pod, and the next pod would not have them.
+    most such changes to a running pod, and the next pod would not have them. If the pod's
+    LimitRanges reject the new sizes, the fix gives the reason instead of an edit.
 
     Args:
         pod: The pod or workload, its `Pod.path` if only the name is known, or else None.
         explanation: What to change, and why.
-        sizes: The new sizes in bytes, if known, by their paths from `memory_field`. They are
-            rounded down to whole MiB.
+        sizes: The new sizes, if known, by their paths from `memory_field`. Each is a quantity, or
+            a number of bytes, which is rounded down to whole MiB.
         place: Where to set the sizes if the pod has no controller. Defaults to the pod itself.
         for_any_pod: Whether the change is for several pods, or for one whose owner is unknown.
         raises_request: Whether the change includes a higher request.
@@ -68,18 +76,31 @@ def edit_memory(
         explanation += " A Job must be created again to get new requests or limits."
     advice = evolve(fix(explanation, side_effects=side_effects), raises_request=raises_request)
     definition = _definition(pod) if isinstance(pod, Pod) else ""
+    where = definition and f" Change the pod's resources in {definition}."
+    if for_any_pod:
+        where = " If a pod has a controller, change its resources in the pod template."
+    in_words = evolve(advice, explanation=explanation + where)
     if pod is None or not sizes:
-        where = definition and f" Change the pod's resources in {definition}."
-        if for_any_pod:
-            where = " If a pod has a controller, change its resources in the pod template."
-        return evolve(advice, explanation=explanation + where)
-    fields = {
-        path: str(bytes_quantity(size // _MIB * _MIB or size)) for path, size in sizes.items()
-    }
-    place = definition or place
+        return in_words
     target = pod.path if isinstance(pod, Pod) else pod
-    step = Step(place and f"Set in {place}:", edit=Edit(target, fields))
-    return evolve(advice, steps=(step,))
+    edit = Edit(target, {path: _quantity(size) for path, size in sizes.items()})
+    if isinstance(pod, Pod) and (violation := limit_range_violation(apply_edit(pod, edit))):
+        return with_rejection(in_words, edit, violation)
+    place = definition or place
+    return evolve(advice, steps=(Step(place and f"Set in {place}:", edit=edit),))
+
+
+def with_rejection(advice: Advice, edit: Edit, violation: str) -> Advice:
+    """Return advice that gives a result of `limit_range_violation` instead of its edit."""
+    explanation = (
+        f"{advice.explanation} Choose a size that the namespace's LimitRange allows, or change "
+        f"the LimitRange. The API server would reject the usual edit: {violation}."
+    )
+    return evolve(advice, explanation=explanation, steps=(), rejected_edit=edit)
+
+
+def _quantity(size: int | str) -> str:
+    return size if isinstance(size, str) else str(bytes_quantity(size // _MIB * _MIB or size))
 
 
 def _definition(pod: Pod) -> str:
@@ -142,4 +163,7 @@ def apply_edit(pod: Pod, edit: Edit) -> Pod:
         for item in pod.containers
     )
     requests = pod.requests and edited(pod.requests, None, "requests")
-    return evolve(pod, containers=containers, requests=requests, status_qos=None, resize=None)
+    limits = pod.limits and edited(pod.limits, None, "limits")
+    return evolve(
+        pod, containers=containers, requests=requests, limits=limits, status_qos=None, resize=None
+    )

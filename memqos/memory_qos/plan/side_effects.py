@@ -14,7 +14,7 @@ from memqos.manifests.pod import Pod, qos_class
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.node_checks import node_findings
 from memqos.memory_qos.plan.pod_checks import pod_findings
-from memqos.memory_qos.plan.pod_edits import apply_edit
+from memqos.memory_qos.plan.pod_edits import apply_edit, intended_edit
 from memqos.memory_qos.plan.values import plan_files
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Report, Rule
@@ -32,11 +32,12 @@ def with_side_effects(
     With a `cache`, pods that differ only in their names are planned once. An edit that makes the
     pod invalid has no side effects to show.
     """
-    if not advice.edits or advice.edits[0].target != pod.path:
+    edit = intended_edit(advice)
+    if edit is None or edit.target != pod.path:
         return advice
     cache = {} if cache is None else cache
     try:
-        edited = apply_edit(pod, advice.edits[0])
+        edited = apply_edit(pod, edit)
         change = (_without_identity(pod), _without_identity(edited))
         if change not in cache:
             cache[change] = tuple(_side_effects(plan, pod, edited))

@@ -134,7 +134,7 @@ def count_unplanned_amounts(plan: Plan, targets: Collection[ManifestSet]) -> int
     """Count the mappings of `Plan.mapping_count`, except values that a chart put into a pod."""
     values = defaultdict(list)
     for item in plan.amounts:
-        if item.owner is None and not item.is_rendered and not item.is_workload:
+        if not (item.owner or item.is_rendered or item.is_workload or item.is_limit_range):
             values[item.source].append(item)
     planned = set()
     for target in targets:

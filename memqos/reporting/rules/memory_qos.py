@@ -329,7 +329,8 @@ REQUEST_BELOW_PAGE = PLAN.add(
     summary="A memory request is smaller than a page, so it protects nothing.",
     predicate="requests less than one page of memory",
     cause="The quantity lacks a unit, or uses `m`, which means millibytes. For a pod that is "
-    "already running, this is a warning.",
+    "already running, this is a warning. In a manifest or at admission, a request of at least a "
+    "page but less than 1M is also a warning.",
     fix="Use a unit such as `Mi`.",
     example="`requests: {memory: 512}`, which is 512 bytes",
     correction="`requests: {memory: 512Mi}`",

@@ -367,8 +367,11 @@ def _scope(plan: Plan) -> str:
 def _footer_scope(plan: Plan) -> str:
     """Name what was checked, without blaming the pods for a problem that is elsewhere."""
     scope = _scope(plan)
+    elsewhere = {None, *(item.subject for item in plan.amounts if item.is_limit_range)}
     is_misleading = any(
-        plan.mapping_count or item.pod is None or item.rule in (INVALID_WORKLOAD, NOT_RENDERED)
+        plan.mapping_count
+        or item.pod in elsewhere
+        or item.rule in (INVALID_WORKLOAD, NOT_RENDERED)
         for item in plan.report.failures([Severity.WARNING])
     )
     return f"a check of {scope}" if scope and is_misleading else scope

@@ -106,7 +106,7 @@ def test_wrong_amount_is_reported_once_at_its_line(text: str, expected: Any) -> 
     "text",
     [
         "requests: {memory: 1Gi}\nlimits: {memory: 0}",
-        "requests: {memory: 4096}",
+        "requests: {memory: 1M}",
         "limits: {memory: '${MEMORY}'}\nrequests: {memory: '?*'}",
         "limits: {memory: 1Gi}\nrequested: {memory: 1Gi}\njvmLimits: {memory: 512m}",
         "limit: {cpu: 1}",

@@ -419,5 +419,5 @@ def test_finding_about_a_pod_points_at_the_init_container_to_edit(tmp_path: Path
     result = memqos("plan-cgroups", "-f", manifest, "--kubelet-config", config, "-o", "json")
 
     (finding,) = (item for item in result.json["findings"] if item["code"] == "init-peak")
-    assert finding["advice"]["fields"] == {"initContainers[i].resources.requests.memory": "1Gi"}
+    assert finding["advice"]["fields"] is None
     assert finding["location"]["line"] == 6

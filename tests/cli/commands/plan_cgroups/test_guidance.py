@@ -50,13 +50,12 @@ def write_chart(resources: str) -> None:
 
 
 @pytest.mark.parametrize("code", ["request-above-allocatable", "protection-exceeds-allocatable"])
-def test_edit_that_fills_the_node_is_an_upper_bound_with_a_caution(code: str) -> None:
+def test_request_is_not_cut_to_the_size_of_the_node(code: str) -> None:
     write_files({"kubelet.yaml": KUBELET, "web.yaml": deployment("512Gi")})
 
     advice = finding(plan(*NODE), code)["advice"]
 
-    assert "upper bound" in advice["explanation"]
-    assert "DaemonSet" in advice["sideEffects"][0]
+    assert (advice["type"], advice["steps"]) == ("fix", [])
 
 
 @pytest.mark.tools

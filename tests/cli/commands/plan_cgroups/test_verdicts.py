@@ -218,7 +218,7 @@ def test_container_without_swap_gets_the_reason(config: Any, pod: Any, reason: s
 @pytest.mark.parametrize(
     ("config", "capacity", "fitting"),
     [
-        (GATE_OFF, "memory=4Gi,hugepages-1Gi=2Gi", "1948Mi"),
+        (GATE_OFF, "memory=4Gi,hugepages-1Gi=2Gi", "1.9Gi"),
         ({"evictionHard": {"memory.available": "3Gi"}}, "memory=4Gi", "1Gi"),
     ],
 )
@@ -228,7 +228,7 @@ def test_schedulable_memory_excludes_eviction_and_hugepages(
     result = plan(config, [workload()], "--capacity", capacity)
 
     (finding,) = findings(result, "request-above-allocatable")
-    assert list(finding["advice"]["fields"].values()) == [fitting]
+    assert f"only {fitting} is allocatable" in finding["message"]
 
 
 @pytest.mark.parametrize(

@@ -23,6 +23,7 @@ from tests.support.plans import (
     SWAP,
     SYSTEM,
     TIERED,
+    findings,
     follow,
     plan_of,
     planned,
@@ -34,6 +35,9 @@ from tests.support.plans import (
 SET = "systemctl set-property --runtime "
 MANUAL_FIXES = (
     "protection-exceeds-allocatable",
+    "request-above-allocatable",
+    "request-below-page",
+    "init-peak",
     "limit-too-small",
     "limit-far-above-request",
     "throttled-without-swap",
@@ -147,10 +151,10 @@ def test_fix_resolves_a_finding_about_a_configuration_change(
         for minor_version, settings in (before, after)
     )
     compared = compare_plans(current, proposed)
-    findings = [item for item in compared.report.findings if item.code == code]
+    matches = [item for item in compared.report.findings if item.code == code]
 
-    assert findings
-    for item in findings:
+    assert matches
+    for item in matches:
         if item.advice.edits:
             settings, _ = follow(item.advice, after[1], {})
             fixed = compare_plans(current, planned(settings, SMALL, minor_version=after[0]))
@@ -176,34 +180,29 @@ def advised_values(code: str, workload: Any) -> list[object]:
 
 
 @pytest.mark.parametrize(
-    ("large", "small", "expected"),
-    [("32Gi", "128m", "16283Mi"), ("32Gi", "512Ki", "16283Mi"), ("512Gi", "16Mi", "16268Mi")],
-)
-def test_oversized_pod_keeps_its_small_request(large: str, small: str, expected: str) -> None:
-    workload = pod(resources(large), resources(small))
-
-    # 16284Mi is schedulable. What the small container leaves is rounded down.
-    assert advised_values("request-above-allocatable", workload) == [expected]
-    assert check_fixes(TIERED, {"pods": [workload]})
-
-
-@pytest.mark.parametrize(
     ("code", "workload", "expected"),
     [
         ("limit-below-page", pod(resources("500m", "1000m")), ["500Mi", "1000Mi"]),
         ("limit-below-page", pod(resources("128", "256")), ["128Mi", "256Mi"]),
-        # A plain number from 10 to 99,999 is plausible as a size in Mi. 9 is the same as 9000m.
-        ("request-below-page", pod(resources("9")), ["9000Mi"]),
-        ("request-below-page", pod(resources("10")), ["10Mi"]),
-        ("request-below-page", pod(resources("10", "99999")), ["10Mi", "99999Mi"]),
-        ("request-below-page", pod(resources("10", "100000")), ["100000"]),
+        ("limit-below-page", pod(resources(None, "10000m")), ["10000Mi"]),
+        ("limit-below-page", pod(resources("8", "16")), []),
+        ("limit-below-page", pod(resources("64", "128")), ["128Mi"]),
+        ("limit-below-page", pod(resources("512m", "16")), []),
+        ("limit-below-page", pod(resources("900m", "100")), []),
+        ("request-below-page", pod(resources("99")), []),
+        ("request-below-page", pod(resources("100")), ["100Mi"]),
+        ("request-below-page", pod(resources("0.5")), []),
+        ("request-below-page", pod(resources("2Ki")), []),
+        ("request-below-page", pod(resources("8192")), []),
+        ("request-below-page", pod(resources("100", "99999")), ["100Mi", "99999Mi"]),
+        ("request-below-page", pod(resources("100", "100000")), []),
         ("request-below-page", pod(resources("2000m", "4Gi")), ["2000Mi"]),
-        ("request-below-page", pod(resources("2048", "8192")), ["2Gi", "8Gi"]),
-        ("request-below-page", pod(resources("128", "512Ki")), ["512Ki"]),
+        ("request-below-page", pod(resources("2048", "8192")), ["2048Mi", "8192Mi"]),
+        ("request-below-page", pod(resources("128", "512Ki")), []),
         ("request-below-page", pod(resources("512"), resources=resources("64Mi", "128Mi")), []),
     ],
 )
-def test_unit_fix_advises_a_plausible_size(code: str, workload: Any, expected: list[str]) -> None:
+def test_unit_fix_needs_an_evident_size(code: str, workload: Any, expected: list[str]) -> None:
     assert advised_values(code, workload) == expected
 
 
@@ -254,22 +253,13 @@ def test_fix_applies_to_init_containers_and_sidecars(code: str, amounts: Any, po
     assert code in check_fixes(TIERED | FACTOR, {"pods": [workload]})
 
 
-@pytest.mark.parametrize(
-    ("overhead", "expected"), [("8092Mi", ["8Gi"]), ("16283Mi", ["1Mi"]), ("16284Mi", [])]
-)
-def test_advised_request_leaves_room_for_the_overhead(overhead: str, expected: list[str]) -> None:
-    """The node has 16284Mi for requests."""
-    workload = pod(resources("16Gi"), overhead={"memory": overhead})
-
-    assert advised_values("request-above-allocatable", workload) == expected
-
-
-@pytest.mark.parametrize(("is_sidecar_first", "expected"), [(True, "100Mi"), (False, "130Mi")])
-def test_advised_init_request_leaves_room_only_for_earlier_sidecars(
-    is_sidecar_first: bool, expected: str
-) -> None:
+@pytest.mark.parametrize(("is_sidecar_first", "expected"), [(True, "b"), (False, "a")])
+def test_init_peak_counts_only_earlier_sidecars(is_sidecar_first: bool, expected: str) -> None:
     sidecar = {"name": "s", "resources": resources("30Mi"), "restartPolicy": "Always"}
-    init = {"name": "i", "resources": resources("131Mi")}
-    order = [sidecar, init] if is_sidecar_first else [init, sidecar]
+    first = {"name": "a", "resources": resources("150Mi")}
+    second = {"name": "b", "resources": resources("140Mi")}
+    order = [first, sidecar, second] if is_sidecar_first else [first, second, sidecar]
 
-    assert advised_values("init-peak", pod(resources("100Mi"), initContainers=order)) == [expected]
+    finding = findings(TIERED, pod(resources("100Mi"), initContainers=order))["init-peak"]
+
+    assert finding.evidence["container"] == expected

@@ -111,11 +111,11 @@ def test_unknown_field_is_accepted_if_validation_is_off() -> None:
     assert not check_amounts(planned({}), [target, sources({})]).report.findings
 
 
-@pytest.mark.parametrize(("limit", "corrected"), [("1Gi", "512Mi"), ("256Mi", "256Mi")])
-def test_corrected_request_does_not_exceed_the_limit(limit: str, corrected: str) -> None:
+@pytest.mark.parametrize(("limit", "corrected"), [("512Mi", ["512Mi"]), ("511Mi", [])])
+def test_corrected_request_does_not_exceed_the_limit(limit: str, corrected: list[str]) -> None:
     (finding,) = checked(f"requests: {{memory: 512m}}\nlimits: {{memory: {limit}}}", {})
 
-    assert edits(finding) == {"requests.memory": corrected}
+    assert list(edits(finding).values()) == corrected
 
 
 @pytest.mark.parametrize(

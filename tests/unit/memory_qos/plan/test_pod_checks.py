@@ -24,7 +24,6 @@ from tests.support.plans import (
 )
 
 
-REQUEST = "containers[c0].resources.requests.memory"
 LIMIT = "containers[c0].resources.limits.memory"
 CPU = {"requests": {"cpu": "1"}}
 BEST_EFFORT = {"qosClass": "BestEffort"}
@@ -74,25 +73,23 @@ def test_pod_is_reported_only_if_it_meets_every_condition_of_the_rule(
     assert (code in findings(settings, workload)) is is_reported
 
 
-def test_only_the_init_container_above_the_running_request_is_lowered() -> None:
+def test_init_peak_names_the_large_container_and_has_no_edit() -> None:
     finding = findings(TIERED, INIT_PEAK)["init-peak"]
 
-    assert edits(finding) == {"initContainers[large].resources.requests.memory": "1Gi"}
+    assert (finding.evidence["container"], edits(finding)) == ("large", {})
 
 
-def test_lowered_request_leaves_room_for_device_memory() -> None:
-    workload = pod(resources("16Gi"), status=device_status("284Mi"))  # 16284Mi is allocatable.
+def test_device_memory_counts_toward_the_allocatable_memory() -> None:
+    workload = pod(resources("16001Mi"), status=device_status("284Mi"))  # 16284Mi is allocatable.
 
-    finding = findings(DRA, workload, minor_version=38)["request-above-allocatable"]
-
-    assert edits(finding) == {REQUEST: "16000Mi"}
+    assert "request-above-allocatable" in findings(DRA, workload, minor_version=38)
 
 
 @pytest.mark.parametrize(
     ("workload", "expected"),
     [
         (pod(resources("0", "512m")), {LIMIT: "512Mi"}),
-        (pod(resources("0", "16384m")), {LIMIT: "16Gi"}),
+        (pod(resources("0", "16384m")), {LIMIT: "16384Mi"}),
         (pod(resources("0", "512m"), resources=CPU), {LIMIT: "512Mi"}),
         # The API server would reject a size above the pod-level values.
         (pod(resources("512m", "512m"), resources=resources("64Mi")), {}),
@@ -127,24 +124,18 @@ def test_node_wide_fix_needs_protection_that_the_platform_can_turn_off(
 
 # The node has 16Gi, less the default eviction threshold of 100Mi, which leaves 16284Mi.
 @pytest.mark.parametrize(
-    ("workload", "container", "fields"),
+    ("workload", "container"),
     [
-        (pod(resources("40Gi"), resources("64Mi")), "c0", {REQUEST: "16220Mi"}),
-        (pod(resources("40Gi"), initContainers=INIT), "c0", {REQUEST: "16284Mi"}),
-        (pod(resources("10Gi"), resources("12Gi")), "c1", {}),
-        (pod(resources("20Gi"), resources("30Gi")), "c1", {}),
-        (pod(*[resources("1Gi")] * 16, initContainers=INIT), "large", {}),
-        (
-            pod(resources("1Gi"), resources=resources("40Gi")),
-            None,
-            {"resources.requests.memory": "16284Mi"},
-        ),
-        (pod(resources("9Gi"), resources("9Gi"), resources=resources("40Gi")), None, {}),
+        (pod(resources("40Gi"), resources("64Mi")), "c0"),
+        (pod(resources("40Gi"), initContainers=INIT), "c0"),
+        (pod(resources("10Gi"), resources("12Gi")), "c1"),
+        (pod(*[resources("1Gi")] * 16, initContainers=INIT), "large"),
+        (pod(resources("1Gi"), resources=resources("40Gi")), None),
     ],
 )
-def test_oversized_pod_gets_an_edit_only_if_its_largest_request_can_make_it_fit(
-    workload: Any, container: str | None, fields: dict[str, str]
+def test_oversized_pod_names_its_largest_request_and_has_no_edit(
+    workload: Any, container: str | None
 ) -> None:
     finding = findings({}, workload)["request-above-allocatable"]
 
-    assert (finding.evidence.get("container"), edits(finding)) == (container, fields)
+    assert (finding.evidence.get("container"), edits(finding)) == (container, {})

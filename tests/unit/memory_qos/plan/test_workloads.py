@@ -165,7 +165,10 @@ def test_misplaced_setting_is_not_replaced_by_defaults() -> None:
     [
         ("memory", "0", "1Gi", {}),
         ("memory", "4095", "1Gi", {"request-below-page": "error"}),
-        ("memory", "4096", "1Gi", {}),
+        ("memory", "4096", "1Gi", {"request-below-page": "warning"}),
+        ("memory", "999999", "1Gi", {"request-below-page": "warning"}),
+        ("memory", "1M", "1Gi", {}),
+        ("memory", "4096", "64Gi", {"limit-far-above-request": "warning"}),
         ("memory", "1023Mi", "1Gi", {}),
         ("memory", "1024Mi", "1Gi", {"min-equals-max": "info"}),
         ("memory", "1025Mi", "1Gi", {"invalid-workload": "error"}),
