@@ -21,7 +21,7 @@ from memqos.base.versions import match_talos_version
 from memqos.base.wording import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.api_fields import UnknownFieldError, has_known_field
+from memqos.formats.api_fields import UnknownFieldError, has_known_field, unknown_fields
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.formats.talos import active_resources, installer_tag, is_machine_resource
 from memqos.kubelet.config import KubeletConfig, with_source
@@ -386,7 +386,8 @@ def _describe(documents: Sequence[Document]) -> str:
         keys = ", ".join([key for key in data if fields.is_field_name(key)][:4])
         problem = "the document is an object without a kind"
         problem += f" (its keys include {keys})" if keys else ""
-        if not has_known_field(KIND, data):
+        # With a kind, another tool's settings would pass for kubelet's complete configuration.
+        if not has_known_field(KIND, data) or any(unknown_fields(KIND, data)):
             return problem
         return (
             f"{problem}. If it configures kubelet, add 'kind: {KIND}'. If it is a patch, also "
