@@ -613,7 +613,7 @@ def _parse_number_or_list(text: str) -> object:
 
 
 def _parse_error(line: str) -> ConfigRejection | None:
-    line = _QUANTITY.sub(r"\1", line)
+    line = redact_urls(_QUANTITY.sub(r"\1", line))
     for pattern, reason in _ERRORS:
         if match := re.search(pattern, line):
             return ConfigRejection(reason, match[1] if match.re.groups == 1 else match[0])

@@ -368,6 +368,13 @@ def test_unknown_policy_is_attributed_by_its_name() -> None:
     assert explain_log(HEAD + line.format("single")).decision.reason == "config-invalid"
 
 
+def test_known_error_is_quoted_without_credentials() -> None:
+    error = "failed to validate kubelet configuration, error: bad https://me:secret@example.com"
+    log = f'{HEAD}"command failed" err="{error}"\n'
+
+    assert explain_log(log).decision.detail == "bad https://***@example.com"
+
+
 @pytest.mark.parametrize(
     "later", ['"Starting Kubelet Plugin Manager"', '"command failed" err="no runtime"']
 )
