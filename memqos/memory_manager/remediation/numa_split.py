@@ -53,8 +53,8 @@ def split_reservation(
 
     The split that the checkpoint records is preferred, because changing it requires a drain. Next
     is a valid split in `config`. Otherwise, the split is even: across the NUMA nodes that `config`
-    lists if they have room, or else across those with CPUs. The total falls short if these are too
-    small. A percentage eviction threshold becomes an absolute one.
+    lists if they have room, or else across those and the ones with CPUs. The total falls short if
+    these are too small. A percentage eviction threshold becomes an absolute one.
 
     Args:
         config: The source of the reservations.
@@ -64,11 +64,12 @@ def split_reservation(
         numa_nodes: If given, the memory is split evenly across these NUMA nodes.
     """
     configured = configured_reservations(config)
-    headroom = reservable_memory(machine, image_bytes, numa_nodes)
+    shares = _memory_shares(configured)
+    usable = numa_nodes or {*reservable_memory(machine, image_bytes), *shares}
+    headroom = reservable_memory(machine, image_bytes, usable)
     existing = []
     if recorded.keys() == {node.id for node in machine.nodes}:
         existing.append(_memory_shares(recorded))
-    shares = _memory_shares(configured)
     if all(0 < size <= headroom.get(node, 0) for node, size in shares.items()):
         existing.append(shares)
     existing_totals = [sum(sizes.values()) for sizes in existing]
