@@ -23,11 +23,12 @@ from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_lo
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
-from memqos.base.distributions import TALOS
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.kubelet.config import require_settings
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.placement.site import site_of
+from memqos.placement.steps import place
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
@@ -101,7 +102,7 @@ def diagnose_node(
     startup, reboot = _check_kubelet(host, kubelet, program, is_running=is_running)
     if is_running is False:
         startup = stopped_area(
-            startup, unit=find_unit(host), is_talos=read_distribution(host) == TALOS
+            startup, unit=find_unit(host), site=site_of(None, read_distribution(host))
         )
     elif is_running:
         startup = with_process_age(startup, age)
@@ -140,7 +141,7 @@ def diagnose_node(
     if audit is not None:
         kills = lower_cured_evictions(kills, audit, pods or ())
     if inputs is not None:
-        kills = evolve(kills, report=inputs.place_fixes(kills.report))
+        kills = evolve(kills, report=place(kills.report, inputs.site))
     areas = (startup, reboot, cgroups, kills)
     return NodeDiagnosis(areas=areas, audit=audit, is_running=is_running, pods=pods or ()), names
 
@@ -178,7 +179,7 @@ def _check_kubelet(
         return _unreadable(AreaName.STARTUP, error), _unreadable(AreaName.REBOOT, error)
     return (
         startup_area(validation, is_running=is_running),
-        reboot_area(validation, inputs.distribution, is_rebaselined=is_rebaselined(host)),
+        reboot_area(validation, inputs.site.distribution, is_rebaselined=is_rebaselined(host)),
     )
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from functools import partial
 
 from attrs import evolve, frozen
 
@@ -89,7 +88,10 @@ class PlanInput:
         def locate(plan: Plan) -> Report:
             return self.sources(plan, source_dir).add_locations(plan.report)
 
-        host = self.kubelet.host
+        host, files = self.kubelet.host, None
+        if host and not (self.change or plan.kubelet_starts):
+            plan = evolve(plan, report=self._startup_fixes(host, plan))
+            files = self.kubelet.config_files
         return finish_plan(
             plan,
             self.kubelet.config,
@@ -98,13 +100,14 @@ class PlanInput:
             suppressions=suppressions,
             fail_on=fail_on,
             hidden_pods=hidden_pods,
-            place_on_node=partial(self._node_fixes, host) if host and not self.change else None,
+            files=files,
             locate=locate if self.scan.options.lines else None,
         )
 
-    def _node_fixes(self, host: Host, plan: Plan) -> Report:
+    def _startup_fixes(self, host: Host, plan: Plan) -> Report:
         version = None if plan.version_assumed else plan.config.minor_version
-        return complete_fixes(plan.report, host, self.kubelet.with_version(version))
+        distribution = plan.config.kubelet.source.distribution
+        return complete_fixes(host, self.kubelet.with_version(version), distribution, plan.report)
 
     def sources(self, plan: Plan, directory: str = ".") -> SourceMap:
         """Return the lookup of source lines.

@@ -71,9 +71,13 @@ class Distribution:
         hints: Sentences for each field that the platform spells or treats differently.
         rollout: How a change in `place` reaches kubelet.
         rollout_caution: What such a change will cause, in sentences.
+        reset_guide: How to get the steps that reset a checkpoint, as an imperative clause.
         deletes_checkpoints_at_boot: Whether a reboot, unlike a restart, resets the checkpoints.
         ignores_unknown_gates: Whether kubelet only warns about a gate that it does not know.
         boot_service: How the node can get memqos-rebaseline.service.
+        cgroup_driver: The driver to assume if kubelet's configuration names none.
+        has_systemd: Whether daemons have units, and the logs of earlier boots are in a journal.
+        has_oom_handler: Whether the Talos OOM handler can kill pods without the kernel.
     """
 
     key: str
@@ -93,9 +97,13 @@ class Distribution:
     hints: Mapping[str, str] = field(factory=dict, hash=False)
     rollout: Rollout = Rollout.MANUAL
     rollout_caution: str = ""
+    reset_guide: str = "run 'memqos validate-checkpoint' on the node before you restart kubelet"
     deletes_checkpoints_at_boot: bool = False
     ignores_unknown_gates: bool = False
     boot_service: BootService = BootService.INSTALLED
+    cgroup_driver: str = "systemd"
+    has_systemd: bool = True
+    has_oom_handler: bool = False
 
     @property
     def generates_config(self) -> bool:
@@ -117,15 +125,6 @@ class Distribution:
     def can_change(self, setting: str) -> bool:
         """Return whether the platform offers a field, or a replacement that its hint names."""
         return setting not in self.unavailable or setting in self.hints
-
-    def where_to_set(self, setting: str) -> str:
-        """Say in sentences where to change a field. The result is empty for `UPSTREAM`."""
-        place = self.place_of(setting)
-        if place is None:
-            text = f"{self.name} does not offer {setting} in {self.place}."
-        else:
-            text = place and f"On {self.name}, set {setting} in {place}."
-        return f"{text} {self.hints.get(setting, '')}".rstrip()
 
 
 #: The fields that neither Bottlerocket nor GKE offers.
@@ -180,7 +179,11 @@ TALOS: Final = Distribution(
     place="the machine configuration",
     accepts_flags=True,
     rollout=Rollout.RESTART,
+    reset_guide="read memqos' guide docs/any-node.md before you apply the change",
     boot_service=BootService.UNSUPPORTED,
+    cgroup_driver="cgroupfs",
+    has_systemd=False,
+    has_oom_handler=True,
 )
 BOTTLEROCKET: Final = Distribution(
     key="bottlerocket",

@@ -16,6 +16,7 @@ from memqos.base.arguments import (
     require_optional,
     require_type,
 )
+from memqos.base.distributions import TALOS, UPSTREAM, Distribution
 from memqos.cgroup.paths import MOUNT, is_below
 from memqos.errors import InputError
 from memqos.reporting.findings import Note
@@ -155,9 +156,10 @@ class CgroupTree:
         )
 
     @property
-    def is_talos(self) -> bool:
-        """Whether the tree has the top-level cgroups that Talos creates."""
-        return {"/init", "/podruntime", "/system"} <= {cgroup.path for cgroup in self.cgroups}
+    def distribution(self) -> Distribution:
+        """The distribution that the top-level cgroups show. Only those of Talos are unique."""
+        paths = {cgroup.path for cgroup in self.cgroups}
+        return TALOS if {"/init", "/podruntime", "/system"} <= paths else UPSTREAM
 
     @property
     def notes(self) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""Recognize the output of ``talosctl get machineconfig``, and the release that a file states.
+"""Build talosctl's commands, and recognize a machine configuration and the release in it.
 
 Source: pkg/machinery/resources/config/machine_config.go of Talos.
 """
@@ -12,6 +12,12 @@ from memqos.formats.fields import lookup
 
 
 _INSTALLER_TAG = re.compile(r".*(?:installer|talos)[^:]*:(v1\.[0-9]+\.[0-9]+[\w.-]*)(?:@.*)?")
+_NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)
+
+
+def talosctl(node: str, *arguments: str) -> tuple[str, ...]:
+    """Return a talosctl command for a node, whose name may be empty or hostile."""
+    return ("talosctl", *(("-n", node) if _NODE_ADDRESS.fullmatch(node) else ()), *arguments)
 
 
 def installer_tag(document: object) -> str:

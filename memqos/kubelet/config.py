@@ -377,6 +377,11 @@ def config_notes(config: KubeletConfig) -> list[Note]:
     return notes
 
 
+def may_be_static(config: KubeletConfig | None) -> bool:
+    """Return False only if the Memory Manager's policy is known not to be Static."""
+    return config is None or config.source.is_partial or config.memory_manager_policy == "Static"
+
+
 def with_source(config: KubeletConfig, **changes: Any) -> KubeletConfig:
     """Return a copy with new values for attributes of its `ConfigSource`."""
     return evolve(config, source=evolve(config.source, **changes))

@@ -20,6 +20,7 @@ from memqos.base.arguments import (
     require_type,
     require_unsigned,
 )
+from memqos.base.distributions import Distribution, recognize
 from memqos.base.quantity import format_bytes, is_hugepages
 from memqos.base.wording import format_names
 from memqos.errors import InputError
@@ -110,9 +111,9 @@ class NodeFacts:
         return None if match is None else parse_int(match[1])
 
     @property
-    def is_talos(self) -> bool:
-        """Whether the kernel is that of Talos."""
-        return (self.kernel or "").endswith("-talos")
+    def distribution(self) -> Distribution:
+        """The distribution that the kernel's release shows."""
+        return recognize(kernel=self.kernel or "")
 
     @property
     def kernel_version(self) -> tuple[int, int] | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
+from memqos.base.distributions import TALOS, UPSTREAM, Distribution
 from memqos.formats.documents import parse_documents
 from memqos.formats.log_envelope import (
     PROBE_EVENT,
@@ -143,9 +144,10 @@ def _is_value_line(body: str, *, in_value: bool, in_journal: bool) -> bool:
     return in_value and any(indent in body for indent in ("\t", " " * 8, "#011", " > "))
 
 
-def is_talos_log(text: str) -> bool:
-    """Return whether a log is from ``talosctl logs``, whose lines start with an address."""
-    return re.match(r"\s*[0-9a-f]{1,4}[.:][0-9a-f.:]{2,40}: (?:\{|[IWEF]\d{4} )", text) is not None
+def log_distribution(text: str) -> Distribution:
+    """Recognize a log from ``talosctl logs``, whose lines start with an address."""
+    address = re.match(r"\s*[0-9a-f]{1,4}[.:][0-9a-f.:]{2,40}: (?:\{|[IWEF]\d{4} )", text)
+    return TALOS if address else UPSTREAM
 
 
 def has_json(line: str) -> bool:

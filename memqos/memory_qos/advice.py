@@ -18,7 +18,6 @@ from memqos.reporting.advice import (
     Step,
     fix,
 )
-from memqos.reporting.findings import Report
 from memqos.reporting.rules.memory_qos import EVICTS_PODS
 
 
@@ -34,10 +33,6 @@ INPUT_MAY_BE_WRONG = (
     "a value that is still needed. Check that first."
 )
 
-_TALOS_FILES = (
-    "Talos has no shell, and talosctl cannot write files. You will need a privileged container "
-    f"that mounts the node's {MOUNT}."
-)
 _UNIFIED_HIERARCHY = Edit(KERNEL_COMMAND_LINE, {"systemd.unified_cgroup_hierarchy": 1})
 # Source: the release notes of Talos 1.10.
 _TALOS_CGROUP_V2 = Step(
@@ -150,24 +145,3 @@ def with_reset(advice: Advice, cgroup: str, file: str) -> Advice:
     is_scope = cgroup.endswith(".scope") and _unit_of(cgroup)
     effects = (*advice.side_effects, CLEARS_OOM_GROUP) if is_scope else advice.side_effects
     return evolve(advice, steps=(*advice.steps, reset_file(cgroup, file)), side_effects=effects)
-
-
-def for_talos(report: Report) -> Report:
-    """Apply `talos_advice` to each finding."""
-    return report.with_advice(lambda finding: talos_advice(finding.advice))
-
-
-def talos_advice(advice: Advice) -> Advice:
-    """Replace the steps that need a shell or systemd on the node."""
-    steps = tuple(map(_talos_step, advice.steps))
-    needs_root = any(command.needs_root for command in advice.commands)
-    effects = (*advice.side_effects, _TALOS_FILES) if needs_root else advice.side_effects
-    return evolve(advice, steps=steps, side_effects=effects)
-
-
-def _talos_step(step: Step) -> Step:
-    if step.on_talos:
-        return step.on_talos
-    if step.command and step.command.needs_root:
-        return Step(f"Run '{step.command}' in a privileged container.")
-    return step

@@ -17,7 +17,6 @@ from memqos.errors import InputError, MemqosError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.config import find_misspelled_fields, with_source
-from memqos.kubelet.edits import edited_fields, place_fixes
 from memqos.kubelet.sources.configz import parse_configz
 from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay
 from memqos.manifests.node import NodeFacts
@@ -37,7 +36,9 @@ from memqos.memory_qos.plan.usage_checks import (
 )
 from memqos.memory_qos.plan.what_if import mark_existing
 from memqos.memory_qos.updates import When
-from memqos.reporting.advice import MissingInput
+from memqos.placement.site import site_of
+from memqos.placement.steps import place
+from memqos.reporting.advice import MissingInput, edited_fields
 from memqos.reporting.findings import Finding, Note, Report, Severity, group_notes
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.serialize import document, pick
@@ -322,7 +323,7 @@ def cluster_status(
     if any(group.example.rule == rules.WOULD_STALL for group in groups):
         # A group spans several nodes, and a drain moves pods to the others.
         groups = tuple(evolve(item, example=postpone_restarts(item.example)) for item in groups)
-    groups = tuple(_place_fix(group, configz) for group in groups)
+    groups = tuple(_place_group(group, by_name[group.nodes[0]], configz) for group in groups)
     notes = list(map(Note, _assumptions(results, proposal)))
     previews = [item.proposed.usage for item in results if item.proposed and item.proposed.usage]
     factors = [preview.suggested_factor for preview in previews if preview.throttles]
@@ -534,10 +535,13 @@ def _share_factor(
     )
 
 
-def _place_fix(group: FindingGroup, configz: Mapping[str, object]) -> FindingGroup:
+def _place_group(
+    group: FindingGroup, node: NodeFacts, configz: Mapping[str, object]
+) -> FindingGroup:
     """Aim a group's fix at the settings of the distribution that its first node shows."""
     fields = parse_configz(configz[group.nodes[0]], None).fields or {}
-    report = place_fixes(Report(findings=[group.example]), None, recognize_config(fields))
+    site = site_of(None, recognize_config(fields), node.distribution)
+    report = place(Report(findings=[group.example]), site)
     return evolve(group, example=report.findings[0])
 
 

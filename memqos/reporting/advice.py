@@ -196,6 +196,7 @@ class Step:
         script: The lines of shell code that end `description`, which a screen must not wrap.
         caution: The harm that `description` warns of, for output that leaves the step out.
         on_talos: The step to take instead on Talos, which has no shell and no systemd.
+        settings: The kubelet fields that an alternative for the whole node changes in words.
     """
 
     description: str = ""
@@ -205,6 +206,7 @@ class Step:
     script: tuple[str, ...] = field(default=(), kw_only=True, eq=False, repr=False)
     caution: str = field(default="", kw_only=True, eq=False, repr=False)
     on_talos: Step | None = field(default=None, kw_only=True, eq=False, repr=False)
+    settings: tuple[str, ...] = field(default=(), kw_only=True, eq=False, repr=False)
 
     @property
     def introduction(self) -> str:
@@ -230,6 +232,21 @@ def _edit_fields(edit: Edit | None) -> dict[str, Any]:
 
 
 @frozen
+class Reservation:
+    """A change of the memory that kubelet keeps from the pods.
+
+    Attributes:
+        name: ``systemReserved``, ``kubeReserved`` or ``evictionHard``.
+        value: The whole new value of the setting, if it is known.
+        is_lower: Whether the change gives memory back to the pods.
+    """
+
+    name: str
+    value: Mapping[str, str] | None = field(default=None, hash=False)
+    is_lower: bool = False
+
+
+@frozen
 class Advice:
     """The recommended response to a result.
 
@@ -240,7 +257,7 @@ class Advice:
         side_effects: What else changes, one sentence each.
         annotation: The workload annotation that accepts the finding instead, as a line of YAML.
         alternative: Another remedy, to use instead. `steps` and `side_effects` do not apply to it.
-        setting: The kubelet field to change, if the advice has no exact edit for it.
+        setting: The kubelet field that `explanation` says to change, until the advice is placed.
         raises_request: Whether it advises a higher memory request, with or without an edit.
         condition: The start of `explanation`, if a person must confirm that the steps apply.
         rejected_edit: The edit that `steps` lack, because a LimitRange does not allow it.
@@ -252,7 +269,7 @@ class Advice:
     side_effects: tuple[str, ...] = ()
     annotation: str | None = None
     alternative: Step | None = None
-    setting: str | None = None
+    setting: str | Reservation | None = field(default=None, repr=False)
     raises_request: bool = field(default=False, repr=False)
     condition: str = field(default="", repr=False)
     rejected_edit: Edit | None = field(default=None, repr=False)
@@ -293,6 +310,12 @@ class Advice:
                 separator = "; " if step.always else " && "
                 line += f"{separator if line else ''}{step.command}"
         return line
+
+
+def edited_fields(advice: Advice) -> dict[str, object]:
+    """Return the KubeletConfiguration fields that the advice changes, with their new values."""
+    edits = (edit for edit in advice.edits if edit.target == KUBELET_CONFIGURATION)
+    return {name: value for edit in edits for name, value in edit.fields.items()}
 
 
 class MissingInput(StrEnum):
@@ -414,7 +437,10 @@ class SkippedCheck:
 
 
 def fix(
-    explanation: str, *steps: Step, side_effects: Iterable[str] = (), setting: str | None = None
+    explanation: str,
+    *steps: Step,
+    side_effects: Iterable[str] = (),
+    setting: str | Reservation | None = None,
 ) -> Advice:
     """Build advice that removes the cause of a finding."""
     return Advice(AdviceType.FIX, explanation, steps, tuple(side_effects), setting=setting)

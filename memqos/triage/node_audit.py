@@ -16,6 +16,8 @@ from memqos.memory_manager.checkpoint.loader import LoadFailure, load
 from memqos.memory_qos.audit.auditor import Audit, draft_audit
 from memqos.memory_qos.audit.pinning import NUMAAssignments
 from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.placement.site import Site
+from memqos.placement.steps import place
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.rules.memory_qos import CODES
@@ -39,7 +41,8 @@ class AuditInput:
         reread: Reads the tree again.
         page_size_assumed: Whether the page size of `node` is a default.
         is_copy: Whether the files are not those of this machine.
-        place_fixes: Aims the fix of each finding at the flag or file that decides the value.
+        site: Where the fixes are made.
+        startup_fixes: Gives each rejected setting the fix of the startup checks, if they can run.
         assignments: The Memory Manager's assignments, or None if they are unknown.
         unchecked: Why the configuration or the assignments could not be used.
     """
@@ -53,7 +56,8 @@ class AuditInput:
     reread: Callable[[], CgroupTree]
     page_size_assumed: bool
     is_copy: bool
-    place_fixes: Callable[[Report], Report]
+    site: Site
+    startup_fixes: Callable[[Report], Report] | None = None
     assignments: NUMAAssignments | None = None
     unchecked: tuple[Note, ...] = ()
 
@@ -139,7 +143,7 @@ class AuditInput:
         labels = self.names.labels
         pods = self.pods or ()
         report = suppress_for_pods(audit.report, pods, CODES, suppressions, labels=labels)
-        report = self.place_fixes(report)
+        report = place(self.startup_fixes(report) if self.startup_fixes else report, self.site)
         notes = [*self.notes]
         if self.page_size_assumed and (self.pods is not None or shows_protection):
             notes.append(_PAGE_SIZE_ASSUMED)

@@ -11,9 +11,10 @@ import yaml
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.base.distributions import TALOS
 from memqos.kubelet.config import same_settings
-from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation
 from memqos.kubelet.validation.talos import PROTECTED_FIELDS
-from memqos.reporting.advice import fix
+from memqos.placement.site import site_of
+from memqos.placement.steps import place_advice
+from memqos.reporting.advice import Reservation, fix
 from tests.support.cases import CASES
 from tests.support.program import memqos
 from tests.support.snippets import snippet
@@ -273,7 +274,9 @@ def test_advised_eviction_threshold_is_valid_and_passes(
 
 
 def test_defaults_in_the_caution_about_system_reserved_can_be_copied(worker: Path) -> None:
-    advice = change_reservation(fix("Raise it."), "systemReserved", KubeletSetup(TALOS))
+    advice = place_advice(
+        fix("Raise it.", setting=Reservation("systemReserved")), site_of(None, TALOS)
+    )
     entries = re.findall(r"\S+: [^\s,]+", " ".join(advice.side_effects))
     value = yaml.safe_load("\n".join([*entries, "memory: 1Gi"]))
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config, with_source
-from memqos.kubelet.edits import edited_fields
+from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding
 
 

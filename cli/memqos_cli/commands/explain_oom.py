@@ -10,7 +10,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import InputError
-from memqos.kubelet.reservation_advice import KubeletSetup
+from memqos.placement.site import site_of
 from memqos.reporting.findings import Report
 from memqos.reporting.rules.postmortem import CAUSES
 from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
@@ -64,7 +64,7 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
         note("reading the kernel log of this machine; to read standard input, pass -")
         log, text = f"/{KMSG}", read_kernel_log(Host())
         subject = "this machine's kernel log"
-        node = KnownNode(kubelet=KubeletSetup(read_distribution(Host())))
+        node = KnownNode(site=site_of(None, read_distribution(Host())))
     else:
         node = UNKNOWN_NODE  # The log can be that of another machine.
         with explaining_argument():

@@ -8,9 +8,9 @@ from attrs import evolve
 
 from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod
-from memqos.kubelet.edits import INSTALLER_CAUTION
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step, fix
 from memqos.reporting.findings import Finding
+from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD
 from memqos_cli.output.advice import advice_text, brief_advice, steps_text
 from memqos_cli.output.model import Describe, Output, Screen

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
 from attrs import evolve
 
@@ -27,22 +28,20 @@ from memqos.adapters.node.memory import (
 )
 from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.base.arguments import require_booleans
-from memqos.base.distributions import first_recognized
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import MemqosError
 from memqos.kubelet.config import KubeletConfig, require_settings
-from memqos.kubelet.edits import place_fixes
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
-from memqos.memory_qos.audit.auditor import Audit, shown_distribution
+from memqos.memory_qos.audit.auditor import Audit
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS
+from memqos.placement.site import site_of
 from memqos.reporting.advice import MissingInput, MissingInputError
-from memqos.reporting.findings import Report
 from memqos.reporting.suppressions import Suppressions
 from memqos.triage.node_audit import AuditInput
 
@@ -102,12 +101,10 @@ def read_audit_input(
     if config is not None and feature_gates:
         config = config.with_fields({"featureGates": {**config.feature_gates, **feature_gates}})
 
-    def place(report: Report) -> Report:
-        shown = shown_distribution(tree, facts)
-        if kubelet.host is None or is_replaced or gap:
-            return place_fixes(report, config, first_recognized(read_distribution(host), shown))
-        return complete_fixes(report, host, kubelet.with_version(facts.minor_version), shown)
-
+    is_read = kubelet.host is not None and not (is_replaced or gap)
+    signs = (read_distribution(host), tree.distribution, facts.distribution)
+    site = site_of(config, *signs, files=kubelet.config_files if is_read else None)
+    reader = kubelet.with_version(facts.minor_version)
     inputs = AuditInput(
         tree=tree,
         config=config,
@@ -118,7 +115,10 @@ def read_audit_input(
         reread=read_tree,
         page_size_assumed=tree.page_size is None and node.page_size is None,
         is_copy=not has_node or not host.is_local,
-        place_fixes=place,
+        site=site,
+        startup_fixes=partial(complete_fixes, host, reader, site.distribution)
+        if is_read
+        else None,
     )
     if gap:
         inputs = inputs.with_config_gap(gap, is_given=bool(kubelet.files))

@@ -10,25 +10,22 @@ from memqos.adapters.node.records import DISTRIBUTION_RECORD
 from memqos.base.distributions import (
     DISTRIBUTIONS,
     MARKERS,
-    UPSTREAM,
     Distribution,
-    first_recognized,
     recognize,
 )
 from memqos.base.versions import TalosVersion, match_talos_version
 from memqos.kubelet.config import KubeletConfig
 
 
-def read_distribution(host: Host, config: KubeletConfig | None = None) -> Distribution:
-    """Return the distribution that `config` shows, or else that of the node."""
+def read_distribution(host: Host) -> Distribution:
+    """Return the distribution that a node's files show."""
     recorded = "" if host.is_local else host.find_text(DISTRIBUTION_RECORD).strip()
-    on_node = DISTRIBUTIONS.get(recorded) or recognize(
+    return DISTRIBUTIONS.get(recorded) or recognize(
         kernel=read_kernel(host) or "",
         os_release=host.find_text("etc/os-release"),
         paths=list(filter(host.exists, MARKERS)),
         config_text=host.find_text("etc/kubernetes/kubelet.conf"),
     )
-    return first_recognized(config.source.distribution if config else UPSTREAM, on_node)
 
 
 def read_talos_version(host: Host, config: KubeletConfig | None) -> TalosVersion | None:

@@ -80,7 +80,7 @@ from memqos.adapters.node.records import (
     VERSION_RECORD,
 )
 from memqos.adapters.node.swap import SWAPS
-from memqos.base.distributions import OPENSHIFT, UPSTREAM, first_recognized
+from memqos.base.distributions import OPENSHIFT, UPSTREAM
 from memqos.core import parse_iomem
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, encode_faults
@@ -89,6 +89,7 @@ from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import Overrides, encode_overrides, used_fields
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
+from memqos.placement.site import site_of
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.serialize import document, pick
 
@@ -287,7 +288,7 @@ def _save_sources(host: Host, find: SourceFinder) -> Snapshot:
             faults = tuple(_on_node(host, fault) for fault in overrides.command.flag_faults)
             overrides = overrides._replace(command=evolve(overrides.command, flag_faults=faults))
             snapshot.files[OVERRIDES_RECORD] = encode_overrides(overrides)
-            distribution = first_recognized(overrides.command.distribution, distribution)
+            distribution = site_of(None, overrides.command.distribution, distribution).distribution
         node_config = find_node_config(host, find)
         if node_config is None:
             snapshot.missing.append(

@@ -10,7 +10,6 @@ from memqos.base.wording import intended_name, nearest
 from memqos.errors import redact
 from memqos.formats.fields import number_text
 from memqos.kubelet.config import QOS_GATE, KubeletConfig
-from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import (
     FeatureGates,
     describe_gate_repairs,
@@ -18,7 +17,7 @@ from memqos.kubelet.feature_gates import (
     resolve_gates,
 )
 from memqos.kubelet.validation.rejections import REPORTS, decide, reject
-from memqos.reporting.advice import Step
+from memqos.reporting.advice import Step, edited_fields
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import kubelet as rules
 

@@ -10,7 +10,6 @@ from attrs import evolve, field, frozen
 from memqos.base.versions import DEFAULT_KUBELET
 from memqos.base.wording import intended_name, join_words, sentence
 from memqos.kubelet.config import ConfigSource, KubeletConfig
-from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation.choices import new_values
 from memqos.reporting.advice import (
     KUBELET_CONFIGURATION,
@@ -19,6 +18,7 @@ from memqos.reporting.advice import (
     MissingInput,
     SkippedCheck,
     Step,
+    edited_fields,
     fix,
 )
 from memqos.reporting.findings import Finding, Note, Report, Rule
@@ -280,13 +280,11 @@ def state_caution(config: KubeletConfig, handled: Container[str] = ()) -> tuple[
     files = [
         name for name in policies if policies[name].lower() == "static" and name not in handled
     ]
-    if not files or config.source.distribution.rollout_resets_checkpoints:
+    distribution = config.source.distribution
+    if not files or distribution.rollout_resets_checkpoints:
         return ()
-    steps = "run 'memqos validate-checkpoint' on the node before you restart kubelet"
-    if config.source.is_talos:
-        steps = "read memqos' guide docs/any-node.md before you apply the change"
     clause = (
         "if a node has run with another policy or reservation, you will need to drain it and "
-        f"reset {' and '.join(files)}. For the steps, {steps}"
+        f"reset {' and '.join(files)}. For the steps, {distribution.reset_guide}"
     )
     return (clause,)

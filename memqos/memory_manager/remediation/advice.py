@@ -17,7 +17,6 @@ from memqos.base.quantity import (
 )
 from memqos.base.wording import join_words, sentence
 from memqos.core.iomem import ImageStatus, KernelImage
-from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation.next_start import deleted_flags
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.kubelet.validation.rejections import (
@@ -72,7 +71,7 @@ from memqos.memory_manager.startup.prediction import (
 )
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_manager.state import MEMORY, memory_map
-from memqos.reporting.advice import AdviceType, MissingInputError
+from memqos.reporting.advice import AdviceType, MissingInputError, edited_fields
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.memory_manager import CPU_MANAGER_STATE
 

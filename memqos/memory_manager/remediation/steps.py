@@ -10,7 +10,6 @@ from attrs import Factory, evolve, frozen
 
 from memqos.base.distributions import TALOS, UPSTREAM, BootService, Distribution, Rollout
 from memqos.base.quantity import bytes_quantity
-from memqos.kubelet.edits import INSTALLER_CAUTION, with_rollout_caution
 from memqos.kubelet.sources.flags import flag_name, format_flag
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
@@ -19,6 +18,7 @@ from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.talos import Method, TalosNode
 from memqos.memory_manager.startup.validate import ValidationInput, is_draft
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
+from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
 from memqos.reporting.rules.memory_qos import EVICTS_PODS
 
 
@@ -215,13 +215,12 @@ def flag_check(flags: Mapping[str, Any], names: InputNames, node: NodeAccess) ->
     return Advice(AdviceType.FIX, "Check the new flags before you restart kubelet.", (step,))
 
 
-def check_node(name: str, *, is_talos: bool) -> Step:
+def check_node(name: str) -> Step:
     """Return the step that validates a node of which only a log was read."""
     argv = ("memqos", "validate-checkpoint")
-    if is_talos:
-        collect = f"Collect the files of {name} as {_TALOS_GUIDE} describes, and then run:"
-        return Step(collect, Command((*argv, "--root", "DIR")))
-    return Step(f"Run this on {name}:", Command(argv, needs_root=True))
+    collect = f"Collect the files of {name} as {_TALOS_GUIDE} describes, and then run:"
+    on_talos = Step(collect, Command((*argv, "--root", "DIR")))
+    return Step(f"Run this on {name}:", Command(argv, needs_root=True), on_talos=on_talos)
 
 
 def reboot_advice(node: NodeAccess) -> Advice:
@@ -293,8 +292,8 @@ def _configure(remedy: Remedy, node: NodeAccess) -> Advice:
         steps.append(Step(f"Apply the change. {distribution.name} then restarts kubelet."))
     elif distribution.rollout is Rollout.NEW_NODES:
         steps.append(Step("Replace the node through its node group or autoscaler."))
-    advice = Advice(remedy.type, summary, tuple(steps), remedy.side_effects)
-    return with_rollout_caution(advice, distribution)
+    effects = filter(None, (*remedy.side_effects, distribution.rollout_caution))
+    return Advice(remedy.type, summary, tuple(steps), tuple(dict.fromkeys(effects)))
 
 
 def _state_summary(remedy: Remedy) -> str:

@@ -15,6 +15,7 @@ from attrs import evolve, frozen
 
 from memqos.base._util import parse_int
 from memqos.base.arguments import require_type
+from memqos.base.distributions import UPSTREAM, Distribution
 from memqos.base.quantity import format_bytes, format_change
 from memqos.base.versions import REMOVED_FLAGS, Feature, first_kubelet
 from memqos.core.iomem import KernelImage
@@ -29,7 +30,7 @@ from memqos.memory_manager.log_lines import (
     has_json,
     has_json_fragment,
     is_cloud_logging_yaml,
-    is_talos_log,
+    log_distribution,
     skip_unrelated,
     startup_lines,
 )
@@ -260,14 +261,14 @@ class LogDiagnosis:
         advice: The cause. Its action is always to check the node.
         instruction: The likely remedy, in sentences.
         node: The node's name, or a phrase that stands for it.
-        is_talos: Whether the log comes from a Talos node.
+        distribution: The distribution that the log shows.
     """
 
     decision: ValidationResult
     advice: Remedy
     instruction: str
     node: str
-    is_talos: bool = False
+    distribution: Distribution = UPSTREAM
 
 
 def is_kubelet_log(data: bytes) -> bool:
@@ -348,7 +349,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         advice=Remedy(action=Action.INVESTIGATE, explanation=advice.cause),
         instruction=advice.instruction,
         node=node,
-        is_talos=is_talos_log(text),
+        distribution=log_distribution(text),
     )
 
 

@@ -14,7 +14,6 @@ from memqos.base.quantity import bytes_quantity, format_bytes
 from memqos.base.wording import sentence
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes
-from memqos.kubelet.edits import place_fix, place_fixes
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates
 from memqos.kubelet.sources.command_line import flag_setting
 from memqos.kubelet.validation import misspellings
@@ -60,6 +59,8 @@ from memqos.memory_manager.startup.validate import (
     ValidationInput,
     seen_state_files,
 )
+from memqos.placement.site import Site, site_of
+from memqos.placement.steps import place, place_finding
 from memqos.reporting.advice import (
     KUBELET_CONFIGURATION,
     Edit,
@@ -247,11 +248,16 @@ def validate_checkpoint(
     (False, 'checkpoint-invalid-json')
     """
     draft = report_validation(inputs, predict_startup(inputs, first_start=first_start))
+    return place_validation(draft, site_of(inputs.config))
+
+
+def place_validation(draft: CheckpointValidation, site: Site) -> CheckpointValidation:
+    """Apply `place` to the result of `report_validation`."""
     risk = draft.reboot_risk
     return evolve(
         draft,
-        report=place_fixes(draft.report, inputs.config),
-        reboot_risk=risk and evolve(risk, advice=place_fix(risk, inputs.config)),
+        report=place(draft.report, site),
+        reboot_risk=risk and evolve(risk, advice=place_finding(risk, site)),
     )
 
 
@@ -522,18 +528,18 @@ def report_log(
 ) -> CheckpointValidation:
     """Describe the failure in a kubelet log. The only advised step is to check the node."""
     result = diagnosis.decision
-    is_talos = diagnosis.is_talos or node.access.is_talos
     advice = fix(
         f"{diagnosis.instruction} A log can be old or forged, so check the node before you "
         "change it.",
-        check_node(diagnosis.node, is_talos=is_talos),
+        check_node(diagnosis.node),
     )
     findings = [
         evolve(finding, advice=advice, location=Location(node.source, result.log_line))
         for finding in _memory_findings(result, diagnosis.advice, node)
     ]
+    report = Report(findings=findings, skipped=result.skipped, notes=node.notes)
     return CheckpointValidation(
-        report=Report(findings=findings, skipped=result.skipped, notes=node.notes),
+        report=place(report, site_of(None, diagnosis.distribution, node.access.distribution)),
         result=result,
         remedy=diagnosis.advice,
         inputs=None,

@@ -9,7 +9,6 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from memqos.base.arguments import require_booleans, require_optional, require_type
-from memqos.base.distributions import TALOS, UPSTREAM, Distribution
 from memqos.base.wording import counted
 from memqos.cgroup.paths import is_below
 from memqos.cgroup.tree import CgroupTree, tree_notes
@@ -17,12 +16,10 @@ from memqos.cgroup.values import MAX
 from memqos.errors import InputError
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.edits import place_fixes
 from memqos.kubelet.validation import misspellings
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeFacts, merge_node_facts
 from memqos.manifests.pod import Pod, ignore_false_mirrors
-from memqos.memory_qos.advice import for_talos
 from memqos.memory_qos.audit.expected import (
     PROTECTION,
     SIZES,
@@ -79,6 +76,8 @@ from memqos.memory_qos.plan.planner import (
 )
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection, effective_protection
+from memqos.placement.site import site_of, with_distribution
+from memqos.placement.steps import place
 from memqos.reporting.advice import MissingInput, MissingInputError, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.reporting.rules import memory_qos as rules
@@ -360,13 +359,8 @@ def audit_cgroups(
     report, labels = audit.report, names.labels
     if use_ignores:
         report = suppress_for_pods(report, running or (), rules.CODES, labels=labels)
-    report = place_fixes(report, kubelet, shown_distribution(tree, facts))
+    report = place(report, site_of(kubelet, tree.distribution, facts.distribution))
     return evolve(audit, report=report, labels=labels)
-
-
-def shown_distribution(tree: CgroupTree, node: NodeFacts) -> Distribution:
-    """Return the distribution that a node's cgroups or facts show, or `UPSTREAM`."""
-    return TALOS if tree.is_talos or node.is_talos else UPSTREAM
 
 
 def draft_audit(
@@ -395,6 +389,7 @@ def draft_audit(
     has_config = config is not None
     if config is None:
         config = _GATE_OFF if rollback else KubeletConfig()
+    config = with_distribution(config, tree.distribution, node.distribution)
     minor_version = known_minor_version(kubelet_version, node)
     settings = resolve_config(config, minor_version=minor_version)
     reclaim_root = tree.locate(reclaim_root)
@@ -424,8 +419,6 @@ def draft_audit(
                 or (finding.path, finding.file) in ineffective
             )
         )
-    if tree.is_talos or node.is_talos or settings.kubelet.source.is_talos:
-        report = for_talos(report)
     notes = (*source_notes(settings.kubelet, node.minor_version), *audit.config.notes)
     return evolve(
         audit,

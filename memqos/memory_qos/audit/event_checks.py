@@ -12,7 +12,6 @@ from memqos.base.quantity import bytes_quantity, format_bytes
 from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod, is_below, parent_of
 from memqos.cgroup.values import MAX
-from memqos.kubelet.reservation_advice import KubeletSetup
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup, with_reset
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
@@ -353,8 +352,7 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
 def read_kernel_log() -> Advice:
     """Advise finding the cause of an OOM kill."""
     explain = Command(("journalctl", "-k"), pipe_to=("memqos", "explain-oom", "-"))
-    on_talos = Step(command=Command(("talosctl", "dmesg"), pipe_to=explain.pipe_to))
-    return fix("Find the cause in the kernel log.", Step(command=explain, on_talos=on_talos))
+    return fix("Find the cause in the kernel log.", Step(command=explain))
 
 
 def _describe_exhaustion(victim: _Cgroup, exhausted: _Cgroup) -> str:
@@ -450,7 +448,7 @@ def stop_throttling(
     advice = workaround(
         f"{lasting.explanation} To stop the throttling now:", side_effects=[effect]
     )
-    return with_reset(advice, path, "memory.high")
+    return with_reset(evolve(advice, setting=lasting.setting), path, "memory.high")
 
 
 def raise_memory_high(
@@ -461,8 +459,8 @@ def raise_memory_high(
     if not distribution.can_change("memoryThrottlingFactor"):
         return edit_memory(manifest, f"Raise resources.limits.memory{size}.")
     start = f"Raise resources.limits.memory{size}{', or raise' if limit else ' or'}"
-    place = KubeletSetup(distribution).where_to_set("memoryThrottlingFactor")
-    return edit_memory(manifest, f"{start} kubelet's memoryThrottlingFactor. {place}".rstrip())
+    advice = edit_memory(manifest, f"{start} kubelet's memoryThrottlingFactor.")
+    return evolve(advice, setting="memoryThrottlingFactor")
 
 
 def _raise_limit(cgroup: _Cgroup) -> Advice:

@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos.base.distributions import TALOS, UPSTREAM
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import bytes_quantity, format_bytes
 from memqos.base.wording import join_words
@@ -20,8 +19,8 @@ from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
     eviction_threshold_bytes,
+    may_be_static,
 )
-from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation, setup_of
 from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames
@@ -32,6 +31,7 @@ from memqos.reporting.advice import (
     Advice,
     Command,
     MissingInput,
+    Reservation,
     SkippedCheck,
     Step,
     fix,
@@ -200,13 +200,6 @@ def _has_full_config(node: AuditedNode) -> bool:
     return node.has_config and not node.plan.config.kubelet.source.is_partial
 
 
-def kubelet_setup(node: AuditedNode) -> KubeletSetup:
-    """Return what `change_reservation` needs to know about a node."""
-    is_talos = node.tree.is_talos or node.plan.node.is_talos
-    config = node.plan.config.kubelet if node.has_config else None
-    return setup_of(config, TALOS if is_talos else UPSTREAM)
-
-
 def explain_shortage(
     findings: Iterable[Finding], memory: NodeMemory, node: AuditedNode, names: CgroupNames
 ) -> Iterator[Finding]:
@@ -225,10 +218,10 @@ def explain_shortage(
             needs_eviction |= finding.rule == rules.EVICTION_HEADROOM
             yield finding
     if needs_eviction and memory.eviction_threshold_bytes == 0:
-        yield missing_threshold(memory, node.plan.config.kubelet, kubelet_setup(node))
+        yield missing_threshold(memory, node.plan.config.kubelet)
 
 
-def missing_threshold(memory: NodeMemory, config: KubeletConfig, setup: KubeletSetup) -> Finding:
+def missing_threshold(memory: NodeMemory, config: KubeletConfig) -> Finding:
     """Report that a node that is or was short of memory has no eviction threshold for it."""
     tenth_mib = (memory.capacity_bytes or 0) // 10 // _MIB
     size = bytes_quantity(min(max(tenth_mib, _MIN_THRESHOLD_MIB), _MAX_THRESHOLD_MIB) * _MIB)
@@ -240,7 +233,7 @@ def missing_threshold(memory: NodeMemory, config: KubeletConfig, setup: KubeletS
         rule=rules.NO_EVICTION_THRESHOLD,
         message="kubelet will never evict a pod to free memory, because it has no eviction "
         "threshold for memory. When memory runs out, processes stall or are OOM-killed instead.",
-        advice=change_reservation(fix(explanation), "evictionHard", setup, value=value),
+        advice=fix(explanation, setting=Reservation("evictionHard", value)),
     )
 
 
@@ -336,12 +329,12 @@ def _lower_reservation(memory: NodeMemory, node: AuditedNode) -> Advice | None:
         return None
     is_system = config.system_reserved_bytes >= config.kube_reserved_bytes
     setting = "systemReserved" if is_system else "kubeReserved"
-    advice = fix(
+    return fix(
         f"Lower {setting}, or move pods to other nodes. The reservations keep "
         f"{format_bytes(reserved)} from the pods, but the system daemons use only "
-        f"{format_bytes(used)}."
+        f"{format_bytes(used)}.",
+        setting=Reservation(setting, is_lower=True),
     )
-    return change_reservation(advice, setting, kubelet_setup(node), is_lower=True)
 
 
 def _margin(memory: NodeMemory) -> int:
@@ -578,6 +571,8 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
     if available - real < _spare(memory):  # The two figures differ a little on every node.
         advice = _free_memory(memory, node)
         advice = evolve(advice, explanation=" ".join((advice.explanation, *remedies)))
+    if hugepages >= significant:
+        advice = evolve(advice, setting="featureGates")
     yield Finding(
         rule=rules.EVICTION_HEADROOM,
         message=message,
@@ -588,12 +583,8 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
 
 
 def _hugepage_remedy(node: AuditedNode) -> str:
-    setup = kubelet_setup(node)
-    place = setup.where_to_set("featureGates")
-    upgrade = (
-        f"use kubelet 1.37 or later with the HugepageAwareEviction feature gate. {place}".rstrip()
-    )
-    if not setup.may_be_static:
+    upgrade = "use kubelet 1.37 or later with the HugepageAwareEviction feature gate."
+    if node.has_config and not may_be_static(node.plan.config.kubelet):
         return f"Shrink the hugepage pool, or {upgrade}"
     return (
         f"Move pods to other nodes, or {upgrade} With the Memory Manager's Static policy, "
@@ -775,5 +766,5 @@ def _check_daemons(
         "scheduler can therefore give pods memory that is already in use. The most memory is "
         f"used by {_list_daemons(largest)}.",
         evidence={"expected": str(reserved), "actual": str(used)},
-        advice=change_reservation(advice, "systemReserved", kubelet_setup(node)),
+        advice=evolve(advice, setting=Reservation("systemReserved")),
     )

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from attrs import evolve
+
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import MAX
-from memqos.kubelet.reservation_advice import change_reservation
 from memqos.memory_qos.advice import enable_cgroup_v2, while_drained
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
-from memqos.memory_qos.audit.headroom import kubelet_setup
 from memqos.memory_qos.hierarchy import stray_containers
 from memqos.memory_qos.plan.node_checks import kernel_livelock
 from memqos.memory_qos.plan.pod_edits import edit_memory
-from memqos.reporting.advice import Command, Step, no_action, workaround
+from memqos.reporting.advice import Command, Reservation, Step, no_action, workaround
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 
@@ -118,16 +118,14 @@ def _check_total(node: AuditedNode) -> Iterator[Finding]:
             evidence={"file": "memory.min", "expected": str(capacity), "actual": str(total)},
             message=f"memory.min of the top-level cgroups totals {format_bytes(total)}, but the "
             f"node has only {format_bytes(capacity)}.",
-            advice=change_reservation(
+            advice=evolve(
                 edit_memory(
                     None,
                     "Lower kubeReserved, systemReserved or the pods' resources.requests.memory. "
                     "Also check what sets memory.min of the other top-level cgroups.",
                     for_any_pod=True,
                 ),
-                "systemReserved",
-                kubelet_setup(node),
-                is_lower=True,
+                setting=Reservation("systemReserved", is_lower=True),
             ),
         )
 

@@ -12,7 +12,6 @@ from memqos.cgroup.values import MAX
 from memqos.manifests.pod import is_resizing
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
-from memqos.memory_qos.audit.headroom import kubelet_setup
 from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_delay, check_leftovers
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.memory_qos.plan.pod_checks import lower_min, node_wide_fix, use_soft_policy
@@ -99,11 +98,11 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
         return _protect_total(node.by_path[path], file, node)
     if role.startswith("pod:"):
         return fix("Recreate the pod, so that kubelet updates the pod's cgroup.")
-    place = kubelet_setup(node).where_to_set("cgroupRoot")
     unit = ", such as in a systemd unit" if is_systemd_cgroup(path) else ""
     advice = fix(
         f"kubelet does not manage {path}. Raise its {file} where it is configured{unit}. "
-        f"If it contains kubepods, you can also remove cgroupRoot. {place}".rstrip()
+        "If it contains kubepods, you can also remove cgroupRoot.",
+        setting="cgroupRoot",
     )
     return change_unit(
         advice, "MemoryMin=SIZE" if file == "memory.min" else "MemoryLow=SIZE", path
@@ -242,11 +241,11 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         return use_soft_policy(node.plan) or evolve(advice, alternative=alternative)
     if cgroup.role == KUBEPODS:
         return _LOWER_REQUESTS
-    place = kubelet_setup(node).where_to_set("enforceNodeAllocatable")
     setting = "MemoryMin= in its systemd unit" if is_systemd_cgroup(cgroup.path) else "memory.min"
     advice = fix(
         "Keep memory.min below the limit. If kubelet enforces a reservation on this cgroup, "
-        f"remove it from enforceNodeAllocatable. Otherwise, lower {setting}. {place}".rstrip()
+        f"remove it from enforceNodeAllocatable. Otherwise, lower {setting}.",
+        setting="enforceNodeAllocatable",
     )
     return change_unit(advice, "MemoryMin=SIZE", cgroup.path)
 

@@ -14,7 +14,6 @@ from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat
 from memqos.core.calculator import memory_high
-from memqos.kubelet.reservation_advice import change_reservation
 from memqos.manifests.pod import to_bytes
 from memqos.memory_qos.audit.event_checks import (
     PRESSURE_LIVELOCK,
@@ -25,13 +24,13 @@ from memqos.memory_qos.audit.event_checks import (
 )
 from memqos.memory_qos.audit.events import CounterSample, event_delta
 from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
-from memqos.memory_qos.audit.headroom import FREE_SHMEM, allocatable_bytes, kubelet_setup
+from memqos.memory_qos.audit.headroom import FREE_SHMEM, allocatable_bytes
 from memqos.memory_qos.audit.version_match import set_by_other_versions
 from memqos.memory_qos.hierarchy import CgroupNames, identify
 from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
 from memqos.memory_qos.plan.usage_checks import limit_with_headroom
 from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
-from memqos.reporting.advice import fix, no_action
+from memqos.reporting.advice import Reservation, fix, no_action
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.postmortem import OUTSIDE_POD
@@ -211,7 +210,7 @@ def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Findin
             in_kubepods=audited.qos is not None,
             limit=_limit_for_usage(audited, node),
             manifest=node.pods.get(audited.pod or ""),
-            distribution=kubelet_setup(node).distribution,
+            distribution=node.plan.config.kubelet.source.distribution,
             is_leftover=_never_throttles(node),
             may_leak=not is_mostly_cache,
         ),
@@ -345,14 +344,11 @@ def _with_enforced_limit(finding: Finding, node: AuditedNode) -> Finding:
         summary=f"a system daemon {effect} at the {setting} limit",
         predicate=f"{effect} at the {setting} limit",
         evidence={**finding.evidence, "ancestor": limited.path},
-        advice=change_reservation(
-            fix(
-                f"{check} If their usage is normal, raise {setting}.memory. Alternatively, "
-                f"remove {limited.role} from enforceNodeAllocatable, although the limit will "
-                "stay until the node reboots."
-            ),
-            setting,
-            kubelet_setup(node),
+        advice=fix(
+            f"{check} If their usage is normal, raise {setting}.memory. Alternatively, remove "
+            f"{limited.role} from enforceNodeAllocatable, although the limit will stay until the "
+            "node reboots.",
+            setting=Reservation(setting),
         ),
         cause=(limited.path, "limit"),
     )

@@ -14,7 +14,6 @@ from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.advice import INPUT_MAY_BE_WRONG, list_resets, with_reset
 from memqos.memory_qos.audit.event_checks import raise_memory_high
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
-from memqos.memory_qos.audit.headroom import kubelet_setup
 from memqos.memory_qos.model import (
     BESTEFFORT,
     BURSTABLE,
@@ -165,11 +164,11 @@ def _wrong_value(
     if is_default:
         actual_text += " (the kernel's default)"
     cause = (cgroup.path, file)
-    remedy = _remedy(cgroup, file, expected, node)
+    advice = _advise_new_value(cgroup, file, expected, node)
     uses_docker = cgroup.kind == "container" and node.runtime(cgroup) == "docker"
     if is_default and uses_docker and file != "memory.max":
         cause = ("node", "runtime")
-        remedy = (
+        advice = _advise_input_check(
             "switch to another container runtime. cri-dockerd ignores the cgroup v2 values that "
             "kubelet sends, even for new containers (Mirantis/cri-dockerd#343)"
         )
@@ -184,7 +183,7 @@ def _wrong_value(
         message=f"{file} is {actual_text}, but {source} {expected_text}.",
         summary=f"a cgroup does not have the expected {file} of {expected_text}",
         predicate=f"does not have the expected {file} of {expected_text}",
-        advice=allow_for_delay(_advise_input_check(remedy), cgroup, file),
+        advice=allow_for_delay(advice, cgroup, file),
     )
 
 
@@ -235,16 +234,25 @@ def allow_for_delay(advice: Advice, cgroup: AuditedCgroup, file: str) -> Advice:
     return evolve(advice, explanation=f"{wait} {advice.explanation}")
 
 
-def _remedy(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> str:
+def _advise_new_value(
+    cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode
+) -> Advice:
+    """Advise how a cgroup gets its expected value, or how to prevent the stall that it causes."""
+    if cgroup.pod and file == "memory.high" and _would_stall(cgroup, parse_size(expected)):
+        distribution = node.plan.config.kubelet.source.distribution
+        higher = raise_memory_high(node.pods[cgroup.pod], distribution)
+        advice = _advise_input_check(
+            "act before the container restarts. Its anonymous memory exceeds the expected value, "
+            f"so it would stall. {higher.explanation.removesuffix('.')}"
+        )
+        return evolve(advice, setting=higher.setting)
+    return _advise_input_check(_remedy(cgroup, node))
+
+
+def _remedy(cgroup: AuditedCgroup, node: AuditedNode) -> str:
     """Return what to do if the node is wrong, as a clause."""
     if cgroup.pod is None:
         return "check the kubelet log, and look for another program that writes to this cgroup"
-    if file == "memory.high" and _would_stall(cgroup, parse_size(expected)):
-        advice = raise_memory_high(node.pods[cgroup.pod], kubelet_setup(node).distribution)
-        return (
-            "act before the container restarts. Its anonymous memory exceeds the expected value, "
-            f"so it would stall. {advice.explanation.removesuffix('.')}"
-        )
     if cgroup.kind != "container":
         return "recreate the pod, because only a new pod gets the new value"
     remedy = "restart the container to apply the new value"
@@ -305,7 +313,7 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
         finding,
         message=f"{file} is {size}, but {_sources_call_for(node)} no value here. This value "
         f"{effect}.",
-        advice=_advise_input_check(_remedy(cgroup, file, KERNEL_DEFAULTS[file], node)),
+        advice=_advise_new_value(cgroup, file, KERNEL_DEFAULTS[file], node),
         cause=(cgroup.path, file),
     )
 

@@ -12,7 +12,6 @@ from memqos.cgroup.paths import is_below
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
 from memqos.manifests.pod import Pod
-from memqos.memory_qos.advice import for_talos
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import EventDelta, event_deltas
 from memqos.memory_qos.canary.comparison import (
@@ -23,6 +22,8 @@ from memqos.memory_qos.canary.comparison import (
 )
 from memqos.memory_qos.canary.measurement import Measurement, measure_workloads
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
+from memqos.placement.site import site_of
+from memqos.placement.steps import place
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.serialize import document, pick
 
@@ -142,7 +143,7 @@ def measure_events(
     if interval_seconds is None and measurement.window:
         interval_seconds = round(measurement.window.seconds, 6)
     return MeasuredEvents(
-        report=for_talos(report) if after.is_talos else report,
+        report=place(report, site_of(None, after.distribution)),
         deltas={path: delta for path, delta in deltas.items() if is_below(path, subtrees)},
         measurement=measurement,
         names=names,

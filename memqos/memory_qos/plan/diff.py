@@ -15,7 +15,6 @@ from memqos.base.quantity import MAX_INT64, format_bytes
 from memqos.base.wording import counted
 from memqos.cgroup.values import parse_size
 from memqos.kubelet.config import eviction_threshold_bytes, unknown_reservations
-from memqos.kubelet.edits import edited_fields
 from memqos.memory_qos.advice import configure, list_resets, while_drained
 from memqos.memory_qos.model import (
     KERNEL_DEFAULTS,
@@ -26,7 +25,7 @@ from memqos.memory_qos.model import (
     PlanChange,
 )
 from memqos.memory_qos.updates import When, describe_event, update_event
-from memqos.reporting.advice import Advice, Step, fix
+from memqos.reporting.advice import Advice, Step, edited_fields, fix
 from memqos.reporting.findings import Finding, Rule
 from memqos.reporting.rules import memory_qos as rules
 

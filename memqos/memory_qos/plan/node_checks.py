@@ -11,7 +11,6 @@ from memqos.base._util import parse_int
 from memqos.base.quantity import format_bytes
 from memqos.base.versions import Feature, kubelet_has
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.validation.features import DRA_GATE
 from memqos.kubelet.validation.node import (
     active_swap_error,
@@ -33,7 +32,16 @@ from memqos.memory_qos.paths import Driver, kubepods_path
 from memqos.memory_qos.plan.pod_checks import fits_node
 from memqos.memory_qos.plan.swap_checks import stall_findings, unused_swap_findings
 from memqos.memory_qos.plan.values import counts_on_node
-from memqos.reporting.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix, no_action
+from memqos.reporting.advice import (
+    KUBELET_CONFIGURATION,
+    NODE,
+    Advice,
+    Edit,
+    Step,
+    edited_fields,
+    fix,
+    no_action,
+)
 from memqos.reporting.findings import Finding, Report, Rule, Severity, object_path
 from memqos.reporting.rules import kubelet as kubelet_rules
 from memqos.reporting.rules import memory_qos as rules

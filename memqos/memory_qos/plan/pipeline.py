@@ -10,7 +10,6 @@ from attrs import evolve
 from memqos.base.arguments import require_booleans
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.edits import place_fix
 from memqos.kubelet.feature_gates import unchecked_upgrade
 from memqos.kubelet.validation.next_start import report_next_start
 from memqos.manifests.clients import NodeInput, as_node
@@ -23,7 +22,8 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED
 from memqos.memory_qos.plan.summary import summarize_change
 from memqos.memory_qos.plan.targets import plan_targets
-from memqos.reporting.advice import Advice
+from memqos.placement.site import ConfigFiles, site_of
+from memqos.placement.steps import place_finding
 from memqos.reporting.findings import Finding, Report
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.kubelet import UNKNOWN_KUBELET_FIELD
@@ -119,7 +119,7 @@ def finish_plan(
     suppressions: Suppressions,
     fail_on: Collection[str] = (),
     hidden_pods: Collection[str] | None = None,
-    place_on_node: Callable[[Plan], Report] | None = None,
+    files: ConfigFiles | None = None,
     locate: Callable[[Plan], Report] | None = None,
 ) -> Plan:
     """Check the feature gates of an upgrade, place the fixes, and suppress and order findings.
@@ -132,13 +132,16 @@ def finish_plan(
         suppressions: The ignore rules and the baseline.
         fail_on: See `Plan.escalate`. A baseline depends on the final severity.
         hidden_pods: If the plan is for a selection of pods, the others; see `Plan.without_pods`.
-        place_on_node: Returns the report with the fixes for a node whose kubelet cannot start.
+        files: The files that edits of kubelet's configuration should name, if any.
         locate: Returns the report with the file and line of each finding.
     """
-    if place_on_node and not plan.kubelet_starts:
-        report = place_on_node(plan)
-    else:
-        report = _place_fixes(plan, config)
+    site = site_of(plan.config.kubelet, files=files)
+    current = site_of(config, site.distribution)
+    report = plan.report.with_advice(
+        lambda finding: place_finding(
+            finding, current if finding.evidence.get("config") == "current" else site
+        )
+    )
     if config and (start := config.source.next_start):
         input_report += Report(skipped=report_next_start(start, report).skipped)
     gates = unchecked_upgrade(plan.config.kubelet, installed_version, plan.config.minor_version)
@@ -150,16 +153,6 @@ def finish_plan(
         plan = evolve(plan, summary=summarize_change(plan))
     plan = _suppress(plan.escalate(fail_on), suppressions, has_all_pods=hidden_pods is None)
     return _order_preview(plan)
-
-
-def _place_fixes(plan: Plan, current: KubeletConfig | None) -> Report:
-    planned = plan.config.kubelet
-
-    def place(finding: Finding) -> Advice:
-        config = current if finding.evidence.get("config") == "current" else planned
-        return place_fix(finding, config, planned.source.distribution)
-
-    return plan.report.with_advice(place)
 
 
 def _suppress(plan: Plan, suppressions: Suppressions, *, has_all_pods: bool) -> Plan:

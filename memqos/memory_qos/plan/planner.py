@@ -24,7 +24,6 @@ from memqos.kubelet.validation.rejections import uncertain_refusal
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import accepting_annotation
-from memqos.memory_qos.advice import for_talos, talos_advice
 from memqos.memory_qos.config import (
     MemoryQOSConfig,
     known_minor_version,
@@ -48,6 +47,7 @@ from memqos.memory_qos.plan.side_effects import (
 )
 from memqos.memory_qos.plan.values import counts_on_node, plan_files
 from memqos.memory_qos.plan.what_if import keep_new_setting
+from memqos.placement.site import with_distribution
 from memqos.reporting.advice import (
     KUBELET_CONFIGURATION,
     NODE,
@@ -101,7 +101,7 @@ def draft_plan(
     `plan_cgroups` describes the other arguments and the errors.
     """
     has_config = config is not None
-    kubelet = config or DEFAULT_CONFIG
+    kubelet = with_distribution(config or DEFAULT_CONFIG, node.distribution)
     requested_version = known_minor_version(kubelet_version)
     if node.system == "windows":
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
@@ -111,9 +111,7 @@ def draft_plan(
     if driver:  # no other file can change it
         kubelet = with_source(kubelet, stated=kubelet.source.stated | {"cgroupDriver"})
     settings = _resolve_settings(kubelet, minor_version)
-    is_talos = kubelet.source.is_talos or node.is_talos
-    default_driver = Driver.CGROUPFS if is_talos else Driver.SYSTEMD
-    driver = Driver(driver or kubelet.cgroup_driver or default_driver)
+    driver = Driver(driver or kubelet.cgroup_driver or kubelet.source.distribution.cgroup_driver)
     plan = _checked_plan(settings, node, pods, driver, colocated=colocated)
     if not (pods or has_manifests):
         plan = plan.escalate([rules.THROTTLED_WITHOUT_SWAP.code])
@@ -128,8 +126,6 @@ def draft_plan(
         )
         for item in (*plan.report.findings, *misspellings(kubelet, minor_version))
     )
-    if is_talos:
-        findings = tuple(evolve(item, advice=talos_advice(item.advice)) for item in findings)
     notes = (
         *settings.notes,
         *source_notes(settings.kubelet, None if requested_version else node.minor_version),
@@ -446,10 +442,7 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         if proposed.config.kubelet.fail_swap_on and proposed.node.swap_bytes is None:
             report += Report(skipped=[SkippedCheck(SWAP_REFUSED.code, MissingInput.SWAP_CAPACITY)])
     report += _unchecked_cgroup_version(old, new, proposed.node)
-    stale = Report(findings=change_findings(current, proposed, changes))
-    report = (
-        for_talos(stale) if proposed.node.is_talos or old.kubelet.source.is_talos else stale
-    ) + report
+    report = Report(findings=change_findings(current, proposed, changes)) + report
     return evolve(
         proposed, changes=changes, behavior=behavior_change(current, proposed), report=report
     )

@@ -14,7 +14,6 @@ from memqos.base.quantity import format_bytes, parse_quantity
 from memqos.base.versions import Feature, kubelet_has
 from memqos.base.wording import counted
 from memqos.kubelet.feature_gates import effective_gates
-from memqos.kubelet.reservation_advice import KubeletSetup
 from memqos.kubelet.validation.features import POLICY_GATE
 from memqos.manifests.affinity import selects_pool
 from memqos.manifests.amounts import HUGE_LIMIT_BYTES, RUNTIME_MINIMUM_BYTES, UNUSABLE_LIMIT_BYTES
@@ -33,9 +32,10 @@ from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
-from memqos.reporting.advice import Advice, Command, Edit, Step, fix, no_action
+from memqos.reporting.advice import Advice, Edit, Step, fix, no_action
 from memqos.reporting.findings import Evidence, Finding, Rule, Severity
 from memqos.reporting.rules import memory_qos as rules
+from memqos.reporting.rules.memory_qos import RESET_LEFTOVERS
 
 
 #: What happens if memory.min equals the limit. Measured on kubelet 1.34.3.
@@ -46,11 +46,6 @@ FILE_CACHE_KILL = (
 _UNITS = "A plain number means bytes, and the suffix m means millibytes."
 USE_MEBIBYTES = f"Use the unit Mi. {_UNITS}"
 CORRECT_UNIT = f"Write the size that you meant, with a unit such as Mi or Gi. {_UNITS}"
-_RESET_LEFTOVERS = Step(
-    "Running containers will keep their old values. After kubelet restarts, run this on the node "
-    "to list the commands that clear those values:",
-    list_resets(is_rollback=False),
-)
 # A ratio of request to limit that leaves almost no range for throttling.
 _NEAR_LIMIT = 0.95
 # The largest ratio of limit to request in 816 pairs from public repositories is 102.
@@ -85,10 +80,9 @@ def lower_min(plan: Plan, pod: Pod) -> Advice:
 
 def node_wide_fix(config: MemoryQOSConfig) -> Step | None:
     """Describe how this kubelet version can stop setting memory.min, and what is lost."""
-    distribution = config.kubelet.source.distribution
-    settings = ["memoryReservationPolicy" if config.has_policy else "featureGates"]
-    if not (config.protects and distribution.can_change(settings[0])):
+    if not config.protects:
         return None
+    settings = ["memoryReservationPolicy" if config.has_policy else "featureGates"]
     if kubelet_has(config.minor_version, Feature.HARD_AND_SOFT):
         settings.append("featureGates")
         change = (
@@ -101,13 +95,11 @@ def node_wide_fix(config: MemoryQOSConfig) -> Step | None:
     else:
         change = "turn off the MemoryQoS feature gate"
         loss = "No pod's request will then be protected from reclaim, and throttling will end."
-    start = f"As an alternative for the whole node, {change}. {loss}"
-    start = " ".join((start, *map(KubeletSetup(distribution).where_to_set, settings))).rstrip()
-    if distribution.rollout_resets_checkpoints:  # No container survives such a rollout.
-        check = Command(("memqos", "audit-cgroups"))
-        return Step(f"{start} {distribution.rollout_caution} Afterward, check a node:", check)
-    description = f"{start} {_RESET_LEFTOVERS.description}"
-    return Step(description, list_resets(is_rollback=not config.has_policy))
+    return Step(
+        f"As an alternative for the whole node, {change}. {loss}",
+        list_resets(is_rollback=not config.has_policy),
+        settings=tuple(settings),
+    )
 
 
 def use_soft_policy(plan: Plan) -> Advice | None:
@@ -128,7 +120,7 @@ def use_soft_policy(plan: Plan) -> Advice | None:
     )
     return evolve(
         advice,
-        steps=(*advice.steps, _RESET_LEFTOVERS),
+        steps=(*advice.steps, Step(RESET_LEFTOVERS, list_resets(is_rollback=False))),
         alternative=Step("Alternatively, set the memory request below the limit."),
     )
 

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.base.distributions import first_recognized
 from memqos.base.wording import counted
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.manifests.manifest_set import ManifestSet
@@ -36,6 +35,7 @@ from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.memory_qos.plan.values import node_after_change
 from memqos.memory_qos.plan.what_if import WhatIf, mark_existing, override, what_if_note
+from memqos.placement.site import with_distribution
 from memqos.reporting.advice import MissingInput, fix
 from memqos.reporting.findings import Evidence, Finding, Report
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED, STALE_PROTECTION
@@ -191,11 +191,8 @@ def _proposal(
     proposed, version = change or ProposedChange()
     if config and proposed:
         old, new = config.source, proposed.source
-        proposed = with_source(
-            proposed,
-            minor_version=new.minor_version or old.minor_version,
-            distribution=first_recognized(new.distribution, old.distribution),
-        )
+        proposed = with_source(proposed, minor_version=new.minor_version or old.minor_version)
+        proposed = with_distribution(proposed, old.distribution)
     if config and change:
         proposed = mark_existing(proposed or config, config)
     return ProposedChange(proposed or config, version or kubelet_version)

@@ -12,11 +12,18 @@ from memqos.base.versions import DEFAULT_KUBELET, Feature, first_kubelet, kubele
 from memqos.base.wording import join_words
 from memqos.errors import InputError
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
-from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.feature_gates import effective_gates, resolve_gates
 from memqos.kubelet.validation.features import POLICY_GATE
 from memqos.memory_qos.config import MemoryQOSConfig
-from memqos.reporting.advice import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix
+from memqos.reporting.advice import (
+    KUBELET_CONFIGURATION,
+    NODE,
+    Advice,
+    Edit,
+    Step,
+    edited_fields,
+    fix,
+)
 from memqos.reporting.findings import Note
 
 

@@ -3,6 +3,11 @@
 from memqos.reporting.rules import RuleGroup, Severity
 
 
+#: Observed with ``kubeadm upgrade node`` 1.34.
+INSTALLER_CAUTION = (
+    "An installer can rewrite kubelet's main configuration file, so make the change in the "
+    "installer too. For kubeadm, use the kubelet-config ConfigMap or patches."
+)
 STATIC_CAUTION = (
     "With the Memory Manager's Static policy, kubelet will not start unless reservedMemory and "
     "the checkpoint change too."

@@ -11,6 +11,10 @@ from memqos.reporting.rules.manifests import (
 )
 
 
+RESET_LEFTOVERS = (
+    "Running containers will keep their old values. After kubelet restarts, run this on the node "
+    "to list the commands that clear those values:"
+)
 EVICTS_PODS = (
     "Draining will evict the node's pods, except DaemonSet and static pods, and delete their "
     "emptyDir data."

@@ -17,6 +17,8 @@ from memqos.memory_manager.remediation.steps import service_limit
 from memqos.memory_manager.remediation.tolerances import repair_tolerance
 from memqos.memory_qos.audit.event_checks import read_kernel_log
 from memqos.memory_qos.audit.headroom import NodeMemory
+from memqos.placement.site import Site
+from memqos.placement.steps import place
 from memqos.reporting.advice import Advice, Command, MissingInput, Step
 from memqos.reporting.findings import (
     Finding,
@@ -137,13 +139,13 @@ def with_process_age(startup: Area, seconds: int | None) -> Area:
     return evolve(startup, summary=f"{startup.summary} {caveat}")
 
 
-def stopped_area(startup: Area, *, unit: str | None, is_talos: bool) -> Area:
+def stopped_area(startup: Area, *, unit: str | None, site: Site) -> Area:
     """Report that kubelet is not running, unless the startup checks already show why.
 
     Args:
         startup: The result of the startup checks.
         unit: kubelet's systemd unit, or None if it is unknown.
-        is_talos: Whether the node runs Talos.
+        site: The node.
     """
     if any(finding.prevents_startup for finding in startup.report.findings):
         return startup
@@ -152,17 +154,14 @@ def stopped_area(startup: Area, *, unit: str | None, is_talos: bool) -> Area:
         message="The node has kubelet's root directory, but no kubelet process. memqos did not "
         "find the cause.",
     )
-    if is_talos:
-        step = Step(command=Command(("talosctl", "logs", "kubelet")))
-    else:
-        command = Command(("journalctl", "-u", unit or "kubelet", "-n", "50"), needs_root=True)
-        step = Step(
-            "" if unit else "Run this on the node, with the name of kubelet's unit:", command
-        )
-    finding = evolve(finding, advice=evolve(finding.advice, steps=(step,)))
-    return Area(
-        AreaName.STARTUP, sentence(finding.summary), Report(findings=[finding]) + startup.report
+    step = Step(
+        "" if unit else "Run this on the node, with the name of kubelet's unit:",
+        Command(("journalctl", "-u", unit or "kubelet", "-n", "50"), needs_root=True),
+        on_talos=Step(command=Command(("talosctl", "logs", "kubelet"))),
     )
+    finding = evolve(finding, advice=evolve(finding.advice, steps=(step,)))
+    report = place(Report(findings=[finding]), site)
+    return Area(AreaName.STARTUP, sentence(finding.summary), report + startup.report)
 
 
 def reboot_area(

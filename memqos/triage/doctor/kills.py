@@ -9,16 +9,17 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import evolve
 
-from memqos.base.distributions import TALOS, Distribution
+from memqos.base.distributions import Distribution
 from memqos.base.qos import QOSClass
 from memqos.base.wording import counted, sentence
 from memqos.cgroup.paths import find_pod
 from memqos.core.calculator import request_protection
 from memqos.formats.timestamps import parse_log_time
-from memqos.kubelet.reservation_advice import setup_of
+from memqos.kubelet.config import may_be_static
 from memqos.memory_qos.audit.headroom import missing_threshold
 from memqos.memory_qos.audit.usage_checks import pods_killed_from_outside
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
+from memqos.placement.site import site_of
 from memqos.reporting.advice import Advice, MissingInput, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Report, expand_findings
 from memqos.reporting.rules import memory_qos as rules
@@ -115,17 +116,16 @@ def analyze_kills(
         capacity_bytes=audit.memory.capacity_bytes if audit else None,
         allocatable_bytes=audit.memory.allocatable_bytes if audit else None,
         above_request=audit.memory.above_request if audit else (),
-        kubelet=setup_of(config, records.distribution),
+        site=site_of(config, records.distribution),
     )
     analysis = explain_log(
         log,
         pods,
         source=records.source,
-        is_talos=records.distribution == TALOS,
         min_equals_max=min_equals_max(audit) if audit else None,
         node=known,
     )
-    rejections = find_rejections(own, objects, may_be_static=known.kubelet.may_be_static)
+    rejections = find_rejections(own, objects, may_be_static=may_be_static(config))
     analysis = evolve(analysis, node_findings=(*analysis.node_findings, *rejections))
     if tree is None:
         return analysis, None, gaps
@@ -304,7 +304,7 @@ def _check_threshold(kills: Iterable[KillExplanation], audit: Audit) -> Iterator
     kill = next((item for item in kills if item.is_shared and item.event.numa_nodes is None), None)
     is_reported = findings_of(audit, rules.NO_EVICTION_THRESHOLD)
     if kill and audit.memory.eviction_threshold_bytes == 0 and not is_reported:
-        yield missing_threshold(audit.memory, audit.config.kubelet, kill.node.kubelet)
+        yield missing_threshold(audit.memory, audit.config.kubelet)
 
 
 def _with_cause_from_cgroups(

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from attrs import field, frozen
 
 from memqos.base._util import StrEnum
+from memqos.base.distributions import UPSTREAM, Distribution
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import parse_quantity
 from memqos.cgroup.paths import find_pod
@@ -189,7 +190,7 @@ class OOMEvent:
         killer: The component that acted.
         outcome: Whether it found a victim.
         node: The node's name or address.
-        is_talos: Whether the log shows that the node runs Talos.
+        distribution: The node's distribution, as far as it is known.
         when: The timestamp, in the log's own format.
         count: How often it occurred. Only an Event can stand for several, the last at `when`.
         first_time: When the first of those occurred.
@@ -235,7 +236,7 @@ class OOMEvent:
     killer: Killer = Killer.KERNEL
     outcome: KillOutcome = KillOutcome.KILLED
     node: str = ""
-    is_talos: bool = False
+    distribution: Distribution = UPSTREAM
     when: str = ""
     count: int = 1
     first_time: str = ""

@@ -7,11 +7,12 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from memqos.base._util import parse_int
+from memqos.base.distributions import Distribution
 from memqos.base.wording import format_names
+from memqos.formats.talos import talosctl
 from memqos.formats.timestamps import parse_timestamp
 from memqos.reporting.findings import Finding, Location, Note
 from memqos.reporting.rules import postmortem as rules
-from memqos.triage.postmortem.causes.remedies import talosctl
 from memqos.triage.postmortem.causes.status_rules import describe_termination
 from memqos.triage.postmortem.events import OOMEvent, Termination
 from memqos.triage.postmortem.parsing.parser import ParsedLog
@@ -49,18 +50,18 @@ def describe_exit(event: OOMEvent, source: str) -> Finding:
     )
 
 
-def unchecked_exits(log: ParsedLog, *, is_talos: bool) -> Iterator[Note]:
+def unchecked_exits(log: ParsedLog, distribution: Distribution) -> Iterator[Note]:
     """Name the next source for each node with exits that an OOM kill could still explain.
 
     On Talos, only the action records rule out the OOM handler, whose messages can be dropped.
     """
     pods: dict[str, set[str]] = defaultdict(set)
     for event in log.exits:
-        if is_talos or not _is_covered(event, log):
+        if distribution.has_oom_handler or not _is_covered(event, log):
             pods[event.node].add(event.pod or "")
     for node, names in pods.items():
         actions = " ".join(talosctl(node, "get", "oomactions", "-o", "yaml"))
-        if is_talos:
+        if distribution.has_oom_handler:
             source = f"To rule out the Talos OOM handler, pass the output of '{actions}'"
         else:
             source = (

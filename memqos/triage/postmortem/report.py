@@ -8,11 +8,14 @@ from typing import Any
 
 from attrs import asdict, evolve, frozen
 
+from memqos.base.distributions import Distribution
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted, join_words
 from memqos.cgroup.paths import find_pod
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, limits_declared, workload_of
+from memqos.placement.site import Site, site_of
+from memqos.placement.steps import place
 from memqos.reporting.advice import Advice, MissingInput, SkippedCheck
 from memqos.reporting.findings import Finding, Location, Note, Report
 from memqos.reporting.rules.postmortem import PROCESS_MEMORY, TMPFS
@@ -183,7 +186,6 @@ def explain_text(
     pods: Iterable[Pod] = (),
     *,
     source: str = "-",
-    is_talos: bool = False,
     min_equals_max: Mapping[str, Advice | None] | None = None,
     pod_objects: PodObjects | None = None,
     node: KnownNode = UNKNOWN_NODE,
@@ -199,7 +201,6 @@ def explain_text(
         pods: Pods from the API server. They are used to look up pod and container names, and to
             explain why Talos chose a victim.
         source: The name of the log, for the locations of findings.
-        is_talos: Whether the log is known to come from Talos, even if it does not show it.
         min_equals_max: The node's cgroups by path, if they were read. The value is the advice of
             ``min-equals-max`` if ``memory.min`` is at the cgroup's limit, and otherwise None.
             This can confirm protected page cache, but not rule it out.
@@ -223,15 +224,14 @@ def explain_text(
         log,
         pods if pods or pod_objects else None,
         source=source,
-        is_talos=is_talos,
         min_equals_max=min_equals_max,
         node=node,
     )
     if analysis.report.failures():
         return analysis
-    is_talos = is_talos or log.is_talos
-    gaps = Report(unchecked=unchecked_exits(log, is_talos=is_talos))
-    if log.starts_at_boot and gaps.is_conclusive and not is_talos:  # Talos has no journal.
+    distribution = _site(log.distribution, node).distribution
+    gaps = Report(unchecked=unchecked_exits(log, distribution))
+    if log.starts_at_boot and gaps.is_conclusive and distribution.has_systemd:
         gaps = Report(notes=[_PREVIOUS_BOOT])
     return evolve(analysis, report=analysis.report + gaps)
 
@@ -241,7 +241,6 @@ def explain_log(
     pods: Iterable[Pod] | None,
     *,
     source: str,
-    is_talos: bool,
     min_equals_max: Mapping[str, Advice | None] | None,
     node: KnownNode = UNKNOWN_NODE,
 ) -> OOMAnalysis:
@@ -252,7 +251,10 @@ def explain_log(
     pod_index = {
         key: pod for pod in pods or () for key in (pod.uid, f"{pod.namespace}/{pod.name}") if key
     }
-    logged = [evolve(event, is_talos=True) for event in log.events] if is_talos else log.events
+    logged = [
+        evolve(event, distribution=_site(event.distribution, node).distribution)
+        for event in log.events
+    ]
     incidents = [
         _build_incident(logged, index, pod_index, min_equals_max or {}, node)
         for index in range(len(logged))
@@ -468,9 +470,17 @@ def container_name(child_cgroup: str, pod: Pod | None, names: Mapping[str, str])
 
 
 def _diagnose(incident: Incident) -> Report:
-    if incident.event.killer is Killer.KERNEL:
-        return Report(findings=diagnose_kernel_kill(incident))
-    return diagnose_userspace_kill(incident)
+    event = incident.event
+    if event.killer is Killer.KERNEL:
+        report = Report(findings=diagnose_kernel_kill(incident))
+    else:
+        report = diagnose_userspace_kill(incident)
+    return place(report, _site(event.distribution, incident.node, event.node))
+
+
+def _site(logged: Distribution, node: KnownNode, name: str = "") -> Site:
+    """Combine the distribution that a log shows with what was read from the node."""
+    return site_of(node.site.config, logged, node.site.distribution, node=name)
 
 
 def _explain(incident: Incident, report: Report) -> KillExplanation:

@@ -10,7 +10,6 @@ from attrs import evolve
 
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
-from memqos.kubelet.edits import edited_fields
 from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.manifests.node import NodeFacts
@@ -23,7 +22,7 @@ from memqos.memory_manager.reports.validation import NodeContext, report_validat
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import Coverage, ValidationInput
 from memqos.memory_qos.plan.pipeline import plan_cgroups
-from memqos.reporting.advice import MissingInput
+from memqos.reporting.advice import MissingInput, edited_fields
 from memqos.reporting.findings import Note
 from tests.conformance.manager_cases import CAPACITY_BYTES
 from tests.conformance.settings import random_settings

@@ -7,11 +7,12 @@ from collections.abc import Mapping
 
 from memqos.base.quantity import format_bytes, format_size
 from memqos.base.wording import counted
-from memqos.kubelet.edits import INSTALLER_CAUTION, introduce_edit
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
 from memqos.memory_manager.remediation.reserved_memory import Reservation
+from memqos.placement.settings import introduce_edit
 from memqos.reporting.advice import Advice, Edit, MissingInput
+from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
 from memqos_cli.output.advice import HINTS, advice_text, edit_lines, steps_text
 from memqos_cli.output.memory_manager.allocation import admission_text
 from memqos_cli.output.model import Screen

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -45,7 +45,6 @@ from memqos.adapters.node.memory import (
     read_machine,
 )
 from memqos.adapters.node.swap import has_swap
-from memqos.base.distributions import Distribution
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.core import KernelImage
 from memqos.errors import HostIOError, InputError, UnreadSettingError
@@ -63,6 +62,7 @@ from memqos.memory_manager.startup.prediction import (
 )
 from memqos.memory_manager.startup.reading import NodeReading, assess, assess_reservation
 from memqos.memory_manager.startup.validate import Coverage, ValidationInput, with_coverage
+from memqos.placement.site import Site, site_of
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note
 
@@ -168,7 +168,7 @@ class NodeInputs(NamedTuple):
         version_source: A description of how the kubelet version was determined.
         notes: Problems found while reading.
         machine_source: Where the NUMA topology comes from. Empty if it is unknown.
-        distribution: The node's distribution.
+        site: Where the fixes are made.
     """
 
     host: Host
@@ -187,7 +187,7 @@ class NodeInputs(NamedTuple):
     version_source: str
     notes: tuple[Note, ...]
     machine_source: str
-    distribution: Distribution
+    site: Site
 
     def require_validation(self) -> ValidationInput:
         """Return the data to validate. Raise `InputError` if a kubelet log was passed instead."""
@@ -241,6 +241,7 @@ def read_node_inputs(
     has_machine = validation is not None and validation.coverage.machine_known
     # Rewriting a checkpoint that was extracted from other text would discard that text.
     is_extracted = validation is not None and validation.checkpoint != source.data
+    config = validation.config if validation else kubelet.given_config
     return NodeInputs(
         host=host,
         names=InputNames(
@@ -267,9 +268,7 @@ def read_node_inputs(
         version_source=_version_source(kubelet, validation) if validation else "",
         notes=notes,
         machine_source=_machine_source(host, options.machine_info) if has_machine else "",
-        distribution=read_distribution(
-            host, validation.config if validation else kubelet.given_config
-        ),
+        site=site_of(config, read_distribution(host), files=kubelet.config_files),
     )
 
 
@@ -497,9 +496,8 @@ def _uses_local_machine(host: Host, options: ReadOptions) -> bool:
 
 def read_reservation_input(
     host: Host,
+    kubelet: KubeletReader,
     *,
-    kubelet_version: int | None = None,
-    kubelet_config: Sequence[str] = (),
     machine_info: str | None = None,
     checkpoint: str | None = None,
     needs_checkpoint: bool = False,
@@ -512,7 +510,6 @@ def read_reservation_input(
     for the other arguments, and `read_node_inputs` for the errors.
     """
     host.check()
-    kubelet = KubeletReader(host, kubelet_config, version=kubelet_version)
     root_dir = find_root_dir(host, kubelet.given_root_dir)
     origin = find_origin(host, checkpoint, machine_info, root_dir=root_dir)
     is_node = origin.describes_node

@@ -11,7 +11,7 @@ from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.checkpoint.reader import NodeInputs, ReadOptions, read_node_inputs
 from memqos.adapters.node.distribution import read_talos_version
 from memqos.adapters.node.kubelet.config import KubeletReader, includes_copy
-from memqos.adapters.node.kubelet.config_files import ConfigFiles
+from memqos.adapters.node.kubelet.setting_lines import SettingLines
 from memqos.adapters.program import find_program
 from memqos.base.arguments import require_optional
 from memqos.base.versions import parse_version_argument
@@ -22,12 +22,12 @@ from memqos.memory_manager.remediation.talos import TalosNode
 from memqos.memory_manager.reports.validation import (
     CheckpointValidation,
     NodeContext,
+    place_validation,
     report_log,
     report_validation,
 )
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import is_draft
-from memqos.reporting.findings import Report
 
 
 def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
@@ -41,7 +41,7 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         name=inputs.node_name,
         checkpoint=inputs.node_checkpoint,
         unit=inputs.unit,
-        distribution=inputs.distribution,
+        distribution=inputs.site.distribution,
         shows_flags=config is not None and config.source.shows_flags,
         is_draft=inputs.validation is not None and is_draft(inputs.validation),
         edits_copy=includes_copy(inputs.names.config_files, inputs.host),
@@ -82,13 +82,6 @@ def report_node(
     Raises:
         InputError: The result depends on unknown data, or the log has no known error.
     """
-    node = NodeContext(
-        access=node_access(inputs, program),
-        source="-" if inputs.names.checkpoint == "-" else inputs.checkpoint_path,
-        pod_names=inputs.pod_names,
-        notes=inputs.notes,
-        names=inputs.names,
-    )
     if inputs.validation is None:
         from memqos.memory_manager.reports.kubelet_log import explain_log  # noqa: PLC0415  # startup time
 
@@ -96,16 +89,27 @@ def report_node(
             diagnosis = explain_log(inputs.log or "", inputs.image)
         except InputError as error:
             raise error.locate(source=inputs.checkpoint_path) from None
-        return report_log(diagnosis, inputs.image, node)
+        return report_log(diagnosis, inputs.image, node_context(inputs, program))
     result = result or predict_startup(inputs.validation, first_start=first_start)
-    validation = report_validation(inputs.validation, result, node)
-    files = ConfigFiles(
-        inputs.host, inputs.names.config_files, inputs.validation.config, inputs.distribution
+    draft = report_validation(inputs.validation, result, node_context(inputs, program))
+    locate = SettingLines(inputs.host, inputs.names.config_files).locate
+    draft = evolve(
+        draft,
+        report=evolve(draft.report, findings=map(locate, draft.report.findings)),
+        reboot_risk=draft.reboot_risk and locate(draft.reboot_risk),
     )
-    if validation.reboot_risk is not None:
-        (risk,) = files.add_locations(Report(findings=[validation.reboot_risk])).findings
-        validation = evolve(validation, reboot_risk=risk)
-    return evolve(validation, report=files.add_locations(validation.report))
+    return place_validation(draft, inputs.site)
+
+
+def node_context(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeContext:
+    """Return the paths and names that a node's findings use. See `node_access` for `program`."""
+    return NodeContext(
+        access=node_access(inputs, program),
+        source="-" if inputs.names.checkpoint == "-" else inputs.checkpoint_path,
+        pod_names=inputs.pod_names,
+        notes=inputs.notes,
+        names=inputs.names,
+    )
 
 
 def validate_node(

@@ -11,8 +11,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint.access import read_node_access, read_pod_names
 from memqos.adapters.node.checkpoint.reader import read_reservation_input
 from memqos.adapters.node.distribution import read_distribution, read_talos_version
-from memqos.adapters.node.kubelet.config import includes_copy
-from memqos.adapters.node.kubelet.config_files import ConfigFiles
+from memqos.adapters.node.kubelet.config import KubeletReader, includes_copy
 from memqos.kubelet.config import with_source
 from memqos.kubelet.validation.next_start import (
     explain_failures,
@@ -24,6 +23,8 @@ from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, 
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.talos import TalosNode
 from memqos.memory_manager.startup.validate import ValidationInput, is_draft
+from memqos.placement.site import site_of
+from memqos.placement.steps import place_advice
 
 
 def plan_node_reservation(
@@ -41,10 +42,10 @@ def plan_node_reservation(
 
     That function and `read_reservation_input` describe the arguments and the errors.
     """
+    kubelet = KubeletReader(host, kubelet_config, version=kubelet_version)
     inputs, machine_source = read_reservation_input(
         host,
-        kubelet_version=kubelet_version,
-        kubelet_config=kubelet_config,
+        kubelet,
         machine_info=machine_info,
         checkpoint=checkpoint,
         needs_checkpoint=bool(requests) and not (reservations or numa_nodes),
@@ -62,27 +63,26 @@ def plan_node_reservation(
     report = explain_failures(plan.report, config)
     if config and (start := config.source.next_start):
         report += report_next_start(without_checked(start, reservations), report)
-    return _place_advice(evolve(plan, report=report), host, inputs, kubelet_config), machine_source
+    return _place_advice(evolve(plan, report=report), host, inputs, kubelet), machine_source
 
 
 def _place_advice(
-    plan: ReservationPlan, host: Host, inputs: ValidationInput, names: Sequence[str]
+    plan: ReservationPlan, host: Host, inputs: ValidationInput, kubelet: KubeletReader
 ) -> ReservationPlan:
     """Return the plan with the node's own files, flags and commands in its advice."""
     advice, config = plan.advice, inputs.config
     if advice is None:
         return plan
-    distribution = read_distribution(host, config)
+    site = site_of(config, read_distribution(host), files=kubelet.config_files)
     if plan.rollout:
-        root_dir = config.root_dir if config and names else None
+        root_dir = config.root_dir if config and kubelet.files else None
         access = evolve(
             read_node_access(host, root_dir),
             is_draft=is_draft(inputs),
-            edits_copy=includes_copy(names, host),
-            distribution=distribution,
+            edits_copy=includes_copy(kubelet.files, host),
+            distribution=site.distribution,
             talos=TalosNode(read_talos_version(host, config), inputs),
             shows_flags=config is not None and config.source.shows_flags,
         )
         advice = plan_steps(plan.rollout, access)
-    files = ConfigFiles(host, names, config, distribution)
-    return evolve(plan, advice=files.place_advice(question_deletion(advice, config)))
+    return evolve(plan, advice=place_advice(question_deletion(advice, config), site))

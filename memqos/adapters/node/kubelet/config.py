@@ -29,12 +29,13 @@ from memqos.adapters.node.kubelet.sources import (
     running_sources,
 )
 from memqos.adapters.node.kubelet.version import read_kubelet_version
-from memqos.base.distributions import EKS, TALOS, first_recognized
+from memqos.adapters.node.memory import KUBELET_CONFIG
+from memqos.adapters.node.records import FLAGS_SOURCE_RECORD
+from memqos.base.distributions import EKS, TALOS
 from memqos.base.versions import unsupported_config
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
-from memqos.kubelet.edits import main_file_fields
 from memqos.kubelet.sources.command_line import for_version
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
 from memqos.kubelet.sources.flags import flag_name
@@ -48,12 +49,15 @@ from memqos.kubelet.sources.overrides import (
 from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.review import review_config
+from memqos.placement.settings import main_file_fields
+from memqos.placement.site import ConfigFiles, site_of, with_distribution
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Location, Note
 
 
 StrPath = Union[str, "os.PathLike[str]"]
 
+_NODE_CONFIG = "the node's kubelet configuration"
 _NO_CONFIG = "no kubelet configuration was found, so defaults are assumed for unset fields"
 
 
@@ -94,6 +98,7 @@ class KubeletReader:
         self.validate = validate
         self.allow_unread = allow_unread
         self.is_audit = False
+        self._merged: dict[SourceFinder, tuple[str, ConfigFragment | None]] = {}
 
     @property
     def config(self) -> KubeletConfig | None:
@@ -142,10 +147,7 @@ class KubeletReader:
     def _read(self, find: SourceFinder) -> KubeletConfig | None:
         if self.host is None:
             return self.given_config
-        if self._given is None:
-            source, config = find_node_config(self.host, find) or ("", None)
-        else:
-            source, config = self._given[0], _replace_file(self.host, self._given[1], find)
+        source, config = self._merge(self.host, find)
         is_copy = may_hide_config_dir(self.host)
         if config and config.missing_config_dir and is_copy and not config.fatal_faults:
             raise MissingInputError(
@@ -157,11 +159,40 @@ class KubeletReader:
         is_node = self._given is None or read_node_files(self.host)
         in_main_file = main_file_fields(config, source) if config and is_node else frozenset()
         return parsed and with_source(
-            parsed,
-            distribution=read_distribution(self.host, parsed),
+            with_distribution(parsed, read_distribution(self.host)),
             may_hide_reserved_cpu=not parsed.source.shows_flags,
             main_file_fields=in_main_file,
         )
+
+    def _merge(self, host: Host, find: SourceFinder) -> tuple[str, ConfigFragment | None]:
+        """Return the name of the source, and the settings with the node's flags and drop-ins."""
+        if find not in self._merged and self._given:
+            self._merged[find] = self._given[0], _replace_file(host, self._given[1], find)
+        elif find not in self._merged:
+            self._merged[find] = find_node_config(host, find) or ("", None)
+        return self._merged[find]
+
+    @property
+    def config_files(self) -> ConfigFiles | None:
+        """The files in which to edit the configuration, or None if they cannot be read."""
+        if self.host is None:
+            return None
+        for find in (next_sources, running_sources):  # A misspelled edit does not stop an audit.
+            with suppress(MemqosError):
+                return self._config_files(self.host, *self._merge(self.host, find))
+        return None
+
+    def _config_files(self, host: Host, source: str, config: ConfigFragment | None) -> ConfigFiles:
+        root = None if host.is_local else host.display("")
+        if config and self._given:
+            source, config = _given_files(self.files, self._given[1], config)
+        elif host.is_snapshot() and (recorded := host.find_text(FLAGS_SOURCE_RECORD).strip()):
+            source, config = recorded, parse_rancher_arguments([])
+        elif config is None:
+            source = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
+        elif host.is_archive and not config.flags_setting:  # A snapshot merges files and flags.
+            source, config = _NODE_CONFIG, evolve(config, fields_by_file={})
+        return ConfigFiles(source, config, is_given=bool(self.files), copy_root=root)
 
     def config_or_gap(self) -> tuple[KubeletConfig | None, Note | None]:
         """Return `config`, for checks that also work without one.
@@ -291,7 +322,7 @@ def _replace_file(host: Host, given: ConfigFragment, find: SourceFinder) -> Conf
         return given
     # A platform generates the flags and drop-ins from its node pool configuration, so those on
     # the node come from the configuration that this one replaces.
-    distribution = first_recognized(given.distribution, read_distribution(host))
+    distribution = site_of(None, given.distribution, read_distribution(host)).distribution
     is_replaced = given.is_pool and distribution.generates_config
     if is_replaced and distribution != EKS:
         return given
@@ -312,6 +343,19 @@ def _replace_file(host: Host, given: ConfigFragment, find: SourceFinder) -> Conf
     if overrides is None:
         return given
     return overrides.replace_eks_pool(given) if is_replaced else overrides.replace_file(given)
+
+
+def _given_files(
+    paths: Sequence[str], given: ConfigFragment, merged: ConfigFragment
+) -> tuple[str, ConfigFragment]:
+    """Return the main file among those that the user named, and the files that set each field."""
+    files = [file for name in paths for file in _files(name)]
+    if not all(map(os.path.isfile, files)):  # A pipe cannot be edited.
+        return "kubelet's configuration file", ConfigFragment(fields={})
+    if given.shows_defaults:  # kubelet does not read configz
+        return _NODE_CONFIG, evolve(given, fields_by_file={})
+    by_file = {} if given.fields is None else merged.fields_by_file
+    return next(iter(given.fields_by_file), files[-1]), evolve(given, fields_by_file=by_file)
 
 
 def _read_files(
@@ -376,22 +420,6 @@ def includes_copy(names: Sequence[str], host: Host) -> bool:
     own_files = read_node_files(host) if names else {}
     files = (os.path.realpath(file) for name in names for file in _files(name))
     return bool(own_files) and any(file not in own_files for file in files)
-
-
-def find_edit_target(names: Sequence[str], host: Host) -> tuple[str, ConfigFragment]:
-    """Return the main configuration file among `names`, and the files that set each field.
-
-    Raises:
-        HostIOError: A file cannot be read.
-        InputError: A file is malformed, or is standard input that was already read.
-    """
-    _, config = _read_files(names, host) or ("", ConfigFragment())
-    target = next(iter(config.fields_by_file), [*_files(names[-1])][-1])
-    if config.fields is not None:
-        config = evolve(
-            config, fields_by_file=_replace_file(host, config, next_sources).fields_by_file
-        )
-    return target, config
 
 
 def locate_setting(

@@ -10,10 +10,10 @@ from memqos.base.qos import QOSClass
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted, join_words
 from memqos.cgroup.paths import find_pod
-from memqos.kubelet.reservation_advice import KubeletSetup
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, pod_request, to_bytes
 from memqos.memory_qos.sizing import Peak
+from memqos.placement.site import Site
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Rule
 from memqos.reporting.rules.postmortem import PROTECTED_PAGE_CACHE, UNDETERMINED
@@ -56,7 +56,7 @@ class KnownNode:
         capacity_bytes: The node's memory.
         allocatable_bytes: The part of it that pods can use.
         above_request: See `NodeMemory`.
-        kubelet: What decides how its reservations can be changed.
+        site: Its kubelet configuration and its distribution.
     """
 
     pod_names: Mapping[str, str] = field(factory=dict)
@@ -66,7 +66,7 @@ class KnownNode:
     capacity_bytes: int | None = None
     allocatable_bytes: int | None = None
     above_request: tuple[tuple[str, int, int], ...] = ()
-    kubelet: KubeletSetup = field(factory=KubeletSetup)
+    site: Site = field(factory=Site)
 
     def is_filled_by(self, usage_bytes: int) -> bool:
         """Return whether a usage is known to be most of the memory that pods can use."""

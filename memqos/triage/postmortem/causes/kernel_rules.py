@@ -49,13 +49,6 @@ _KERNEL_MEMORY = {
 
 def diagnose_kernel_kill(incident: Incident) -> tuple[Finding, ...]:
     """Return one or more diagnoses for a kernel OOM kill, with the main cause first."""
-    return tuple(
-        evolve(finding, advice=remedies.for_node(finding.advice, incident.event))
-        for finding in _diagnose(incident)
-    )
-
-
-def _diagnose(incident: Incident) -> tuple[Finding, ...]:
     if finding := diagnose_termination(incident) or _limit_below_runtime(incident):
         return (finding,)
     if incident.cause is KillCause.SYSRQ:

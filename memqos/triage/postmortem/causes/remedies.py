@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-import re
-
 from attrs import evolve
 
-from memqos.base.distributions import TALOS
 from memqos.base.qos import ADVISED_RATIO, QOSClass
 from memqos.base.quantity import format_bytes
-from memqos.kubelet.edits import with_rollout_caution
-from memqos.kubelet.reservation_advice import KubeletSetup, change_reservation
 from memqos.manifests.pod import limits_declared, pod_limit, pod_request, qos_class, to_bytes
 from memqos.memory_qos.advice import change_unit
 from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests
@@ -24,24 +19,14 @@ from memqos.memory_qos.sizing import (
     raise_request,
 )
 from memqos.oom.killable import control_plane_limit
-from memqos.reporting.advice import Advice, Command, Step, fix, no_action, workaround
+from memqos.reporting.advice import Advice, Command, Reservation, Step, fix, no_action, workaround
 from memqos.reporting.rules.memory_qos import EVICTS_PODS
 from memqos.triage.postmortem.causes.incident import Incident
-from memqos.triage.postmortem.events import CONTAINER_ID, KillCause, OOMEvent
+from memqos.triage.postmortem.events import CONTAINER_ID, KillCause
 
 
-_NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)
 # The cgroups that kubelet limits on Talos if it enforces a reservation.
 _TALOS_RESERVATIONS = {"podruntime": "kubeReserved", "system": "systemReserved"}
-# Talos has no shell. These talosctl arguments replace each program.
-_TALOS_COMMANDS = {
-    "journalctl": ("dmesg",),
-    "slabtop": ("read", "/proc/slabinfo"),
-    "ss": ("netstat", "--all", "--pods"),
-    "df": ("mounts",),
-    "ipcs": ("read", "/proc/sysvipc/shm"),
-    "numastat": ("read", "/proc/zoneinfo"),
-}
 # Ordinary writes can fill a limit below this size before the disk catches up.
 _SMALL_LIMIT_BYTES = 1 << 30
 # If the size of the node is unknown, only a limit above this is questioned.
@@ -59,26 +44,6 @@ def run(description: str, *argv: str, needs_root: bool = False) -> Step:
     return Step(description, Command(argv, needs_root))
 
 
-def talosctl(node: str, *arguments: str) -> tuple[str, ...]:
-    """Return a talosctl command for a node, whose name may be empty or hostile."""
-    return ("talosctl", *(("-n", node) if _NODE_ADDRESS.fullmatch(node) else ()), *arguments)
-
-
-def for_node(advice: Advice, event: OOMEvent) -> Advice:
-    """Replace the steps that the event's node cannot run."""
-
-    def adapt(step: Step) -> Step:
-        step = step.on_talos or step
-        arguments = _TALOS_COMMANDS.get(step.command.argv[0]) if step.command else None
-        if arguments is None:
-            return step
-        return evolve(step, command=Command(talosctl(event.node, *arguments)))
-
-    if not event.is_talos:
-        return advice
-    return evolve(advice, steps=tuple(map(adapt, advice.steps)))
-
-
 KERNEL_MEMORY = fix(
     "Find the growing slab cache. Then fix the workload, or update the kernel or driver. Adding "
     "memory only delays the next kill.",
@@ -93,6 +58,7 @@ _POD_SOCKETS = Step(
     "List the sockets in a pod's network namespace. Run this on the node, with the PID of a "
     "running process of that pod:",
     Command(("nsenter", "--target", "PID", "--net", *_LIST_SOCKETS), needs_root=True),
+    on_talos=_HOST_SOCKETS,  # talosctl shows all network namespaces.
 )
 _MOVE_CHECKPOINT = Step(
     "If the Memory Manager policy is Static, stop kubelet and rename the "
@@ -149,42 +115,29 @@ CONFIRM_WITH_LOG = evolve(
 )
 
 
-def _kubelet_setup(incident: Incident) -> KubeletSetup:
-    setup = incident.node.kubelet
-    return evolve(setup, distribution=TALOS) if incident.event.is_talos else setup
-
-
-def _reserve(incident: Incident, setting: str, explanation: str, *steps: Step) -> Advice:
-    return change_reservation(fix(explanation, *steps), setting, _kubelet_setup(incident))
-
-
 def kill_single_process(incident: Incident) -> Advice:
     """Return how to keep the kernel from killing a whole container."""
-    distribution = _kubelet_setup(incident).distribution
-    place = KubeletSetup(distribution).where_to_set("singleProcessOOMKill")
+    distribution = incident.event.distribution
     then = "" if distribution.generates_config else ", restart kubelet"
     if not distribution.rollout_resets_checkpoints:
         then += ", and recreate the pod"
+    effect = (
+        "After this change, any container on the node will be able to keep running after one of "
+        "its processes is killed."
+    )
     advice = workaround(
         "To kill only the largest process, set singleProcessOOMKill: true in the kubelet "
-        f"configuration (1.32 or later){then}. {place}".rstrip(),
-        side_effects=[
-            (
-                "After this change, any container on the node will be able to keep running after "
-                "one of its processes is killed."
-            )
-        ],
+        f"configuration (1.32 or later){then}.",
+        side_effects=filter(None, (effect, distribution.rollout_caution)),
     )
-    return with_rollout_caution(advice, distribution)
+    return evolve(advice, setting="singleProcessOOMKill")
 
 
 def find_sockets(incident: Incident) -> Advice:
-    """Return advice for socket buffers. ss shows one network namespace, and talosctl all."""
+    """Return advice for socket buffers. ss shows only one network namespace."""
     explanation = (
         "Find the sockets with large queues, then reduce the connections or their buffer sizes."
     )
-    if incident.event.is_talos:
-        return fix(explanation, _HOST_SOCKETS)
     if incident.cause is KillCause.NODE:
         return fix(explanation, _HOST_SOCKETS, _POD_SOCKETS)
     return fix(explanation, _POD_SOCKETS if incident.pod or incident.is_shared else _HOST_SOCKETS)
@@ -267,7 +220,7 @@ def reduce_overcommitment(incident: Incident) -> Advice:
             for_any_pod=True,
             raises_request=True,
         )
-        return change_reservation(advice, "systemReserved", _kubelet_setup(incident))
+        return evolve(advice, setting=Reservation("systemReserved"))
     # A larger reservation would lower the limit that was reached.
     explanation = (
         "Raise resources.requests.memory of the pods that use more than they request, so that "
@@ -290,15 +243,16 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     """Return advice for a process that used up the memory but was not the victim."""
     # Any pod can use these names, but only a few pods have a negative oom_score_adj.
     is_node_service = NODE_SERVICE.fullmatch(name) and (oom_score_adj or 0) <= 0
-    if incident.cause is KillCause.OTHER_LIMIT and (is_node_service or incident.event.is_talos):
+    has_units = incident.event.distribution.has_systemd
+    if incident.cause is KillCause.OTHER_LIMIT and (is_node_service or not has_units):
         return resize(incident)
     if is_node_service and incident.cause is KillCause.NODE:
-        return _node_service_advice(incident, name)
+        return _node_service_advice(name)
     start = f"Reduce or limit the memory of process {name}. To set a limit, use"
     in_pod = "resources.limits.memory for a pod"
     if incident.cause is KillCause.POD_LIMIT:  # The process is in the victim's pod.
         return edit_memory(reached_limit(incident).target, f"{start} {in_pod}.")
-    if incident.event.is_talos or incident.cause is KillCause.PODS_LIMIT:
+    if not has_units or incident.cause is KillCause.PODS_LIMIT:
         return edit_memory(None, f"{start} {in_pod}.", for_any_pod=True)
     explanation = f"{start} MemoryMax= for a systemd unit, or {in_pod}."
     return limit_daemon(edit_memory(None, explanation, for_any_pod=True))
@@ -343,12 +297,11 @@ def stop_unkillable(name: str) -> Advice:
     )
 
 
-def _node_service_advice(incident: Incident, name: str) -> Advice:
-    return _reserve(
-        incident,
-        "kubeReserved",
+def _node_service_advice(name: str) -> Advice:
+    return fix(
         f"Check {name} for a memory leak. If its usage is normal, add memory or raise "
         "kubeReserved.",
+        setting=Reservation("kubeReserved"),
     )
 
 
@@ -495,41 +448,41 @@ def fit_pod_to_node(incident: Incident, usage_bytes: int | None = None) -> Advic
         return fix(f"{start} Run fewer pinned workloads on those NUMA nodes.")
     if incident.cause is KillCause.PODS_LIMIT:
         return fix(f"{start} Move {move}")
-    return _reserve(incident, "systemReserved", f"{start} Raise systemReserved, or move {move}")
+    return fix(
+        f"{start} Raise systemReserved, or move {move}", setting=Reservation("systemReserved")
+    )
 
 
 def _fit_service_to_node(incident: Incident) -> Advice:
     event, subject = incident.event, incident.subject
     for name in (event.victim.name if event.victim else "", event.cgroup.rpartition("/")[2]):
         if NODE_SERVICE.fullmatch(name):
-            return _node_service_advice(incident, name)
-    if event.is_talos:
+            return _node_service_advice(name)
+    if not event.distribution.has_systemd:
         reservation = _talos_reservation(event.cgroup) or "systemReserved"
         explanation = f"Reduce the memory usage of {subject}, add memory, or raise {reservation}."
-        return _reserve(incident, reservation, explanation)
+        return fix(explanation, setting=Reservation(reservation))
     advice = fix(
         f"Reduce the memory usage of {subject}, or cap it with {_limit_setting(subject)}."
     )
-    return _with_unit_cautions(advice, subject, incident)
+    return _with_unit_cautions(advice, subject)
 
 
 def _raise_other_limit(incident: Incident) -> Advice:
     event = incident.event
     cgroup = event.limited_cgroup or ""
     if reservation := _talos_reservation(cgroup):
-        return _reserve(
-            incident,
-            reservation,
+        return fix(
             f"The limit of {cgroup} comes from {reservation}, which kubelet enforces. Raise "
             f"{reservation} above the peak usage.",
+            setting=Reservation(reservation),
         )
     name = cgroup.rpartition("/")[2]
     if NODE_SERVICE.fullmatch(name):
-        advice = _reserve(
-            incident,
-            "kubeReserved",
+        advice = fix(
             f"Remove the limit of {name}, because every pod on the node depends on this service. "
             "Reserve its memory with kubeReserved instead.",
+            setting=Reservation("kubeReserved"),
         )
         return change_unit(advice, "MemoryMax=infinity", cgroup)
     size, usage = event.combined_limit_bytes or event.limit_bytes, event.usage_bytes
@@ -563,15 +516,15 @@ def _raise_other_limit(incident: Incident) -> Advice:
                 "the kill stopped it. Otherwise",
                 advice,
             )
-    return _with_unit_cautions(advice, cgroup, incident)
+    return _with_unit_cautions(advice, cgroup)
 
 
-def _with_unit_cautions(advice: Advice, cgroup: str, incident: Incident) -> Advice:
+def _with_unit_cautions(advice: Advice, cgroup: str) -> Advice:
     """Complete advice that changes the `_limit_setting` of a cgroup, if it is a systemd unit."""
     if not _is_unit(cgroup):
         return advice
     if cgroup.endswith(".slice"):
-        advice = change_reservation(advice, "systemReserved", _kubelet_setup(incident))
+        advice = evolve(advice, setting=Reservation("systemReserved"))
     return limit_daemon(advice)
 
 
@@ -593,7 +546,7 @@ def collect_log(incident: Incident) -> Advice:
         return evolve(_with_fallback(incident, condition), steps=(COLLECT_LOG,))
     if reservation := _talos_reservation(incident.event.limited_cgroup or ""):
         explanation = f"{condition}, raise {reservation}, which sets this limit."
-        return _reserve(incident, reservation, explanation, COLLECT_LOG)
+        return fix(explanation, COLLECT_LOG, setting=Reservation(reservation))
     return fix(explanation, COLLECT_LOG)
 
 

@@ -9,12 +9,13 @@ from attrs import evolve
 from memqos.base.quantity import format_bytes
 from memqos.core.expression import OOMClass
 from memqos.core.victim import to_oom_class
+from memqos.formats.talos import talosctl
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.oom.killable import component_limit, control_plane_limit
 from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
 from memqos.reporting.advice import Advice, Step, fix
 from memqos.triage.postmortem.causes.incident import Incident
-from memqos.triage.postmortem.causes.remedies import run, talosctl
+from memqos.triage.postmortem.causes.remedies import run
 from memqos.triage.postmortem.events import KillOutcome, TalosAction
 
 

@@ -13,6 +13,7 @@ from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
 from memqos.cgroup.paths import TALOS_WORKLOADS, is_below
 from memqos.errors import MissingDependencyError
+from memqos.formats.talos import talosctl
 from memqos.manifests.pod import ContainerRole, Pod, qos_class
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.sizing import raise_request
@@ -30,7 +31,6 @@ from memqos.triage.postmortem.causes.remedies import (
     may_fill,
     reached_limit,
     run,
-    talosctl,
 )
 from memqos.triage.postmortem.causes.talos_memory import (
     describe_small_victim,

@@ -12,6 +12,7 @@ from typing import Any
 
 from attrs import evolve
 
+from memqos.base.distributions import TALOS
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import MAX_INT64, parse_quantity
 from memqos.core.expression import OOMClass
@@ -211,7 +212,7 @@ def _parse_talos_action(resource: Mapping[str, Any]) -> OOMEvent:
         killer=Killer.TALOS,
         outcome=KillOutcome.KILLED if action.processes else KillOutcome.NO_VICTIM,
         node=action.node or "",
-        is_talos=True,
+        distribution=TALOS,
         when=_text(_mapping(resource, "metadata"), "created"),
         programs=action.programs[:_MAX_PROGRAMS],
         action=TalosAction(

@@ -9,6 +9,7 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
+from memqos.base.distributions import TALOS, UPSTREAM, Distribution
 from memqos.errors import InputError
 from memqos.formats.log_envelope import (
     PROBE_EVENT,
@@ -112,8 +113,8 @@ class ParsedLog:
     #: The timestamps of kubelet's last message and of the last line, for each host whose log
     #: includes kubelet's. Either can be later, because logs can be concatenated.
     kubelet_ends: Mapping[str, tuple[str, str]] = field(factory=dict)
-    #: Whether any line is from Talos.
-    is_talos: bool = False
+    #: The distribution that any of the lines shows.
+    distribution: Distribution = UPSTREAM
     #: Whether the kernel's messages are those of a single boot, from its beginning.
     starts_at_boot: bool = False
 
@@ -232,7 +233,11 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
     }
     talos_nodes.update(event.node for event in events if _TALOS_CGROUP.match(event.cgroup))
     located = (
-        evolve(event, line=lines[event.position].number, is_talos=event.node in talos_nodes)
+        evolve(
+            event,
+            line=lines[event.position].number,
+            distribution=TALOS if event.node in talos_nodes else UPSTREAM,
+        )
         for event in events
     )
     failures = (failure for parser in userspace.values() for failure in parser.failures)
@@ -250,7 +255,7 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
             for line in lines
             if line.program.startswith("kubelet")
         },
-        is_talos=bool(talos_nodes),
+        distribution=TALOS if talos_nodes else UPSTREAM,
         starts_at_boot=_starts_at_boot(kernel_lines),
     )
 

@@ -6,8 +6,8 @@ import pytest
 
 from memqos import NodeFacts, plan_cgroups, validate_checkpoint
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.edits import edited_fields
 from memqos.manifests.node import resolve_node
+from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Report
 from tests.support.rejections import config_of, reserved_memory
 from tests.support.static_node import GIB, static_node

@@ -3,8 +3,8 @@
 import pytest
 
 from memqos import validate_checkpoint
-from memqos.kubelet.edits import edited_fields
 from memqos.memory_manager.startup.validate import with_coverage
+from memqos.reporting.advice import edited_fields
 from tests.support.static_node import MIB, machine, reserved_memory, static_node
 
 

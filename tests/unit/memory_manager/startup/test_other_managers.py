@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.edits import edited_fields
 from memqos.memory_manager.startup.other_managers import (
     check_cgroup_version,
     check_cpu_state,
@@ -14,7 +13,7 @@ from memqos.memory_manager.startup.other_managers import (
     check_reserved_cgroups,
     check_swap,
 )
-from memqos.reporting.advice import SkippedCheck
+from memqos.reporting.advice import SkippedCheck, edited_fields
 from memqos.reporting.findings import Finding, Note
 from tests.support.static_node import kubelet_config
 from tests.support.vectors import v3_text

@@ -9,6 +9,9 @@ from memqos.base.distributions import GKE
 from memqos.kubelet.config import parse_kubelet_config, with_source
 from memqos.memory_qos.config import resolve_config
 from memqos.memory_qos.plan.pod_checks import node_wide_fix
+from memqos.placement.site import site_of
+from memqos.placement.steps import place_advice
+from memqos.reporting.advice import fix
 from tests.support.plans import (
     DRA,
     FACTOR,
@@ -118,8 +121,9 @@ def test_node_wide_fix_needs_protection_that_the_platform_can_turn_off(
     kubelet = with_source(parse_kubelet_config(settings), distribution=platform)
 
     step = node_wide_fix(resolve_config(kubelet, minor_version=minor_version))
+    advice = place_advice(evolve(fix("Lower it."), alternative=step), site_of(kubelet))
 
-    assert (step is not None) is is_offered
+    assert (advice.alternative is not None) is is_offered
 
 
 # The node has 16Gi, less the default eviction threshold of 100Mi, which leaves 16284Mi.

@@ -36,7 +36,6 @@ def changes(
         log,
         None,
         source="-",
-        is_talos=False,
         min_equals_max={POD: None},
         node=KnownNode(container_names=NAMES),
     )

@@ -2,8 +2,11 @@
 
 import pytest
 
+from memqos.base.distributions import TALOS, UPSTREAM
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
+from memqos.placement.site import site_of
 from memqos.reporting.advice import Advice, fix, no_action
+from memqos.triage.postmortem.causes.incident import KnownNode
 from memqos.triage.postmortem.report import explain_text
 from tests.support.oom_logs import (
     CONTAINER,
@@ -609,8 +612,9 @@ def test_numa_kill_names_no_owner_if_the_cpuset_identifies_none(cpuset: str) -> 
 @pytest.mark.parametrize("is_talos", [False, True])
 def test_smaller_hugepage_pool_comes_with_the_step_for_the_checkpoint(*, is_talos: bool) -> None:
     log = (REAL_LOGS / "hugepages.log").read_text()
+    node = KnownNode(site=site_of(None, TALOS if is_talos else UPSTREAM))
 
-    findings = explain_text(log, is_talos=is_talos).report.findings
+    findings = explain_text(log, node=node).report.findings
 
     advice = next(item.advice for item in findings if item.code == "hugepages")
     steps = " ".join(step.description for step in advice.steps)

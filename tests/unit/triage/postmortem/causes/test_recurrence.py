@@ -36,7 +36,7 @@ def analyze(
     kills: Kills, node: KnownNode = UNKNOWN_NODE, pods: list[Pod] | None = None
 ) -> OOMAnalysis:
     log = parse_log(kernel_log(kills))
-    return explain_log(log, pods, source="-", is_talos=False, min_equals_max=None, node=node)
+    return explain_log(log, pods, source="-", min_equals_max=None, node=node)
 
 
 @pytest.mark.parametrize(
@@ -195,7 +195,7 @@ def test_limit_is_not_doubled_below_the_earlier_usage_of_its_workload(
     log = parse_log(log_text(node_report(2000), "[   10.000000] ").replace(UID, A) + later)
     node = KnownNode(pod_names=pod_names)
 
-    analysis = explain_log(log, None, source="-", is_talos=False, min_equals_max=None, node=node)
+    analysis = explain_log(log, None, source="-", min_equals_max=None, node=node)
 
     kill = analysis.events[-1]
     assert kill.peak == (None if is_certain is None else (2000 * MIB, is_certain))

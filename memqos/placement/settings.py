@@ -1,35 +1,37 @@
-"""Decide where a kubelet setting must be changed to take effect."""
+"""Decide whether a kubelet setting is changed in a file, a flag or the platform's own settings."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from attrs import evolve
 
 from memqos.base.distributions import (
-    TALOS,
     UPSTREAM,
     Distribution,
-    first_recognized,
 )
 from memqos.base.wording import join_words
 from memqos.kubelet.config import FIELDS, KubeletConfig
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import is_drop_in
-from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Edit, Step
-from memqos.reporting.findings import Finding, Report
-from memqos.reporting.rules.kubelet import DECODING_ERRORS, FLAG_INVALID
-
-
-#: Observed with ``kubeadm upgrade node`` 1.34.
-INSTALLER_CAUTION = (
-    "An installer can rewrite kubelet's main configuration file, so make the change in the "
-    "installer too. For kubeadm, use the kubelet-config ConfigMap or patches."
+from memqos.placement.site import Site
+from memqos.reporting.advice import (
+    KUBELET_CONFIGURATION,
+    Advice,
+    Command,
+    Edit,
+    Step,
+    edited_fields,
 )
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules.kubelet import DECODING_ERRORS, FLAG_INVALID, INSTALLER_CAUTION
+from memqos.reporting.rules.memory_qos import RESET_LEFTOVERS
+
+
 _RANCHER_FILE = re.compile(r"(?<![^/ ])50-rancher\.yaml$")
 _RANCHER_PLACE = (
     "kubelet-arg of the cluster's configuration in Rancher, which rewrites 50-rancher.yaml"
@@ -38,27 +40,23 @@ _FLAGS = "kubelet's flags"
 _RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHard")
 _UNDO_EDIT = "If a person or a script changed this on the node, undo that change."
 
-#: Returns the steps that set KubeletConfiguration fields in the files that an adapter has read.
-#: The list is empty if none of those files is the place to edit.
-FileSteps = Callable[[Mapping[str, object]], list[Step]]
 
-
-class PlacedEdit(NamedTuple):
+class _PlacedEdit(NamedTuple):
     """An edit, and the file that its target names. `file` is None if that file is unknown."""
 
     edit: Edit
     file: str | None
 
 
-def introduce_edit(place: str, *, file: str | None) -> str:
+def introduce_edit(place: str, *, file: str | None = None) -> str:
     """Return the line above an edit. Edits are YAML, which kubelet rejects in a JSON file."""
     syntax = ", converted to JSON" if file and file.endswith(".json") else ""
     return f"Set in {place}{syntax}:"
 
 
-def locate_edits(
+def _locate_edits(
     fields: Mapping[str, object], config: ConfigFragment | None, source: str
-) -> list[PlacedEdit]:
+) -> list[_PlacedEdit]:
     """Return the edits that set KubeletConfiguration fields.
 
     Each edit targets the file or flag from which kubelet takes the field's value.
@@ -74,7 +72,7 @@ def locate_edits(
         edits = _split_file_and_flags(fields, flag_fields, "kubelet's configuration file", place)
         if config.flags_setting:
             edits = [evolve(edit, flag_prefix="") for edit in edits]
-        return [PlacedEdit(edit, source if edit.as_flags else None) for edit in edits]
+        return [_PlacedEdit(edit, source if edit.as_flags else None) for edit in edits]
     config = config or ConfigFragment()
     by_file: dict[str, dict[str, object]] = {}
     for name, value in fields.items():
@@ -82,19 +80,19 @@ def locate_edits(
             # Talos appends the lists of its patches, so only one file may keep a list.
             is_repeated = index > 0 and isinstance(value, list)
             by_file.setdefault(file, {})[name] = None if is_repeated else value
-    placed = [PlacedEdit(Edit(file, values), file) for file, values in by_file.items()]
+    placed = [_PlacedEdit(Edit(file, values), file) for file, values in by_file.items()]
     if in_flags := {name: value for name, value in fields.items() if name in config.flags}:
-        placed.append(PlacedEdit(Edit(_FLAGS, in_flags, as_flags=True), None))
+        placed.append(_PlacedEdit(Edit(_FLAGS, in_flags, as_flags=True), None))
     return placed
 
 
 def main_file_fields(config: ConfigFragment, source: str) -> frozenset[str]:
-    """Return the fields that `locate_edits` aims at the main file, not at flags or drop-ins."""
+    """Return the fields that `_locate_edits` aims at the main file, not at flags or drop-ins."""
     main_file = next(iter(config.fields_by_file), source)
     values = {**dict.fromkeys(FIELDS), **config.document()}
     return frozenset(
         name
-        for edit, file in locate_edits(values, config, source)
+        for edit, file in _locate_edits(values, config, source)
         if file and not edit.as_flags and not is_drop_in(file, [main_file])
         for name in edit.fields
     )
@@ -141,28 +139,53 @@ def _file_for_new_field(name: str, config: ConfigFragment) -> str | None:
     return files[0] if files and config.is_talos else None
 
 
-def place_fixes(
-    report: Report, config: KubeletConfig | None, distribution: Distribution = UPSTREAM
-) -> Report:
-    """Apply `place_fix` to each finding. This is the last step of a check."""
-    return report.with_advice(lambda finding: place_fix(finding, config, distribution))
+def where_to_set(setting: str, site: Site) -> str:
+    """Say in sentences where to change a field. The result is empty if nothing generates it."""
+    distribution, flag = site.distribution, flag_name(setting)
+    if distribution.generates_config and setting in fields_to_set_as_flags(site.config):
+        place = distribution.place_of(setting, as_flag=True)
+        return f"On {distribution.name}, change the --{flag} flag in {place}."
+    if distribution.flags_file:  # kubelet would reject the name of a field in that list.
+        return f"On {distribution.name}, set {flag} in {distribution.place}." if flag else ""
+    place = distribution.place_of(setting)
+    if place is None:
+        text = f"{distribution.name} does not offer {setting} in {distribution.place}."
+    else:
+        text = place and f"On {distribution.name}, set {setting} in {place}."
+    return f"{text} {distribution.hints.get(setting, '')}".rstrip()
 
 
-def place_fix(
-    finding: Finding,
-    config: KubeletConfig | None,
-    distribution: Distribution = UPSTREAM,
-    file_steps: FileSteps | None = None,
-) -> Advice:
-    """Like `place_advice`, but also cover the fix for an undecodable file, which has no edit."""
-    advice = finding.advice
+def place_setting(advice: Advice, setting: str, site: Site) -> Advice:
+    """Say where a setting is changed, after the sentence that names it or else at the end."""
+    text = advice.explanation
+    sentence = re.search(rf"{setting}.*?\.(?= )", text)
+    end = sentence.end() if sentence else len(text)
+    sentences = filter(None, (text[:end], where_to_set(setting, site), text[end:].lstrip()))
+    return evolve(advice, explanation=" ".join(sentences), setting=None)
+
+
+def place_alternative(step: Step, site: Site) -> Step | None:
+    """Complete an alternative for the whole node. Return None if the platform lacks it."""
+    distribution = site.distribution
+    if not distribution.can_change(step.settings[0]):
+        return None
+    places = (where_to_set(setting, site) for setting in step.settings)
+    start = " ".join(filter(None, (step.description, *places)))
+    if distribution.rollout_resets_checkpoints:  # No container survives such a rollout.
+        check = Command(("memqos", "audit-cgroups"))
+        return Step(f"{start} {distribution.rollout_caution} Afterward, check a node:", check)
+    return Step(f"{start} {RESET_LEFTOVERS}", step.command)
+
+
+def place_mistake(finding: Finding, site: Site) -> Advice:
+    """Return a finding's advice, with the platform that can have written an unreadable setting."""
+    advice, distribution = finding.advice, site.distribution
     file = finding.location.file if finding.location else ""
-    if finding.rule is FLAG_INVALID and _RANCHER_FILE.search(file):  # Its fix has no edit either.
+    if finding.rule is FLAG_INVALID and _RANCHER_FILE.search(file):
         explanation = f"{advice.explanation} The flag comes from {_RANCHER_PLACE}."
-        advice = evolve(advice, explanation=explanation)
-    distribution = _distribution_of(config, distribution)
-    if finding.rule not in DECODING_ERRORS or not _is_generated(config, distribution):
-        return place_advice(advice, config, distribution, file_steps)
+        return evolve(advice, explanation=explanation)
+    if finding.rule not in DECODING_ERRORS or not site.is_generated:
+        return advice
     caution = (
         f"If {distribution.name} generated this mistake, it will return unless you correct "
         f"it in {distribution.place}."
@@ -170,32 +193,14 @@ def place_fix(
     return evolve(advice, side_effects=(*advice.side_effects, caution))
 
 
-def place_advice(
-    advice: Advice,
-    config: KubeletConfig | None,
-    distribution: Distribution = UPSTREAM,
-    file_steps: FileSteps | None = None,
-) -> Advice:
+def place_edits(advice: Advice, site: Site) -> Advice:
     """Aim each edit of the KubeletConfiguration at the place where it takes effect and lasts.
-
-    Call this once, after every rule has run, because `edited_fields` cannot see a placed edit.
-
-    Args:
-        advice: The advice as a rule wrote it.
-        config: The current configuration, or None if it is unknown.
-        distribution: The node's distribution, in case `config` does not show it.
-        file_steps: Names the files to edit, if the caller knows them.
 
     Returns:
         The advice, with the cautions of the platform's rollout. A field that the platform does not
         offer moves from its edit to the explanation.
     """
-    fields = edited_fields(advice)
-    if not fields:
-        return advice
-    distribution = _distribution_of(config, distribution)
-    if _is_generated(config, distribution):
-        advice = _pin_reservation(advice, config, distribution.sized_reservation)
+    fields, config, distribution = edited_fields(advice), site.config, site.distribution
     if distribution.sized_reservation == "kubeReserved":
         is_set = "kubeReserved" in fields or config is None or bool(config.kube_reserved)
         distribution = _with_kube_reserved_hint(distribution, is_set=is_set)
@@ -204,35 +209,58 @@ def place_advice(
     for step in advice.steps:
         if step.edit is None or step.edit.target != KUBELET_CONFIGURATION:
             steps.append(step)
-        elif file_steps and not is_elsewhere and (in_files := file_steps(step.edit.fields)):
+            continue
+        values = step.edit.fields
+        if values.get("reservedMemory"):
+            values = {**_sized_reservation(site), **values}
+        if not is_elsewhere and (in_files := list(_file_steps(values, site))):
             steps += _with_platform_flags(in_files, distribution)
         elif distribution.generates_config:
-            for edit in _file_and_flag_edits(step.edit.fields, config):
+            for edit in _file_and_flag_edits(values, config):
                 steps += _platform_steps(edit, distribution)
         else:
-            edits = _file_and_flag_edits(step.edit.fields, config)
-            steps += [evolve(step, edit=edit) for edit in edits]
-    explanation = " ".join((advice.explanation, *_describe_unavailable(fields, distribution)))
-    advice = evolve(advice, explanation=explanation, steps=tuple(steps))
+            steps += [evolve(step, edit=edit) for edit in _file_and_flag_edits(values, config)]
+    effects = list(advice.side_effects)
     if distribution == UPSTREAM and config and fields.keys() & config.source.main_file_fields:
-        advice = evolve(advice, side_effects=(*advice.side_effects, INSTALLER_CAUTION))
-    advice = _place_in_rancher(advice)
-    is_possible = any(map(distribution.can_change, fields))
-    return with_rollout_caution(advice, distribution) if is_possible else advice
-
-
-def _place_in_rancher(advice: Advice) -> Advice:
-    """Aim an edit of the file that Rancher generates at the cluster's configuration instead."""
-    steps = tuple(
-        Step(f"Set in {_RANCHER_PLACE}:", edit=evolve(step.edit, target=_RANCHER_PLACE))
-        if step.edit and _RANCHER_FILE.search(step.edit.target)
-        else step
-        for step in advice.steps
+        effects.append(INSTALLER_CAUTION)
+    if any(step.edit and step.edit.target == _RANCHER_PLACE for step in steps):
+        effects.append("Each node that gets the change from Rancher will need the same steps.")
+    if distribution.rollout_caution and any(map(distribution.can_change, fields)):
+        effects.append(distribution.rollout_caution)
+    return evolve(
+        advice,
+        explanation=" ".join((advice.explanation, *_describe_unavailable(fields, distribution))),
+        steps=tuple(steps),
+        side_effects=tuple(dict.fromkeys(effects)),
     )
-    if steps == advice.steps:
-        return advice
-    caution = "Each node that gets the change from Rancher will need the same steps."
-    return evolve(advice, steps=steps, side_effects=(*advice.side_effects, caution))
+
+
+def _sized_reservation(site: Site) -> dict[str, object]:
+    """Return the reservation that the platform sizes, which ``reservedMemory`` must match."""
+    name = site.distribution.sized_reservation
+    value = current_reservation(site.config, name)
+    return {name: dict(value)} if value and site.is_generated else {}
+
+
+def _file_steps(fields: Mapping[str, object], site: Site) -> Iterator[Step]:
+    """Yield the steps that edit the files that were read, if those are the place to edit."""
+    files = site.files
+    if files is None:
+        return
+    content, is_input = files.content, False
+    if content and files.is_given:  # The node's flags apply to a supplied file too.
+        content = evolve(content, flags=dict.fromkeys(fields_to_set_as_flags(site.config)))
+        is_input = content.is_pool or bool(content.talos_sections)
+    if site.distribution.generates_config and not is_input:
+        return
+    for edit, file in _locate_edits(fields, content, files.main):
+        place = edit.target
+        if _RANCHER_FILE.search(place):
+            yield Step(introduce_edit(_RANCHER_PLACE), edit=evolve(edit, target=_RANCHER_PLACE))
+            continue
+        if file and files.copy_root and file.startswith(files.copy_root):
+            place += f" (on the node, /{file.removeprefix(files.copy_root)})"
+        yield Step(introduce_edit(place, file=file), edit=edit)
 
 
 def _with_kube_reserved_hint(distribution: Distribution, *, is_set: bool) -> Distribution:
@@ -247,16 +275,6 @@ def _with_kube_reserved_hint(distribution: Distribution, *, is_set: bool) -> Dis
     return evolve(distribution, hints={**distribution.hints, "reservedMemory": hint.lstrip()})
 
 
-def _distribution_of(config: KubeletConfig | None, of_node: Distribution) -> Distribution:
-    return first_recognized(config.source.distribution, of_node) if config else of_node
-
-
-def _is_generated(config: KubeletConfig | None, distribution: Distribution) -> bool:
-    """Return whether settings are a platform's output, and not its input, such as a NodeConfig."""
-    source = (config or KubeletConfig()).source
-    return distribution.generates_config and not source.is_pool and source.talos_settings is None
-
-
 def _file_and_flag_edits(fields: Mapping[str, object], config: KubeletConfig | None) -> list[Edit]:
     merged = config.source.merged_fields if config else ()
     return _split_file_and_flags(
@@ -269,51 +287,6 @@ def current_reservation(config: KubeletConfig | None, setting: str) -> Mapping[s
     config = config or KubeletConfig()
     values = {"systemReserved": config.system_reserved, "kubeReserved": config.kube_reserved}
     return values.get(setting, {})
-
-
-def _pin_reservation(advice: Advice, config: KubeletConfig | None, setting: str) -> Advice:
-    """Add a reservation's current value to an edit of ``reservedMemory``, which must match it."""
-    value = current_reservation(config, setting)
-    if not value or any(setting in edit.fields for edit in advice.edits):
-        return advice
-    steps = (
-        evolve(step, edit=evolve(step.edit, fields={setting: dict(value), **step.edit.fields}))
-        if step.edit and step.edit.fields.get("reservedMemory")
-        else step
-        for step in advice.steps
-    )
-    return evolve(advice, steps=tuple(steps))
-
-
-def with_rollout_caution(advice: Advice, distribution: Distribution) -> Advice:
-    """Add what the platform will do when a setting changes."""
-    if distribution == TALOS:
-        advice = evolve(advice, steps=tuple(map(_without_null, advice.steps)))
-    patch_cautions = _talos_patch_cautions(advice) if distribution == TALOS else ()
-    effects = filter(None, (*patch_cautions, *advice.side_effects, distribution.rollout_caution))
-    return evolve(advice, side_effects=tuple(dict.fromkeys(effects)))
-
-
-def _talos_patch_cautions(advice: Advice) -> Iterator[str]:
-    """Say which edits have another effect as a patch; see `merge_talos_patch`."""
-    for edit in advice.edits:
-        if edit.as_flags or edit.target == KUBELET_CONFIGURATION:  # It may still become a flag.
-            continue
-        for name, value in edit.fields.items():
-            if isinstance(value, list):
-                yield (
-                    f"A Talos patch will append to an existing {name} list, so do not send this "
-                    "edit with 'talosctl patch'. Use 'talosctl edit machineconfig', or merge the "
-                    "edited files again and use 'talosctl apply-config'."
-                )
-
-
-def _without_null(step: Step) -> Step:
-    """Make a step say to delete a field, because a Talos patch that sets it to null fails."""
-    if step.edit is None or None not in step.edit.fields.values():
-        return step
-    description = step.description.replace("Set in", "Edit", 1)
-    return evolve(step, description=description, edit=evolve(step.edit, accepts_null=False))
 
 
 def _with_platform_flags(steps: list[Step], distribution: Distribution) -> Iterator[Step]:
@@ -333,7 +306,7 @@ def _platform_steps(edit: Edit, distribution: Distribution) -> Iterator[Step]:
     for place, fields in by_place.items():
         target = f"{_FLAGS} in {place}" if edit.as_flags and not distribution.flags_key else place
         hints = " ".join(_hints(fields, distribution))
-        description = f"Set these values in {target}. {hints}" if hints else f"Set in {target}:"
+        description = f"Set these values in {target}. {hints}" if hints else introduce_edit(target)
         yield Step(description, edit=evolve(edit, target=target, fields=fields))
 
 
@@ -366,9 +339,3 @@ def _split_file_and_flags(
     }
     edits = [Edit(file_target, in_file), Edit(flag_target, in_flags, as_flags=True)]
     return [edit for edit in edits if edit.fields]
-
-
-def edited_fields(advice: Advice) -> dict[str, object]:
-    """Return the KubeletConfiguration fields that the advice changes, with their new values."""
-    edits = (edit for edit in advice.edits if edit.target == KUBELET_CONFIGURATION)
-    return {name: value for edit in edits for name, value in edit.fields.items()}

@@ -1,0 +1,78 @@
+"""Advise a change to a reservation or to the hard eviction threshold of a running kubelet."""
+
+from __future__ import annotations
+
+import json
+
+from attrs import evolve
+
+from memqos.base.distributions import TALOS
+from memqos.kubelet.config import may_be_static
+from memqos.kubelet.sources.flags import flag_name, format_flag
+from memqos.placement.settings import current_reservation, where_to_set
+from memqos.placement.site import Site
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Command, Edit, Reservation, Step
+from memqos.reporting.rules.kubelet import STATIC_CAUTION
+
+
+_TALOS_CAUTION = (
+    'Talos reserves cpu: 50m, ephemeral-storage: 256Mi and pid: "100" only while systemReserved '
+    "is empty. Adding the first entry will remove these defaults, so add them too."
+)
+
+
+def place_reservation(advice: Advice, change: Reservation, site: Site) -> Advice:
+    """Complete advice with the place of the change, its steps and its cautions.
+
+    Source: ``validateReservedMemory`` in the Memory Manager, which requires ``reservedMemory`` to
+    equal the sum of ``systemReserved``, ``kubeReserved`` and ``evictionHard``.
+    """
+    setting, value, distribution = change.name, change.value, site.distribution
+    place, steps = where_to_set(setting, site), list(advice.steps)
+    effects = [*advice.side_effects, _effect(change)]
+    if may_be_static(site.config) and value is None:
+        effects.append(
+            f"{STATIC_CAUTION} Instead of changing only the reservation, follow the steps that "
+            f"'memqos reserve-memory --{flag_name(setting)} memory=SIZE' prints for this node."
+        )
+    elif may_be_static(site.config):  # An edit of this setting alone would stop kubelet.
+        is_talos = distribution == TALOS
+        where = (
+            "with the machine configuration" if is_talos else "on the node or with its snapshot"
+        )
+        argv = ("memqos", "reserve-memory", f"--{format_flag(setting, value)}")
+        files = ("--kubelet-config", "FILE") if is_talos else ()
+        command = Command((*argv, *files), needs_root=not is_talos)
+        steps.append(Step(f"Run this {where}, and follow its steps:", command))
+        effects.append(STATIC_CAUTION)
+    elif value is not None:
+        place = ""  # The edit names it.
+        steps.append(Step(edit=Edit(KUBELET_CONFIGURATION, {setting: value})))
+        if not distribution.generates_config:
+            steps.append(Step("Restart the service that runs kubelet."))
+    elif setting == distribution.sized_reservation:
+        # On OpenShift, an entry that is left out gets a fixed default instead of its sized value.
+        entries = {**current_reservation(site.config, setting), "memory": "SIZE"}
+        example = f", as in '{setting}: {json.dumps(entries)}'" if len(entries) > 1 else ""
+        place += f" Include the node's current values for the other resources{example}."
+    if distribution == TALOS and setting == "systemReserved":
+        effects.append(_TALOS_CAUTION)
+    if distribution.rollout_caution:
+        effects.append(distribution.rollout_caution)
+    return evolve(
+        advice,
+        explanation=f"{advice.explanation} {place}".rstrip(),
+        steps=tuple(steps),
+        side_effects=tuple(effects),
+        setting=None,
+    )
+
+
+def _effect(change: Reservation) -> str:
+    if change.is_lower:
+        return (
+            "A smaller reservation will leave less memory for the system daemons, so keep it "
+            "above their peak usage."
+        )
+    what = "The threshold" if change.name == "evictionHard" else "A larger reservation"
+    return f"{what} will reduce allocatable memory, so kubelet may evict or reject running pods."

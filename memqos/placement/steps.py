@@ -1,0 +1,48 @@
+"""Complete the advice of a report for one node."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from memqos.base.distributions import TALOS
+from memqos.placement import talos
+from memqos.placement.reservations import place_reservation
+from memqos.placement.settings import (
+    place_alternative,
+    place_edits,
+    place_mistake,
+    place_setting,
+)
+from memqos.placement.site import Site
+from memqos.reporting.advice import Advice, Reservation, edited_fields
+from memqos.reporting.findings import Finding, Report
+
+
+def place(report: Report, site: Site) -> Report:
+    """Say where and how to make each change that a report advises.
+
+    This is the last step of every check, because `edited_fields` cannot see a placed edit.
+    """
+    return report.with_advice(lambda finding: place_finding(finding, site))
+
+
+def place_finding(finding: Finding, site: Site) -> Advice:
+    """Return the advice that `place` gives one finding."""
+    return place_advice(place_mistake(finding, site), site)
+
+
+def place_advice(advice: Advice, site: Site) -> Advice:
+    """Like `place`, for advice that belongs to no finding."""
+    is_talos = site.distribution == TALOS
+    if is_talos:
+        advice = talos.without_shell(advice, site.node)
+    if isinstance(advice.setting, Reservation):
+        advice = place_reservation(advice, advice.setting, site)
+    elif advice.setting:
+        advice = place_setting(advice, advice.setting, site)
+    if advice.alternative and advice.alternative.settings:
+        advice = evolve(advice, alternative=place_alternative(advice.alternative, site))
+    if not edited_fields(advice):
+        return advice
+    advice = place_edits(advice, site)
+    return talos.as_patches(advice) if is_talos else advice

@@ -1,0 +1,68 @@
+"""Adapt advice to Talos, which has no shell, and whose settings are changed with patches."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from memqos.cgroup.paths import MOUNT
+from memqos.formats.talos import talosctl
+from memqos.reporting.advice import Advice, Command, Step
+
+
+# These talosctl arguments replace each program.
+_COMMANDS = {
+    "journalctl": ("dmesg",),
+    "slabtop": ("read", "/proc/slabinfo"),
+    "ss": ("netstat", "--all", "--pods"),
+    "df": ("mounts",),
+    "ipcs": ("read", "/proc/sysvipc/shm"),
+    "numastat": ("read", "/proc/zoneinfo"),
+}
+_NO_SHELL = (
+    "Talos has no shell, and talosctl cannot write files. You will need a privileged container "
+    f"that mounts the node's {MOUNT}."
+)
+
+
+def without_shell(advice: Advice, node: str) -> Advice:
+    """Replace the steps that need a shell or systemd on the node."""
+    steps: list[Step] = []
+    effects = advice.side_effects
+    for step in advice.steps:
+        replacement = _replace(step.on_talos or step, node)
+        if not (step.on_talos and replacement in steps):
+            steps.append(replacement)
+        if step.command and step.command.needs_root and not replacement.command:
+            effects = (*advice.side_effects, _NO_SHELL)
+    return evolve(advice, steps=tuple(steps), side_effects=effects)
+
+
+def _replace(step: Step, node: str) -> Step:
+    command = step.command
+    if command and (arguments := _COMMANDS.get(command.argv[0])):
+        return evolve(step, command=Command(talosctl(node, *arguments), pipe_to=command.pipe_to))
+    if command and command.needs_root:
+        return Step(f"Run '{command}' in a privileged container.")
+    return step
+
+
+def as_patches(advice: Advice) -> Advice:
+    """Allow for the edits that have another effect as a patch; see `merge_talos_patch`."""
+    cautions = (
+        f"A Talos patch will append to an existing {name} list, so do not send this edit with "
+        "'talosctl patch'. Use 'talosctl edit machineconfig', or merge the edited files again and "
+        "use 'talosctl apply-config'."
+        for edit in advice.edits
+        for name, value in edit.fields.items()
+        if isinstance(value, list) and not edit.as_flags
+    )
+    effects = dict.fromkeys((*cautions, *advice.side_effects))
+    return evolve(advice, steps=tuple(map(_deletion, advice.steps)), side_effects=tuple(effects))
+
+
+def _deletion(step: Step) -> Step:
+    """Make a step say to delete a field, because a patch that sets it to null fails."""
+    if step.edit is None or None not in step.edit.fields.values():
+        return step
+    description = step.description.replace("Set in", "Edit", 1)
+    return evolve(step, description=description, edit=evolve(step.edit, accepts_null=False))
