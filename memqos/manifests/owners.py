@@ -12,6 +12,9 @@ from memqos.manifests.names import is_object_name
 
 MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 _SOURCE_ANNOTATION = "kubernetes.io/config.source"
+TALOS_ANNOTATION = "talos.dev/config-version"
+#: The annotations that mark a static pod.
+STATIC_ANNOTATIONS = (MIRROR_ANNOTATION, _SOURCE_ANNOTATION, TALOS_ANNOTATION)
 #: The `Owner.kind` of a static pod. No owner reference can have it.
 STATIC_POD = "static-pod"
 # The alphabet of generated suffixes (apimachinery, util/rand). It has no vowels.

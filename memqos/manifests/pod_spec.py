@@ -17,7 +17,7 @@ from memqos.formats import fields
 from memqos.manifests.affinity import parse_node_affinity
 from memqos.manifests.jvm import max_ram_percentage
 from memqos.manifests.names import parse_name
-from memqos.manifests.owners import MIRROR_ANNOTATION, is_static_pod, owner_of
+from memqos.manifests.owners import MIRROR_ANNOTATION, TALOS_ANNOTATION, is_static_pod, owner_of
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,
     NO_RESOURCES,
@@ -43,7 +43,6 @@ SIGKILL_EXIT_CODE = 137
 _MILLI = 10**6
 #: A plain number below this is plausible as a size in Mi.
 _PLAUSIBLE_MIB = 100_000
-_TALOS_ANNOTATION = "talos.dev/config-version"
 _CRITICAL_PRIORITY = 2_000_000_000
 _CRITICAL_CLASSES = ("system-node-critical", "system-cluster-critical")
 _STATUS_FIELDS = (
@@ -71,7 +70,7 @@ def parse_pod(
 
     Args:
         kind: The kind of the pod or its controller.
-        metadata: The metadata of that object.
+        metadata: The metadata of that object, with the labels and annotations of the pod itself.
         spec: The PodSpec.
         status: The PodStatus, if any.
         path: The JSON path of the mapping that contains `spec`, for error messages.
@@ -104,7 +103,7 @@ def parse_pod(
         has_scheduling_gates=bool(spec.get("schedulingGates")),
         uid=static_uid or own_uid,
         mirror_uid=None if static_uid is None else own_uid or "",
-        is_from_talos=fields.lookup(annotations, _TALOS_ANNOTATION) is not None,
+        is_from_talos=fields.lookup(annotations, TALOS_ANNOTATION) is not None,
         requests=_cpu_and_memory(resources.requests) if has_pod_level else None,
         limits=_cpu_and_memory(resources.limits) if has_pod_level else None,
         swap_limit_bytes=_swap_bytes(resources.limits),

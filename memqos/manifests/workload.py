@@ -15,7 +15,7 @@ from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.kinds import GROUPS_WITH_TEMPLATES, is_supported
 from memqos.manifests.names import is_object_name
 from memqos.manifests.objects import APIObject
-from memqos.manifests.owners import controller_of
+from memqos.manifests.owners import STATIC_ANNOTATIONS, controller_of
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import name_of, namespace_of, parse_pod, shared
 
@@ -213,8 +213,13 @@ def _controller_spec(item: APIObject) -> tuple[Mapping[str, object], str]:
 
 
 def _parse_template(item: APIObject, template: Mapping[str, object], path: str) -> Pod:
-    """Parse a pod template as a pod with the name and namespace of its controller."""
-    metadata = {**item.metadata, "uid": None, "annotations": None}
+    """Parse a template as a pod with its own labels and annotations, and its controller's name."""
+    own = template.get("metadata")
+    annotations = fields.lookup(own, "annotations")
+    if isinstance(annotations, dict):  # A controller creates no static pod.
+        annotations = {key: annotations[key] for key in annotations.keys() - STATIC_ANNOTATIONS}
+    labels = fields.lookup(own, "labels")
+    metadata = {**item.metadata, "uid": None, "labels": labels, "annotations": annotations}
     try:
         return parse_pod(item.kind, metadata, template.get("spec"), path=path)
     except InputError as error:

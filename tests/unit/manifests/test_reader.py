@@ -1,6 +1,7 @@
 """Tests for collecting workloads from manifests."""
 
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -10,6 +11,7 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.pod import to_bytes
+from memqos.manifests.pod_spec import parse_pod
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
 from memqos.manifests.resolve import admit, admit_valid
 
@@ -444,3 +446,29 @@ def test_each_definition_gets_the_limit_range_of_its_own_directory() -> None:
         "Pod/default/p@production/pod": 4096,
         "Pod/default/p@staging/pod": 8192,
     }
+
+
+def deployment(own: Any, in_template: Any) -> dict[str, Any]:
+    template = {"metadata": in_template, "spec": POD["spec"]}
+    body = {"metadata": {"name": "web", **own}, "spec": {"template": template}}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", **body}
+
+
+def test_template_is_parsed_with_its_own_labels_and_annotations() -> None:
+    own = {"labels": {"of": "controller"}, "annotations": {"on": "controller"}}
+    in_template = {"labels": {"of": "pod"}, "annotations": {"on": "pod"}}
+
+    with patch("memqos.manifests.workload.parse_pod", wraps=parse_pod) as parser:
+        read(deployment(own, in_template))
+
+    assert parser.call_args.args[1] == {"name": "web", "uid": None, **in_template}
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["kubernetes.io/config.mirror", "kubernetes.io/config.source", "talos.dev/config-version"],
+)
+def test_template_never_marks_a_static_pod(name: str) -> None:
+    marked = deployment({}, {"annotations": {name: "file"}})
+
+    assert admit(read(marked), NodeFacts()) == admit(read(deployment({}, {})), NodeFacts())
