@@ -1,1 +1,4 @@
-"""Read and write the state of one node."""
+"""Read and write the state of one node.
+
+Start with `kubelet`, which reads the configuration for `checkpoint` and for `audit`.
+"""

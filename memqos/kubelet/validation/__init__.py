@@ -1,4 +1,7 @@
-"""Validate the memory settings of a KubeletConfiguration as kubelet does at startup."""
+"""Validate the memory settings of a KubeletConfiguration as kubelet does at startup.
+
+Start with `review`, which lists the checks that every command runs.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,4 @@
-"""Combine the reports about one node into one result, and connect their evidence."""
+"""Combine the reports about one node into one result, and connect their evidence.
+
+Start with `diagnosis`, which joins the `areas` and the `kills`, and makes their `fixes` agree.
+"""
