@@ -11,7 +11,7 @@ from functools import cached_property
 from attrs import evolve, field, frozen
 
 from memqos.adapters.fs.files import read_file
-from memqos.adapters.node.kubelet.config import find_last_flag, find_last_key
+from memqos.adapters.node.kubelet.setting_lines import find_last_flag, find_last_key
 from memqos.adapters.repository.boundary import is_file_inside, repository_root
 from memqos.adapters.repository.helm import CHART_FILE
 from memqos.adapters.repository.kustomize import KustomizationLoader, Patch

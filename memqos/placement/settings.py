@@ -5,14 +5,10 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Iterator, Mapping
-from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.base.distributions import (
-    UPSTREAM,
-    Distribution,
-)
+from memqos.base.distributions import UPSTREAM, Distribution
 from memqos.base.wording import join_words
 from memqos.kubelet.config import FIELDS, KubeletConfig
 from memqos.kubelet.sources.flags import flag_name
@@ -41,13 +37,6 @@ _RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHa
 _UNDO_EDIT = "If a person or a script changed this on the node, undo that change."
 
 
-class _PlacedEdit(NamedTuple):
-    """An edit, and the file that its target names. `file` is None if that file is unknown."""
-
-    edit: Edit
-    file: str | None
-
-
 def introduce_edit(place: str, *, file: str | None = None) -> str:
     """Return the line above an edit. Edits are YAML, which kubelet rejects in a JSON file."""
     syntax = ", converted to JSON" if file and file.endswith(".json") else ""
@@ -56,8 +45,8 @@ def introduce_edit(place: str, *, file: str | None = None) -> str:
 
 def _locate_edits(
     fields: Mapping[str, object], config: ConfigFragment | None, source: str
-) -> list[_PlacedEdit]:
-    """Return the edits that set KubeletConfiguration fields.
+) -> list[tuple[Edit, str | None]]:
+    """Return the edits that set KubeletConfiguration fields, each with its file if it is known.
 
     Each edit targets the file or flag from which kubelet takes the field's value.
 
@@ -72,7 +61,7 @@ def _locate_edits(
         edits = _split_file_and_flags(fields, flag_fields, "kubelet's configuration file", place)
         if config.flags_setting:
             edits = [evolve(edit, flag_prefix="") for edit in edits]
-        return [_PlacedEdit(edit, source if edit.as_flags else None) for edit in edits]
+        return [(edit, source if edit.as_flags else None) for edit in edits]
     config = config or ConfigFragment()
     by_file: dict[str, dict[str, object]] = {}
     for name, value in fields.items():
@@ -80,9 +69,11 @@ def _locate_edits(
             # Talos appends the lists of its patches, so only one file may keep a list.
             is_repeated = index > 0 and isinstance(value, list)
             by_file.setdefault(file, {})[name] = None if is_repeated else value
-    placed = [_PlacedEdit(Edit(file, values), file) for file, values in by_file.items()]
+    placed: list[tuple[Edit, str | None]] = [
+        (Edit(file, values), file) for file, values in by_file.items()
+    ]
     if in_flags := {name: value for name, value in fields.items() if name in config.flags}:
-        placed.append(_PlacedEdit(Edit(_FLAGS, in_flags, as_flags=True), None))
+        placed.append((Edit(_FLAGS, in_flags, as_flags=True), None))
     return placed
 
 
@@ -213,8 +204,8 @@ def place_edits(advice: Advice, site: Site) -> Advice:
         values = step.edit.fields
         if values.get("reservedMemory"):
             values = {**_sized_reservation(site), **values}
-        if not is_elsewhere and (in_files := list(_file_steps(values, site))):
-            steps += _with_platform_flags(in_files, distribution)
+        if not is_elsewhere and (in_files := list(_file_steps(values, site, distribution))):
+            steps += in_files
         elif distribution.generates_config:
             for edit in _file_and_flag_edits(values, config):
                 steps += _platform_steps(edit, distribution)
@@ -242,7 +233,9 @@ def _sized_reservation(site: Site) -> dict[str, object]:
     return {name: dict(value)} if value and site.is_generated else {}
 
 
-def _file_steps(fields: Mapping[str, object], site: Site) -> Iterator[Step]:
+def _file_steps(
+    fields: Mapping[str, object], site: Site, distribution: Distribution
+) -> Iterator[Step]:
     """Yield the steps that edit the files that were read, if those are the place to edit."""
     files = site.files
     if files is None:
@@ -251,16 +244,18 @@ def _file_steps(fields: Mapping[str, object], site: Site) -> Iterator[Step]:
     if content and files.is_given:  # The node's flags apply to a supplied file too.
         content = evolve(content, flags=dict.fromkeys(fields_to_set_as_flags(site.config)))
         is_input = content.is_pool or bool(content.talos_sections)
-    if site.distribution.generates_config and not is_input:
+    if distribution.generates_config and not is_input:
         return
     for edit, file in _locate_edits(fields, content, files.main):
-        place = edit.target
-        if _RANCHER_FILE.search(place):
+        if _RANCHER_FILE.search(edit.target):
             yield Step(introduce_edit(_RANCHER_PLACE), edit=evolve(edit, target=_RANCHER_PLACE))
-            continue
-        if file and files.copy_root and file.startswith(files.copy_root):
-            place += f" (on the node, /{file.removeprefix(files.copy_root)})"
-        yield Step(introduce_edit(place, file=file), edit=edit)
+        elif edit.target == _FLAGS and distribution.accepts_flags:
+            yield from _platform_steps(edit, distribution)
+        elif file and files.copy_root and file.startswith(files.copy_root):
+            place = f"{edit.target} (on the node, /{file.removeprefix(files.copy_root)})"
+            yield Step(introduce_edit(place, file=file), edit=edit)
+        else:
+            yield Step(introduce_edit(edit.target, file=file), edit=edit)
 
 
 def _with_kube_reserved_hint(distribution: Distribution, *, is_set: bool) -> Distribution:
@@ -287,15 +282,6 @@ def current_reservation(config: KubeletConfig | None, setting: str) -> Mapping[s
     config = config or KubeletConfig()
     values = {"systemReserved": config.system_reserved, "kubeReserved": config.kube_reserved}
     return values.get(setting, {})
-
-
-def _with_platform_flags(steps: list[Step], distribution: Distribution) -> Iterator[Step]:
-    """Aim an edit of kubelet's flags at the setting from which a platform generates them."""
-    for step in steps:
-        if distribution.accepts_flags and step.edit and step.edit.target == _FLAGS:
-            yield from _platform_steps(step.edit, distribution)
-        else:
-            yield step
 
 
 def _platform_steps(edit: Edit, distribution: Distribution) -> Iterator[Step]:

@@ -7,12 +7,7 @@ from attrs import evolve
 from memqos.base.distributions import TALOS
 from memqos.placement import talos
 from memqos.placement.reservations import place_reservation
-from memqos.placement.settings import (
-    place_alternative,
-    place_edits,
-    place_mistake,
-    place_setting,
-)
+from memqos.placement.settings import place_alternative, place_edits, place_mistake, place_setting
 from memqos.placement.site import Site
 from memqos.reporting.advice import Advice, Reservation, edited_fields
 from memqos.reporting.findings import Finding, Report

@@ -7,12 +7,7 @@ import re
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import read_kernel
 from memqos.adapters.node.records import DISTRIBUTION_RECORD
-from memqos.base.distributions import (
-    DISTRIBUTIONS,
-    MARKERS,
-    Distribution,
-    recognize,
-)
+from memqos.base.distributions import DISTRIBUTIONS, MARKERS, Distribution, recognize
 from memqos.base.versions import TalosVersion, match_talos_version
 from memqos.kubelet.config import KubeletConfig
 

@@ -316,10 +316,9 @@ def _describe_shortage(memory: NodeMemory, node: AuditedNode, names: CgroupNames
     if _is_kubepods_full(node) and not _is_low(memory, node, "MemAvailable"):
         advice = _lower_reservation(memory, node) or _MOVE_PODS
         return _Shortage("the pods are at their combined limit", details, pods, advice)
-    advice = _free_memory(memory, node)
-    if advice == _shrink_daemons(memory):
+    if _shrink_daemons(memory):
         details = ""  # The pods are not the cause.
-    return _Shortage("the node is short of memory", details, pods, advice)
+    return _Shortage("the node is short of memory", details, pods, _free_memory(memory, node))
 
 
 def _lower_reservation(memory: NodeMemory, node: AuditedNode) -> Advice | None:

@@ -11,7 +11,7 @@ from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.checkpoint.reader import NodeInputs, ReadOptions, read_node_inputs
 from memqos.adapters.node.distribution import read_talos_version
 from memqos.adapters.node.kubelet.config import KubeletReader, includes_copy
-from memqos.adapters.node.kubelet.setting_lines import SettingLines
+from memqos.adapters.node.kubelet.setting_lines import locate_setting, read_setting_sources
 from memqos.adapters.program import find_program
 from memqos.base.arguments import require_optional
 from memqos.base.versions import parse_version_argument
@@ -92,12 +92,10 @@ def report_node(
         return report_log(diagnosis, inputs.image, node_context(inputs, program))
     result = result or predict_startup(inputs.validation, first_start=first_start)
     draft = report_validation(inputs.validation, result, node_context(inputs, program))
-    locate = SettingLines(inputs.host, inputs.names.config_files).locate
-    draft = evolve(
-        draft,
-        report=evolve(draft.report, findings=map(locate, draft.report.findings)),
-        reboot_risk=draft.reboot_risk and locate(draft.reboot_risk),
-    )
+    sources = read_setting_sources(inputs.names.config_files, inputs.host)
+    findings = [locate_setting(finding, *sources) for finding in draft.report.findings]
+    risk = draft.reboot_risk and locate_setting(draft.reboot_risk, *sources)
+    draft = evolve(draft, report=evolve(draft.report, findings=findings), reboot_risk=risk)
     return place_validation(draft, inputs.site)
 
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import copy
 import os
-import re
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, reduce
 from typing import Any, Union
@@ -38,7 +37,6 @@ from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
 from memqos.kubelet.sources.command_line import for_version
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
-from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay, find_unread
 from memqos.kubelet.sources.overrides import (
     DROP_IN_SUFFIX,
@@ -52,7 +50,7 @@ from memqos.kubelet.validation.review import review_config
 from memqos.placement.settings import main_file_fields
 from memqos.placement.site import ConfigFiles, site_of, with_distribution
 from memqos.reporting.advice import MissingInput, MissingInputError
-from memqos.reporting.findings import Location, Note
+from memqos.reporting.findings import Note
 
 
 StrPath = Union[str, "os.PathLike[str]"]
@@ -420,78 +418,6 @@ def includes_copy(names: Sequence[str], host: Host) -> bool:
     own_files = read_node_files(host) if names else {}
     files = (os.path.realpath(file) for name in names for file in _files(name))
     return bool(own_files) and any(file not in own_files for file in files)
-
-
-def locate_setting(
-    keys: Iterable[str], texts: Mapping[str, str], flags: Container[str]
-) -> Location | None:
-    """Return the file and line of a setting in kubelet's configuration.
-
-    The `keys` are tried in order, and the first key that is set is used.
-
-    Args:
-        keys: KubeletConfiguration fields or feature gates, most relevant first.
-        texts: The text of each configuration file, by name; see `read_setting_sources`.
-        flags: The fields that kubelet's flags set.
-
-    Returns:
-        The location. If none of the keys is set, this is the first file, without a line number.
-        It is None if there are no files, or if a flag of the running kubelet sets the key.
-    """
-    for key in keys:
-        # Flags override fields, and later files override earlier ones.
-        flag = find_last_flag(key, texts)
-        if flag is None and key in flags:
-            return None
-        if location := flag or find_last_key(key, texts):
-            return Location(*location)
-    return next(map(Location, texts), None)
-
-
-def read_setting_sources(
-    names: Sequence[str], host: Host
-) -> tuple[dict[str, str], Mapping[str, Any]]:
-    """Return the text of each configuration file, and the fields set by kubelet's flags."""
-    if names:
-        return read_config_texts(names), {}
-    source, config = find_node_config(host) or ("", ConfigFragment())
-    paths = list(config.node_files)
-    if source.startswith(root := host.display("")):
-        paths.append(source.removeprefix(root))
-    return {host.display(path): host.find_text(path) for path in paths}, config.flags
-
-
-def find_last_flag(field: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
-    """Find the kubelet flag that corresponds to the configuration field `field`.
-
-    Return the file and line of the flag's last occurrence, or None if the flag is not found.
-
-    `texts` holds the text of each file, keyed by file name.
-    """
-    flag = flag_name(field)
-    if flag is None:
-        return None
-    # The bare name is not enough: system-reserved is also a value of enforceNodeAllocatable.
-    return _find_last(rf"""(?:--|name: ["']?){flag}(?![\w-])|\b{flag}["']? ?[:=]""", texts)
-
-
-def find_last_key(key: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
-    """Return the file and line where `key` is last set, or None if it is never set.
-
-    `texts` holds the text of each configuration file, keyed by file name.
-    """
-    return _find_last(rf"""\b{re.escape(key)}["']?[:= ]""", texts)
-
-
-def _find_last(pattern: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
-    search = re.compile(pattern).search
-    locations = [
-        (name, number)
-        for name, text in texts.items()
-        for number, line in enumerate(text.split("\n"), start=1)
-        if search(line.partition("#")[0])
-    ]
-    return locations[-1] if locations else None
 
 
 def read_config_texts(names: Iterable[str]) -> dict[str, str]:

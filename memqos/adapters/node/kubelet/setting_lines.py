@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping, Sequence
-from functools import cached_property
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.config import (
-    locate_setting,
-    read_setting_sources,
-)
+from memqos.adapters.node.kubelet.config import read_config_texts
+from memqos.adapters.node.kubelet.sources import find_node_config
 from memqos.errors import MemqosError
+from memqos.kubelet.sources.flags import flag_name
+from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.reporting.advice import edited_fields
-from memqos.reporting.findings import Finding
+from memqos.reporting.findings import Finding, Location
 
 
 #: The setting to point to if a field that it requires is absent.
@@ -24,32 +24,73 @@ _REQUIRED_BY = {
 }
 
 
-@frozen(slots=False)
-class SettingLines:
-    """The texts of a kubelet's configuration. They are read once, on first use.
+def read_setting_sources(
+    names: Sequence[str], host: Host
+) -> tuple[dict[str, str], Collection[str]]:
+    """Return the text of each given file, or else of the node's, and the fields that flags set."""
+    try:
+        if names:
+            return read_config_texts(names), ()
+        source, config = find_node_config(host) or ("", ConfigFragment())
+    except MemqosError:  # a file changed after it was validated
+        return {}, ()
+    paths = list(config.node_files)
+    if source.startswith(root := host.display("")):
+        paths.append(source.removeprefix(root))
+    return {host.display(path): host.find_text(path) for path in paths}, config.flags
 
-    Attributes:
-        host: The node to discover the configuration on if `names` is empty.
-        names: The files that the user supplied, as for `KubeletReader`.
+
+def locate_setting(finding: Finding, texts: Mapping[str, str], flags: Collection[str]) -> Finding:
+    """Add the line of its setting to a finding whose fix is not placed yet.
+
+    `texts` and `flags` come from `read_setting_sources`. A setting that no file has gets the first
+    file without a line, and one that only a flag of the running kubelet sets gets no location.
     """
-
-    host: Host
-    names: Sequence[str] = ()
-
-    def locate(self, finding: Finding) -> Finding:
-        """Return a finding with the line of its setting. Its fix must not be placed yet."""
-        if finding.location:
+    if finding.location:
+        return finding
+    path = finding.setting.split(".") if finding.setting else []
+    keys = []
+    # The edited fields come last, because a fix can also correct unrelated errors.
+    for names in (path[::-1], list(edited_fields(finding.advice))):
+        keys += [*names, *(_REQUIRED_BY[name] for name in names if name in _REQUIRED_BY)]
+    for key in keys:
+        # Flags override fields, and later files override earlier ones.
+        flag = find_last_flag(key, texts)
+        if flag is None and key in flags:
             return finding
-        path = finding.setting.split(".") if finding.setting else []
-        keys = []
-        # The edited fields come last, because a fix can also correct unrelated errors.
-        for names in (path[::-1], list(edited_fields(finding.advice))):
-            keys += [*names, *(_REQUIRED_BY[name] for name in names if name in _REQUIRED_BY)]
-        return evolve(finding, location=locate_setting(keys, *self._texts_and_flags))
+        if location := flag or find_last_key(key, texts):
+            return evolve(finding, location=Location(*location))
+    return evolve(finding, location=next(map(Location, texts), None))
 
-    @cached_property
-    def _texts_and_flags(self) -> tuple[Mapping[str, str], Collection[str]]:
-        try:
-            return read_setting_sources(self.names, self.host)
-        except MemqosError:  # a file changed after it was validated
-            return {}, ()
+
+def find_last_flag(field: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
+    """Find the kubelet flag that corresponds to the configuration field `field`.
+
+    Return the file and line of the flag's last occurrence, or None if the flag is not found.
+
+    `texts` holds the text of each file, keyed by file name.
+    """
+    flag = flag_name(field)
+    if flag is None:
+        return None
+    # The bare name is not enough: system-reserved is also a value of enforceNodeAllocatable.
+    return _find_last(rf"""(?:--|name: ["']?){flag}(?![\w-])|\b{flag}["']? ?[:=]""", texts)
+
+
+def find_last_key(key: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
+    """Return the file and line where `key` is last set, or None if it is never set.
+
+    `texts` holds the text of each configuration file, keyed by file name.
+    """
+    return _find_last(rf"""\b{re.escape(key)}["']?[:= ]""", texts)
+
+
+def _find_last(pattern: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
+    search = re.compile(pattern).search
+    locations = [
+        (name, number)
+        for name, text in texts.items()
+        for number, line in enumerate(text.split("\n"), start=1)
+        if search(line.partition("#")[0])
+    ]
+    return locations[-1] if locations else None
