@@ -10,7 +10,7 @@ from typing import Any
 from attrs import Factory, evolve, field, fields_dict, frozen
 
 from memqos.base.distributions import TALOS, UPSTREAM, Distribution
-from memqos.base.quantity import Quantity, bytes_quantity, parse_quantity
+from memqos.base.quantity import Quantity, parse_quantity
 from memqos.base.versions import NEWEST_KUBELET, TalosVersion
 from memqos.errors import InputError, QuantityError, redact
 from memqos.formats import fields
@@ -537,37 +537,6 @@ def reservation_bytes(amounts: Mapping[str, str]) -> int:
     if quantity.nanos < 0:
         raise QuantityError(f"{amounts['memory']} is negative")
     return quantity.value
-
-
-def smaller_reservations(
-    config: KubeletConfig, capacity_bytes: int, total_bytes: int = 0
-) -> dict[str, dict[str, str]]:
-    """Return lower values for memory reservations that are too large for the node.
-
-    ``systemReserved``, ``kubeReserved`` and ``evictionHard`` are checked separately. A memory
-    amount above one eighth of `capacity_bytes` is lowered to one eighth. If the three amounts can
-    add up to `total_bytes` and fit the node, the lowered ones share the rest of that total.
-    """
-    limit = capacity_bytes // 8
-    amounts = {
-        "systemReserved": reservation_bytes(config.system_reserved),
-        "kubeReserved": reservation_bytes(config.kube_reserved),
-        "evictionHard": eviction_threshold_bytes(config.memory_available, capacity_bytes),
-    }
-    sizes = {name: limit for name, amount in amounts.items() if amount > limit}
-    rest = total_bytes - sum(amount for name, amount in amounts.items() if name not in sizes)
-    if 0 < len(sizes) <= rest and total_bytes < capacity_bytes:
-        sizes = {name: (rest + index) // len(sizes) for index, name in enumerate(sizes)}
-    entries = {
-        "systemReserved": (config.system_reserved, "memory"),
-        "kubeReserved": (config.kube_reserved, "memory"),
-        "evictionHard": (config.eviction_hard or {}, MEMORY_AVAILABLE),
-    }
-    return {
-        name: {**current, key: str(bytes_quantity(sizes[name]))}
-        for name, (current, key) in entries.items()
-        if name in sizes
-    }
 
 
 def _float32(value: float) -> float:

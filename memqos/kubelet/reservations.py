@@ -29,7 +29,6 @@ from memqos.kubelet.config import (
     KubeletConfig,
     eviction_threshold_bytes,
     reservation_bytes,
-    smaller_reservations,
     unknown_reservations,
 )
 from memqos.reporting.advice import MissingInput, MissingInputError
@@ -208,17 +207,52 @@ def fit_reservations(
     hugepages: Mapping[str, int] | None,
     recorded_bytes: int = 0,
 ) -> KubeletConfig:
-    """Reduce or remove the `excess_reservations`.
+    """Correct those `excess_reservations` that need no guess.
 
-    `recorded_bytes` is the total in the checkpoint. Keeping it avoids a drain.
+    Hugepages are removed. Memory is lowered only to `recorded_bytes`, the total in the checkpoint,
+    which also avoids a drain.
     """
     for resource in excess_reservations(config, capacity_bytes, hugepages):
         if resource != "memory":
             config = without_reservation(config, resource)
-        elif capacity_bytes is not None:
-            total = recorded_bytes if config.memory_manager_policy == "Static" else 0
-            config = config.with_fields(smaller_reservations(config, capacity_bytes, total))
+        elif config.memory_manager_policy == "Static" and recorded_bytes < (capacity_bytes or 0):
+            config = _with_recorded_total(config, capacity_bytes or 0, recorded_bytes)
     return config
+
+
+def large_reservations(config: KubeletConfig, capacity_bytes: int) -> dict[str, int]:
+    """Return the bytes of each setting that is to blame if too much memory is reserved."""
+    amounts = {
+        "systemReserved": reservation_bytes(config.system_reserved),
+        "kubeReserved": reservation_bytes(config.kube_reserved),
+        "evictionHard": eviction_threshold_bytes(config.memory_available, capacity_bytes),
+    }
+    return {name: amount for name, amount in amounts.items() if amount > capacity_bytes // 8}
+
+
+def _with_recorded_total(config: KubeletConfig, capacity_bytes: int, total: int) -> KubeletConfig:
+    """Let the `large_reservations` share what the others leave of `total`, if that is anything."""
+    large = large_reservations(config, capacity_bytes)
+    current = allocatable_reservation(config, capacity_bytes, None)["memory"].value
+    rest = total - (current - sum(large.values()))
+    if rest < len(large):
+        return config
+    sizes = {name: (rest + index) // len(large) for index, name in enumerate(large)}
+    return config.with_fields(memory_fields(config, sizes))
+
+
+def memory_fields(config: KubeletConfig, sizes: Mapping[str, int]) -> dict[str, object]:
+    """Return the settings that are named in `sizes`, with that many bytes of memory."""
+    entries = {
+        "systemReserved": (config.system_reserved, "memory"),
+        "kubeReserved": (config.kube_reserved, "memory"),
+        "evictionHard": (config.eviction_hard or {}, MEMORY_AVAILABLE),
+    }
+    return {
+        name: {**current, key: str(bytes_quantity(sizes[name]))}
+        for name, (current, key) in entries.items()
+        if name in sizes
+    }
 
 
 def static_reservations(

@@ -313,7 +313,7 @@ def test_check_rejects_other_steps(command: str) -> None:
 
 
 @pytest.mark.parametrize("command", ["doctor", "audit-cgroups"])
-def test_advised_settings_correct_an_excessive_reservation(command: str, tmp_path: Path) -> None:
+def test_excessive_reservation_gets_no_edit(command: str, tmp_path: Path) -> None:
     node = shutil.copytree(
         CASES / "audit-cgroups/daemons-exceed-reservation/node", tmp_path / "node"
     )
@@ -322,7 +322,9 @@ def test_advised_settings_correct_an_excessive_reservation(command: str, tmp_pat
         "systemReserved: {memory: 900Gi}\n"
     )
 
-    assert check_settings(node, findings_of(command, node))
+    steps = {item["code"]: item["advice"]["steps"] for item in findings_of(command, node)}
+
+    assert steps["reservation-exceeds-capacity"] == []
 
 
 def test_check_rejects_an_advised_reservation_above_the_capacity() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from memqos.base.quantity import Quantity, bytes_quantity, is_hugepages
+from memqos.base.quantity import Quantity, bytes_quantity, format_bytes, is_hugepages
 from memqos.base.wording import intended_name, join_words, sentence
 from memqos.errors import redact
 from memqos.kubelet.config import (
@@ -17,6 +17,8 @@ from memqos.kubelet.reservations import (
     changed_reservations,
     excess_reservations,
     fit_reservations,
+    large_reservations,
+    memory_fields,
     split_evenly,
     static_reservations,
     unknown_total,
@@ -31,6 +33,7 @@ from memqos.kubelet.validation.rejections import (
     describe_entries,
     reject,
     reject_choice,
+    stand_ins,
     state_caution,
 )
 from memqos.reporting.advice import MissingInput, MissingInputError
@@ -184,9 +187,10 @@ def total_errors(
 ) -> Iterator[Finding]:
     """Compare the reserved totals with ``reservedMemory``, and with the node's capacity.
 
-    The totals depend on each other, so every error has the same edit. ``reservedMemory`` is not
-    checked if there is a `static_policy_uncertainty`. Its total is also not checked if the hard
-    eviction threshold is a percentage and the node's capacity is unknown.
+    The totals depend on each other, so every error has the same edit, or none if too much memory
+    is reserved. ``reservedMemory`` is not checked if there is a `static_policy_uncertainty`. Its
+    total is also not checked if the hard eviction threshold is a percentage and the node's
+    capacity is unknown.
 
     Args:
         config: A configuration that `validate_config` accepts.
@@ -196,6 +200,7 @@ def total_errors(
     """
     excess = excess_reservations(config, capacity_bytes, hugepages)
     fixed = fit_reservations(config, capacity_bytes, hugepages)
+    oversized = oversized_error(config, capacity_bytes)
     error, effects = None, []
     is_static = config.memory_manager_policy == "Static"
     if is_static and not static_policy_uncertainty(config, capacity_bytes, hugepages):
@@ -204,10 +209,11 @@ def total_errors(
         error = static_policy_error(
             config.reserved_memory, total if is_known else None, numa_nodes
         )
-        if error or excess:
+        if (error or excess) and not oversized:
             fixed = _with_matching_totals(fixed, capacity_bytes, hugepages, numa_nodes)
             effects = list(map(sentence, state_caution(config)))
-    fields = changed_reservations(config, fixed)
+    fields = stand_ins(oversized) if oversized else changed_reservations(config, fixed)
+    words = f"{oversized.advice.explanation} Then run memqos again." if oversized else None
     if error:
         yield reject(
             rules.RESERVED_MEMORY_INVALID,
@@ -216,10 +222,33 @@ def total_errors(
             _MATCH_TOTALS,
             effects,
             setting="reservedMemory",
+            instruction=words,
         )
     for resource, message in excess.items():
-        explanation = "Lower the reservations." if resource == _MEMORY else _ADD_HUGEPAGES
-        yield reject(rules.RESERVATION_EXCEEDS_CAPACITY, message, fields, explanation, effects)
+        instruction = words if resource == _MEMORY else words and _ADD_HUGEPAGES
+        yield reject(
+            rules.RESERVATION_EXCEEDS_CAPACITY,
+            message,
+            fields,
+            _ADD_HUGEPAGES,
+            effects,
+            instruction=instruction,
+        )
+
+
+def oversized_error(config: KubeletConfig, capacity_bytes: int | None) -> Finding | None:
+    """Reject more reserved memory than the node has. Only the operator knows what was meant."""
+    message = excess_reservations(config, capacity_bytes, None).get(_MEMORY)
+    if message is None:
+        return None
+    large = large_reservations(config, capacity_bytes or 0)
+    names = join_words([f"{name} (now {format_bytes(size)})" for name, size in large.items()])
+    return reject(
+        rules.RESERVATION_EXCEEDS_CAPACITY,
+        message,
+        memory_fields(config, dict.fromkeys(large, 0)),
+        instruction=f"Lower the memory in {names} to what this node needs.",
+    )
 
 
 def _with_matching_totals(

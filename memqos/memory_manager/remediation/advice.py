@@ -73,6 +73,7 @@ from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_manager.state import MEMORY, memory_map
 from memqos.reporting.advice import AdviceType, MissingInputError, edited_fields
 from memqos.reporting.findings import Finding
+from memqos.reporting.rules.kubelet import RESERVATION_EXCEEDS_CAPACITY
 from memqos.reporting.rules.memory_manager import CPU_MANAGER_STATE
 
 
@@ -200,6 +201,7 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     elif (
         remedy.fields
         or decision.other_failures
+        or decision.excess
         or (decision.rejects_config and remedy.action is Action.INVESTIGATE)
     ):
         remedy = complete_remedy(inputs, remedy)
@@ -251,7 +253,7 @@ def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     A corrected setting can expose another error, or a mismatch with a state file. A restart with
     only part of the fix would stop a kubelet that is still running.
     """
-    errors = setting_errors(inputs)
+    errors = setting_errors(inputs, remedy.fields)
     if any(map(stand_ins, errors)):
         return _ask_operator(inputs, errors, remedy.explanation)
     if remedy.action in (Action.NONE, Action.INVESTIGATE):
@@ -331,6 +333,10 @@ def later_failures(
             result = predict_startup(inputs)
         except MissingInputError:
             return
+        if any(error.rule is RESERVATION_EXCEEDS_CAPACITY for error in errors) and (
+            excess := excess_reservation(inputs.resolved.config, inputs.machine)
+        ):
+            yield evolve(result, excess=excess), remedy
         is_guess = has_unclear_memory(errors) and (
             result.reason in _CONFIG_ERRORS or result.excess
         )
@@ -600,6 +606,8 @@ def _resolve_config_error(inputs: ValidationInput, decision: ValidationResult) -
     is_sum_known = inputs.coverage.machine_known or not (
         inputs.config and inputs.config.has_relative_threshold
     )
+    if not fields and excess_reservation(inputs.resolved.config, inputs.machine):
+        is_sum_known = False  # The sum of a mistaken reservation is no value for reservedMemory.
     if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and inputs.config and is_sum_known:
         explanation = explain_reservation(inputs.config, inputs.machine)
         if "systemReserved" in fields and "reservedMemory" not in fields:

@@ -22,7 +22,7 @@ from memqos.kubelet.reservations import (
     static_reservations,
     without_reservation,
 )
-from memqos.kubelet.validation.memory_manager import total_errors
+from memqos.kubelet.validation.memory_manager import oversized_error, total_errors
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
 from memqos.kubelet.validation.rejections import (
     combine_edits,
@@ -56,9 +56,23 @@ def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
     return inputs.resolved.content.policy_name == "Static" and policy != "Static"
 
 
-def setting_errors(inputs: ValidationInput) -> list[Finding]:
-    """Return the `Review.setting_errors` of the configuration on this node."""
-    return _review(inputs, known_hardware(inputs)).setting_errors
+def setting_errors(
+    inputs: ValidationInput, fields: Mapping[str, object] | None = None
+) -> list[Finding]:
+    """Return the `Review.setting_errors` of the configuration on this node.
+
+    They include any `oversized_error` that neither the new `fields` nor the checkpoint resolves.
+    """
+    hardware = known_hardware(inputs)
+    review = _review(inputs, hardware)
+    errors = review.setting_errors
+    if not review.totals.findings:
+        return errors
+    total = recorded_total(recorded_reservations(inputs.resolved.loaded))
+    config = review.corrected.with_fields(fields or {})
+    config = fit_reservations(config, hardware.capacity_bytes, hardware.hugepages, total)
+    oversized = oversized_error(config, hardware.capacity_bytes)
+    return [*errors, oversized] if oversized else errors
 
 
 def _review(inputs: ValidationInput, hardware: Hardware) -> Review:

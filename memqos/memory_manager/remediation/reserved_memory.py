@@ -224,6 +224,8 @@ def reserve_memory(
         )
     else:
         refusal = excess_reservation(proposed, machine)
+    if refusal:  # A split of a rejected total is no value to set.
+        del fields["reservedMemory"]
     return Reservation(
         nodes=_node_shares(machine, reserved, image_bytes),
         image_bytes=image_bytes,

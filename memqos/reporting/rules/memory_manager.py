@@ -394,7 +394,7 @@ RESERVATION_REJECTED = SIZING.add(
     summary="There is no valid `reservedMemory` for these reservations.",
     cause="A quantity is invalid, or the total does not fit on the selected NUMA nodes.",
     fix="Correct `systemReserved`, `kubeReserved` or `evictionHard`, or reserve memory on more "
-    "NUMA nodes.",
+    "NUMA nodes. Then run memqos again.",
     example="`systemReserved: {memory: 20Gi}` on a 4Gi node",
     correction="`systemReserved: {memory: 1Gi}`",
     source="https://kubernetes.io/docs/tasks/administer-cluster/memory-manager/",

@@ -22,7 +22,7 @@ from memqos.memory_manager.reports.validation import NodeContext, report_validat
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import Coverage, ValidationInput
 from memqos.memory_qos.plan.pipeline import plan_cgroups
-from memqos.reporting.advice import MissingInput, edited_fields
+from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
 from tests.conformance.manager_cases import CAPACITY_BYTES
 from tests.conformance.settings import random_settings
@@ -152,28 +152,18 @@ def test_checkpoint_does_not_hide_the_code_of_a_rejected_configuration(stride: i
 
 
 @pytest.mark.parametrize("settings", TOO_LARGE)
-def test_advice_for_a_checkpoint_that_hides_an_excess_reservation_starts_kubelet(
+def test_excess_reservation_gets_words_whatever_the_checkpoint_hides(
     settings: dict[str, Any],
 ) -> None:
-    config = parse_kubelet_config(settings)
-    # The last checkpoint has the reservations that the advice leads to, so it can stay.
-    fresh = first_start(config, None, MACHINE)
-    corrected = config.with_fields(advise(fresh, predict_startup(fresh)).fields)
-    matching = evolve(fresh, config=corrected).with_new_checkpoint().checkpoint
-    for checkpoint in (*checkpoints(), matching):
+    fresh = first_start(parse_kubelet_config(settings), None, MACHINE)
+    for checkpoint in (None, b'{"policyName":', fresh.with_new_checkpoint().checkpoint):
         inputs = evolve(fresh, checkpoint=checkpoint)
         result = predict_startup(inputs)
         findings = report_validation(inputs, result).report.findings
-        first, last = findings[0], findings[-1]
 
-        resets = first.evidence["action"] == "reset"
-        fixed = evolve(inputs, config=config.with_fields(edited_fields(first.advice)))
-
-        assert first.code == result.failure_codes[0]
-        assert last.code == "reservation-exceeds-capacity"
-        assert edited_fields(last.advice) == edited_fields(first.advice)
-        assert resets != predict_startup(fixed).starts
-        assert predict_startup(fixed.with_new_checkpoint()).starts
+        assert findings[0].code == result.failure_codes[0]
+        assert findings[-1].code == "reservation-exceeds-capacity"
+        assert [item.advice.steps for item in findings] == [()] * len(findings)
 
 
 def test_excess_is_not_reported_for_a_machine_that_may_not_be_the_node() -> None:
@@ -187,11 +177,11 @@ def test_excess_is_not_reported_for_a_machine_that_may_not_be_the_node() -> None
     assert "reservation-fits-machine" in {item.check for item in report.skipped}
 
 
-def test_excess_is_corrected_even_if_the_order_of_pods_matters() -> None:
+def test_excess_is_named_even_if_the_order_of_pods_matters() -> None:
     inputs = first_start(parse_kubelet_config(TOO_LARGE[0]), None, MACHINE)
     result = evolve(predict_startup(inputs), order_dependent=True)
 
-    assert "kubeReserved" in advise(inputs, result).fields
+    assert "kubeReserved" in advise(inputs, result).instructions[0]
 
 
 @pytest.mark.sweep
@@ -222,7 +212,7 @@ def test_every_configuration_reason_has_an_applied_fix() -> None:
         "swap-refused",
         "reserved-service",
     }
-    assert fixed == {*expected, *checks, "reservation-exceeds-capacity"}
+    assert fixed == {*expected, *checks}
 
 
 def test_fraction_in_reserved_memory_is_accepted_only_after_a_merge() -> None:

@@ -201,7 +201,9 @@ def test_fix_corrects_only_the_misspelled_word(
     assert first_fix(result.json)["fields"] == corrected
 
 
-def test_fix_resolves_a_reservation_above_capacity(tmp_path: Path) -> None:
+def test_reservation_above_capacity_is_resolved_once_the_operator_lowers_it(
+    tmp_path: Path,
+) -> None:
     config = tmp_path / "kubelet.json"
     reserved = [{"numaNode": 0, "limits": {"memory": "900Gi"}}]
     fields = {"systemReserved": {"memory": "921500Mi"}, "reservedMemory": reserved}
@@ -217,14 +219,15 @@ def test_fix_resolves_a_reservation_above_capacity(tmp_path: Path) -> None:
     assert 'starts="false"' in memqos(*command, "-o", "prometheus").out
     assert "Simulation" not in memqos(*command, "-o", "wide").out
     step = first_fix(result.json)
-    assert step["action"] == "configure"
-    follow(step, config, tmp_path / "state")
+    assert (step["action"], step["fields"]) == ("configure", None)
+    config.write_text(json.dumps(CONFIG | fields | {"systemReserved": {"memory": "900Mi"}}))
+    follow(first_fix(memqos(*command).json), config, tmp_path / "state")
 
     repaired = memqos(*command)
     assert (repaired.code, repaired.json["findings"]) == (0, [])
 
 
-def test_one_fix_covers_both_drift_and_excess_reservation(tmp_path: Path) -> None:
+def test_drift_gets_no_reset_while_a_reservation_is_too_large(tmp_path: Path) -> None:
     (case,) = (
         case
         for case in vectors("validate")
@@ -239,12 +242,8 @@ def test_one_fix_covers_both_drift_and_excess_reservation(tmp_path: Path) -> Non
     command += ["--kubelet-config", config, "--iomem", iomem, "-o", "json"]
 
     step = first_fix(memqos(*command).json)
-    config.write_text(json.dumps(fields | step["fields"]))
 
-    assert step["action"] == "reset"  # The checkpoint records the old reservation.
-    assert memqos(*command).code == 1
-    (tmp_path / "memory_manager_state").unlink()
-    assert memqos(*command, "--first-start").code == 0
+    assert (step["action"], list(step["fields"])) == ("configure", ["memoryManagerPolicyOptions"])
 
 
 def test_fix_for_kubelet_arg_is_printed_as_a_flag(tmp_path: Path) -> None:

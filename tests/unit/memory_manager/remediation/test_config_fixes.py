@@ -106,8 +106,7 @@ def test_static_policy_gets_reservations_that_add_up(
 @pytest.mark.parametrize(
     ("fields", "expected"),
     [
-        (system("20Gi"), system("2Gi")),  # an eighth of the node
-        (system("20Gi") | eviction("0%"), system("2Gi")),
+        (system("20Gi"), {}),
         ({"systemReserved": {}} | eviction("0%"), {}),
         ({"memoryManagerPolicy": "none"} | reserved("1.5Gi"), POLICY_NONE),
     ],
@@ -265,7 +264,7 @@ def test_recorded_split_is_restored_without_the_size_of_the_machine() -> None:
 
 def test_drift_tolerance_gate_is_no_reason_to_remove_reserved_memory() -> None:
     gate = {"featureGates": {"MemoryManagerDriftTolerance": True}}
-    inputs = static_node(POLICY_NONE | gate | system("20Gi"), kubelet_version=None)
+    inputs = static_node(POLICY_NONE | gate | system("2GiB"), kubelet_version=None)
 
     assert repair_config(inputs) == system("2Gi")
 

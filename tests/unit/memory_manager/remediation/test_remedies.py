@@ -326,7 +326,7 @@ def test_correction_that_leads_to_a_reset_keeps_its_side_effects() -> None:
     assert remedy.side_effects == (UNPINNED,)
 
 
-def test_checkpoint_that_records_an_excessive_reservation_is_reset() -> None:
+def test_checkpoint_that_records_an_excessive_reservation_gets_no_reset_yet() -> None:
     document = checkpoint()
     document["machineState"]["0"]["memoryMap"]["memory"]["systemReserved"] = 20 * GIB
 
@@ -334,8 +334,7 @@ def test_checkpoint_that_records_an_excessive_reservation_is_reset() -> None:
         static_node(EXCESSIVE, checkpoint=v3_text(document).encode(), machine=DRIFTED)
     )
 
-    assert (remedy.action, set(remedy.fields)) == (Action.RESET, set(EXCESSIVE))
-    assert "corrected reservedMemory" in remedy.explanation
+    assert (remedy.action, remedy.fields, remedy.needs_drain) == (Action.CONFIGURE, {}, False)
 
 
 def test_inconsistent_checkpoint_is_reset_even_if_the_kernel_image_is_unknown() -> None:
@@ -351,11 +350,11 @@ def test_inconsistent_checkpoint_is_reset_even_if_the_kernel_image_is_unknown() 
     assert remedy.action is Action.RESET
 
 
-def test_excessive_reservation_is_lowered_before_the_first_start() -> None:
+def test_excessive_reservation_gets_words_before_the_first_start() -> None:
     remedy = remedy_for(static_node(EXCESSIVE, checkpoint=None))
 
-    assert (remedy.action, set(remedy.fields)) == (Action.CONFIGURE, set(EXCESSIVE))
-    assert predict_startup(static_node(dict(remedy.fields), checkpoint=None)).starts
+    assert (remedy.action, remedy.fields) == (Action.CONFIGURE, {})
+    assert "systemReserved" in remedy.instructions[0]
 
 
 def test_total_that_another_file_may_complete_does_not_block_a_correction() -> None:

@@ -37,6 +37,7 @@ MANUAL_FIXES = (
     "protection-exceeds-allocatable",
     "request-above-allocatable",
     "request-below-page",
+    "reservation-exceeds-capacity",
     "init-peak",
     "limit-too-small",
     "limit-far-above-request",
