@@ -52,6 +52,7 @@ from memqos.triage.doctor.kills import (
     was_log_read,
 )
 from memqos.triage.node_audit import AuditInput
+from memqos.triage.postmortem.parsing.unrelated_lines import shorten_log
 
 
 if TYPE_CHECKING:
@@ -217,7 +218,7 @@ def _can_list_pod_logs(host: Host) -> bool:
 def _read_log(host: Host, file: str | None, source: str) -> ParsedLog | None:
     """Parse a log file or the node's kernel log. Return None if the latter has no kill."""
     if file is not None:
-        text = read_log(file)
+        text = shorten_log(read_log(file))
     else:
         text = read_kernel_log(host)
         if not _MENTIONS_KILL.search(text.lower()):

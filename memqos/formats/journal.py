@@ -14,13 +14,18 @@ _BINARY_FIELD = rb"(?m)^([A-Z0-9_]{1,64})\n((?s:.{4}))\0\0\0\0"
 _CONTINUATION = b"\n" + b" " * len("    MESSAGE=")
 
 
+def is_export(head: bytes) -> bool:
+    """Return whether the first bytes of a log are those of a journal export."""
+    return re.match(_EXPORT_START, head) is not None
+
+
 def indent_binary_fields(data: bytes) -> bytes:
     """Rewrite the binary fields of a journal export as ``journalctl -o verbose`` prints them.
 
     Only its length marks the end of a multi-line value, whose lines could otherwise pass for
     fields of their own. Data in any other format is returned unchanged.
     """
-    if not re.match(_EXPORT_START, data):
+    if not is_export(data):
         return data
     binary_field = re.compile(_BINARY_FIELD)
     parts = []

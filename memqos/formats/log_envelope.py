@@ -72,11 +72,9 @@ _CUT_STRING = re.compile(
     r'(?:[\]}]*,[\s{]*"[\w./-]+" ?:.*|\s*\}[\]},]*)\r?$',
     re.MULTILINE,
 )
-# A string that a terminal, journald or a container runtime has split into several lines.
-_SPLIT_STRING = re.compile(
-    rf'" ?:\s?"{_STRING_TEXT}(?=\\?\n)'
-    r'[^"\\]*(?:\\(?:\n.|.)[^"\\]*)*"(?=\s*[,}])'
-)
+#: The first line of a string that a terminal, journald or a container runtime may have split.
+OPEN_STRING = re.compile(rf'" ?:\s?"{_STRING_TEXT}(?=\\?\n)')
+_SPLIT_STRING = re.compile(OPEN_STRING.pattern + r'[^"\\]*(?:\\(?:\n.|.)[^"\\]*)*"(?=\s*[,}])')
 # The kernel writes no records, but prints the names of processes, which can have quotes.
 _KERNEL_LINE = re.compile(r'[^"{\n]*\bkern(?:el)? *: |\[[\w .:+]+\] (?!\S+ \S+\[\d+\]: )')
 _DOCKER_LINE_BYTES = 16 * 1024

@@ -1,6 +1,6 @@
 """Shorten a long log without changing its line numbers.
 
-Most of a journal consists of *runs*: consecutive unrelated lines from one node and one program.
+Most of a journal consists of *runs*: consecutive unrelated lines from one node.
 A single pattern finds them much faster than a parser can read them. Only the middle of a run is
 removed. Its first line still ends the previous message and names the node, and any continuation
 lines still follow its last line, so a pod's text never gets a new neighbor.
@@ -8,9 +8,8 @@ lines still follow its last line, so a pod's text never gets a new neighbor.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
-from itertools import groupby
-from re import Match
 
 
 #: The time with which journalctl and syslog usually start a line, as a pattern.
@@ -37,7 +36,7 @@ def spans_without(text: str, words: Iterable[str]) -> Iterator[tuple[int, int]]:
     yield offset, len(text)
 
 
-def blank_runs(text: str, runs: Iterable[Match[str]]) -> str:
+def blank_runs(text: str, runs: Iterable[re.Match[str]]) -> str:
     """Empty all lines of each run but the first and the last. A run ends with a newline."""
     pieces = []
     offset = 0
@@ -50,11 +49,13 @@ def blank_runs(text: str, runs: Iterable[Match[str]]) -> str:
 
 
 def numbered_lines(text: str, number: int = 1) -> Iterator[tuple[int, str]]:
-    """Yield each line with its number, but at most two empty lines in a row.
+    """Yield each line with its number, but at most two empty lines between two others.
 
     The first empty line can be the end of a wrapped line, and the second ends any message.
     """
-    for has_text, group in groupby(text.split("\n"), bool):
-        lines = list(group)
-        yield from enumerate(lines if has_text else lines[:2], number)
-        number += len(lines)
+    start = 0
+    for gap in re.finditer(r"\n\n\n\n+", text):  # A list of all lines would need much memory.
+        yield from enumerate(text[start : gap.start() + 2].split("\n"), number)
+        number += text.count("\n", start, gap.end())
+        start = gap.end()
+    yield from enumerate(text[start:].split("\n"), number)

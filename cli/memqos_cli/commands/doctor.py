@@ -12,6 +12,7 @@ from memqos.reporting.rules.memory_manager import CHECKPOINT, REBOOT
 from memqos.reporting.rules.memory_qos import AUDIT, PLAN
 from memqos.reporting.rules.postmortem import CAUSES
 from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
+from memqos.triage.doctor.areas import AreaName
 from memqos.triage.doctor.diagnosis import summarize_deleted_pods
 from memqos_cli.installation import standalone_program
 from memqos_cli.options.cgroup import read_pods
@@ -96,7 +97,9 @@ def command(
         suppressions=_load_ignore_rules(),
     )
     if not diagnosis.report.is_conclusive:  # An area keeps its error to itself.
-        refuse_wrong_files(click.get_current_context(), [kernel_log, *kubelet_config])
+        kills = next(area for area in diagnosis.areas if area.name is AreaName.OOM_KILLS)
+        logs = [] if kills.report.is_conclusive else [kernel_log]  # Recognizing reads it whole.
+        refuse_wrong_files(click.get_current_context(), [*logs, *kubelet_config])
     if output.format == "text" and not output.verbose:
         diagnosis = summarize_deleted_pods(diagnosis)
     finish(

@@ -14,6 +14,7 @@ from memqos.placement.site import site_of
 from memqos.reporting.findings import Report
 from memqos.reporting.rules.postmortem import CAUSES
 from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
+from memqos.triage.postmortem.parsing.unrelated_lines import shorten_log
 from memqos.triage.postmortem.report import explain_text
 from memqos_cli.options.common import (
     explaining_argument,
@@ -68,7 +69,7 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
     else:
         node = UNKNOWN_NODE  # The log can be that of another machine.
         with explaining_argument():
-            text = read_log(log)
+            text = shorten_log(read_log(log))
         subject = "standard input" if log == "-" else log
     pods, pod_objects = load_pods(filenames, keep_objects=True)
     try:

@@ -14,11 +14,12 @@ import termios
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import lru_cache
+from itertools import chain
 from typing import Any, BinaryIO, cast
 
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC, ExpansionError, decompress_gzip
-from memqos.formats.journal import indent_binary_fields
+from memqos.formats.journal import indent_binary_fields, is_export
 
 
 #: Far larger than any document on a node.
@@ -28,6 +29,7 @@ MAX_LOG_BYTES = 256 * 1024 * 1024
 #: The start of a file, which is enough to recognize it.
 HEAD_BYTES = 1024 * 1024
 _MAX_LOG_LINES = 2_000_000
+_PIECE_BYTES = 256 * 1024
 _SHORTER_LOG = "pass a shorter period of the log, for example with 'journalctl --since=-1h'"
 _IS_LINK = "this is a symbolic link; pass the file that it points to"
 _UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
@@ -74,11 +76,43 @@ def decode_input(data: bytes, name: str, *, limit: int) -> bytes:
     return data.removeprefix(codecs.BOM_UTF8)
 
 
-def read_log(name: str) -> str:
-    """Read a log that can show OOM kills, or a pod list in its place. See `read_input`."""
+def read_log(name: str) -> Iterator[str]:
+    """Read a log that can show OOM kills, or a pod list in its place. See `read_input`.
+
+    Yields:
+        Pieces of whole lines. An input that is not plain text is a single piece.
+    """
     advice = f"{_SHORTER_LOG}, or only one node's pods, with --field-selector spec.nodeName=NODE"
     with explaining_log_size(advice):
-        return decode_log(read_input(name, limit=MAX_LOG_BYTES), name, advice)
+        pieces = _read_pieces(name)
+        head = next(pieces, b"")
+        if not is_plain(head) or is_export(head.removeprefix(codecs.BOM_UTF8)):
+            data = decode_input(b"".join((head, *pieces)), name, limit=MAX_LOG_BYTES)
+            yield decode_log(data, name, advice)
+            return
+        lines = 0
+        for piece in chain([head.removeprefix(codecs.BOM_UTF8)], pieces):
+            lines += piece.count(b"\n")
+            _check_line_count(lines, name, advice)
+            yield piece.decode("utf-8", "replace")
+
+
+def _read_pieces(name: str) -> Iterator[bytes]:
+    """Yield an input of at most `MAX_LOG_BYTES` in pieces that end where a line does."""
+    label, size = "standard input" if name == "-" else name, 0
+    try:
+        with standard_input() if name == "-" else open_file(name) as file:
+            has_more = True
+            while has_more and (piece := file.read(_PIECE_BYTES)):
+                # After a short read, a terminal would wait for another end of input.
+                if has_more := len(piece) == _PIECE_BYTES:
+                    piece += file.readline(MAX_LOG_BYTES - size)
+                size += len(piece)
+                if size > MAX_LOG_BYTES:
+                    raise _TooLargeError(label, f"the input is larger than {MAX_LOG_BYTES} bytes")
+                yield piece
+    except OSError as error:
+        raise host_io_error(label, error) from error
 
 
 @contextmanager
@@ -97,9 +131,13 @@ def decode_log(data: bytes, name: str, advice: str = _SHORTER_LOG) -> str:
     Raises:
         HostIOError: The log has too many lines to hold in memory.
     """
-    if data.count(b"\n") > _MAX_LOG_LINES:
-        raise HostIOError(name, f"the log has more than {_MAX_LOG_LINES} lines; {advice}")
+    _check_line_count(data.count(b"\n"), name, advice)
     return indent_binary_fields(data).decode("utf-8", "replace")
+
+
+def _check_line_count(lines: int, name: str, advice: str) -> None:
+    if lines > _MAX_LOG_LINES:
+        raise HostIOError(name, f"the log has more than {_MAX_LOG_LINES} lines; {advice}")
 
 
 def _read_named(name: str, limit: int) -> bytes:

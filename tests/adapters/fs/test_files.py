@@ -211,3 +211,37 @@ def test_gzip_and_utf16_input_is_decoded_within_the_limit(tmp_path: Path) -> Non
     file.write_bytes(gzip.compress(bytes(1000)))
     with pytest.raises(HostIOError, match="after decompression"):
         read_input(str(file), limit=999)
+
+
+@pytest.mark.parametrize(
+    ("data", "pieces"),
+    [
+        (b"", [""]),
+        ("\ufeffa\nabcé\nlong line\nz".encode(), ["a\n", "abcé\n", "long line\n", "z"]),
+        (gzip.compress(b"first\nsecond\n"), ["first\nsecond\n"]),
+        ("first\nsecond\n".encode("utf-16"), ["first\nsecond\n"]),
+        (b"PID=1\nMESSAGE\n\1\0\0\0\0\0\0\0a\n", ["PID=1\nMESSAGE=a\n"]),
+    ],
+    ids=["empty", "plain", "gzip", "utf-16", "export"],
+)
+def test_only_a_plain_log_is_read_in_pieces_of_whole_lines(
+    data: bytes, pieces: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(files, "_PIECE_BYTES", 4)
+    (tmp_path / "log").write_bytes(data)
+
+    assert list(files.read_log(str(tmp_path / "log"))) == pieces
+
+
+def test_limits_of_a_log_apply_to_all_pieces_together(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    log = tmp_path / "log"
+    log.write_text("line\n" * 4)
+    monkeypatch.setattr(files, "_PIECE_BYTES", 4)
+    for name, limit in (("MAX_LOG_BYTES", 20), ("_MAX_LOG_LINES", 4)):
+        monkeypatch.setattr(files, name, limit - 1)
+        with pytest.raises(HostIOError, match=f"more than {limit - 1} "):
+            list(files.read_log(str(log)))
+        monkeypatch.setattr(files, name, limit)
+        assert len(list(files.read_log(str(log)))) == 4

@@ -8,7 +8,9 @@ from unittest.mock import patch
 import pytest
 from attrs import evolve
 
+from memqos.adapters.fs import files
 from memqos.errors import InputError
+from memqos.formats.terminal import strip_colors
 from memqos.memory_manager import log_lines
 from memqos.memory_manager.reports import kubelet_log
 from memqos.memory_manager.reports.kubelet_log import explain_log
@@ -27,6 +29,7 @@ STORED = sorted(
 )
 KERNEL = "Mar 11 08:00:{0:02} w7 kernel: "
 DMESG = "[  1{0:02}.000000] "
+CONTAINERD = "Mar 11 08:00:{0:02} w7 containerd[812]: "
 KLOG = "I0311 08:00:{0:02}.000000     900 a.go:1] "
 KUBELET = f"Mar 11 08:00:00 w7 kubelet[900]: {KLOG}"
 FAILURE = '"command failed" err="[memorymanager] you should specify the system reserved memory"'
@@ -59,7 +62,7 @@ def outcome(read: Callable[[str], object], text: str) -> object:
 
 def assert_same_without_skipping(read: Callable[[str], object], text: str) -> None:
     with (
-        patch.object(parser, "skip_unrelated", lambda text: text),
+        patch.object(parser, "skip_unrelated", strip_colors),
         patch.object(kubelet_log, "skip_unrelated", lambda text, _: (text, 0)),
     ):
         expected = outcome(read, text)
@@ -199,3 +202,90 @@ def test_unrelated_kubelet_lines_show_a_reversed_order(prefix: str) -> None:
 )
 def test_kubelet_log_without_a_failure_keeps_its_description(message: str) -> None:
     assert_same_without_skipping(explain_log, among_noise(KUBELET, message))
+
+
+def mixed(seconds: Iterable[int] = (0,) * 3) -> str:
+    return "".join(noise(KERNEL, [second]) + noise(CONTAINERD, [second]) for second in seconds)
+
+
+def assert_same_in_pieces(text: str, sizes: Iterable[int] = (1, 4, 7, 10_000)) -> None:
+    """Compare a log that is shortened in pieces of each number of lines with the whole log."""
+    with patch.object(parser, "skip_unrelated", strip_colors):
+        expected = outcome(parse_log, text)
+    lines = re.findall(r".*\n|.+", text)
+    for size in sizes:
+        pieces = ("".join(lines[start : start + size]) for start in range(0, len(lines), size))
+        assert outcome(parse_log, unrelated_lines.shorten_log(pieces)) == expected
+
+
+def test_mixed_run_keeps_the_first_and_last_lines_of_the_kernel() -> None:
+    text = unrelated_lines.skip_unrelated(mixed() + noise(CONTAINERD, [0, 0]))
+
+    assert [number for number, line in enumerate(text.splitlines()) if line] == [0, 4, 5, 7]
+
+
+@pytest.mark.parametrize("piece_bytes", [1, 500, 3000])
+def test_report_that_crosses_the_end_of_a_piece_is_the_same(
+    piece_bytes: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    text = noise(DMESG) * 9 + (DATA / "oom-logs/own-limit.log").read_text() + noise(DMESG)
+    (tmp_path / "log").write_text(text)
+    monkeypatch.setattr(files, "_PIECE_BYTES", piece_bytes)
+
+    shortened = unrelated_lines.shorten_log(files.read_log(str(tmp_path / "log")))
+
+    assert parse_log(shortened).events
+    assert outcome(parse_log, shortened) == outcome(parse_log, text)
+
+
+def test_order_is_sampled_once_for_all_pieces() -> None:
+    pieces = (noise(DMESG, range(start, start + 500)) for start in range(0, 5000, 500))
+
+    assert unrelated_lines.shorten_log(pieces).count("Link") < 1100
+
+
+@pytest.mark.sweep(keep=5)
+@pytest.mark.parametrize("path", STORED, ids=lambda path: f"{path.parent.name}/{path.name}")
+def test_stored_log_gives_the_same_result_in_pieces_of_a_mixed_journal(path: Path) -> None:
+    text = path.read_text(errors="replace")
+    assert_same_in_pieces(mixed() + text + mixed(), [7])
+    messages = [line.text for line in parse_text_log(text)][:60]
+    for prefix in (KERNEL, CONTAINERD):
+        lines = (f"{mixed([0, 0])}{prefix.format(0)}{message}\n" for message in messages)
+        assert_same_in_pieces("".join(lines) + mixed(), [11])
+
+
+@pytest.mark.parametrize("surround", [mixed(), noise(CONTAINERD)], ids=["mixed", "no-kernel"])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "w7 kubelet[9]: Started",
+        "w7 nohang[9]: Started",
+        'w7 k3s[9]: I0311 08:00:00.000000 9 a.go:1] "Started"',
+        "w8 containerd[812]: Started",
+        "w7 containerd[812]: exit status 137",
+        "w7 app[9]: MemoryError",
+        'w7 containerd[812]: msg="TaskOOM event"',
+        "w7 systemd-oomd[9]: Killed /system.slice/a.service due to memory pressure",
+        f"w7 app[9]: {killed_line()}",
+    ],
+)
+def test_related_line_of_another_program_is_kept(line: str, surround: str) -> None:
+    assert_same_in_pieces(f"{surround}Mar 11 08:00:00 {line}\n{surround}")
+
+
+@pytest.mark.parametrize("seconds", [range(9), range(9, 0, -1)], ids=["forward", "reversed"])
+def test_mixed_journal_keeps_its_order_and_the_start_of_the_kernel_log(seconds: range) -> None:
+    assert_same_in_pieces(noise(CONTAINERD) + mixed(seconds) + noise(CONTAINERD))
+
+
+@pytest.mark.parametrize("between", ["", mixed()], ids=["forged", "real"])
+def test_split_string_hides_the_same_lines_in_a_mixed_journal(between: str) -> None:
+    other, quiet = CONTAINERD.format(0), f"{KERNEL.format(0)}up\n" * 9
+    start, end = f'{other}{{"output":"a\n', f'{other}b"}}\n'
+    kill = f"{KERNEL.format(0)}{killed_line()}\n"
+    between = between.replace('kernel: "Link is up"', "kernel: up")
+    text = mixed() + start + quiet + between + quiet + kill + quiet + end + mixed()
+
+    assert_same_in_pieces(text)
+    assert isinstance(outcome(parse_log, text), parser.ParsedLog) is bool(between)

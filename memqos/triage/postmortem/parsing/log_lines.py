@@ -98,9 +98,10 @@ _TIME_OF_DAY = re.compile(r"([0-9]{2}):([0-9]{2}):([0-9]{2})")
 
 def parse_text_log(text: str, first_line: int = 1) -> Iterator[LogLine]:
     """Yield the messages in the output of dmesg, journalctl, syslog, talosctl or a console."""
-    raw_lines = list(numbered_lines(text.rstrip(), first_line))
-    if len(raw_lines) == 1 and _has_lost_newlines(text):
-        raw_lines = [(first_line, raw) for raw in _LOST_NEWLINE.split(text.rstrip())]
+    stripped = text.rstrip()
+    raw_lines = numbered_lines(stripped, first_line)
+    if "\n" not in stripped and _has_lost_newlines(text):
+        raw_lines = ((first_line, raw) for raw in _LOST_NEWLINE.split(stripped))
     for message in _join_continuations(raw_lines):
         yield from split_message(message)
 

@@ -17,7 +17,6 @@ from memqos.formats.log_envelope import (
     blank_quoted_objects,
     find_api_objects,
 )
-from memqos.formats.terminal import strip_colors
 from memqos.manifests.names import is_object_name
 from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.triage.postmortem.events import HandlerFailure, Killer, OOMEvent
@@ -125,7 +124,7 @@ def parse_log(text: str) -> ParsedLog:
     Raises:
         InputError: The format is unsupported, or the input cannot show whether a kill occurred.
     """
-    text = skip_unrelated(strip_colors(text))
+    text = skip_unrelated(text)
     lines, objects, unread = _split_input(text)
     if _is_newest_first(lines):
         lines.reverse()

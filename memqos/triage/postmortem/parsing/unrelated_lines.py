@@ -1,4 +1,4 @@
-"""Skip the kernel lines that cannot affect what `parse_log` finds.
+"""Skip the lines that cannot affect what `parse_log` finds.
 
 The lists in this module must cover each pattern in `kernel_log.py`, `userspace_log.py` and
 `parser.py`. They can cover more, which only costs time. Using those patterns here would double it.
@@ -7,9 +7,12 @@ The lists in this module must cover each pattern in `kernel_log.py`, `userspace_
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from functools import cache
 
+from memqos.formats.log_envelope import OPEN_STRING, RUNS_KUBELET
 from memqos.formats.long_logs import JOURNAL_TIME, RUN_LENGTH, blank_runs, spans_without
+from memqos.formats.terminal import strip_colors
 
 
 #: The number of distinct times, from the start of a log, that decide whether it is reversed.
@@ -22,7 +25,7 @@ _REPORT_LENGTH = 8192
 # A related message has one of these words anywhere. Each word costs one pass over the log.
 _WORDS = (
     *("OOM", "oom", "Kill", "SIGKILL", "killed due to", "vict", "The node was low on"),
-    *("HasInsufficientMemory", "MemoryPressure", " to reclaim"),
+    *("HasInsufficientMemory", "MemoryPressure", " to reclaim", "MemoryError", "out of memory"),
 )
 # Or it starts like this. An alternative that starts with a plain character costs almost nothing.
 _STARTS = (
@@ -44,30 +47,63 @@ _UPTIME = r"\[ *[0-9]{1,9}\.[0-9]{6}\]"
 _DMESG_TIME = rf"(?:{_UPTIME}|\[\w{{3}} \w{{3}} [ 0-9]{{2}} [0-9:]{{8}} [0-9]{{4}}\])"
 # These messages name a program or date the log, or matter only if no line names the kernel.
 _DMESG_RELATED = r"audit: |.*(?:kernel:|kubelet:|nohang:|\]:|\{|system clock|xit)"
-_FIRST_PREFIX = rf"(?P<time>{JOURNAL_TIME}(?=(?P<host> [\w.-]{{1,253}} kernel: ))|{_DMESG_TIME})"
-_PREFIX = rf"(?(host){JOURNAL_TIME}(?P=host)(?:{_UPTIME} |)|{_DMESG_TIME} (?!{_DMESG_RELATED}))"
-
-_RUN = f"(?m)^(?={_FIRST_PREFIX})(?:{_PREFIX}{_MESSAGE}){RUN_LENGTH}"
-_RUN_WITH_ONE_TIME = f"(?m)^(?={_FIRST_PREFIX})(?:(?=(?P=time)){_PREFIX}{_MESSAGE}){RUN_LENGTH}"
+_FIRST_PREFIX = rf"(?P<time>{JOURNAL_TIME}(?=(?P<host> [\w.-]{{1,253}} ))|{_DMESG_TIME})"
+_KERNEL_PREFIX = (
+    rf"(?(host){JOURNAL_TIME}(?P=host)kernel: (?:{_UPTIME} |)"
+    rf"|{_DMESG_TIME} (?!{_DMESG_RELATED}))"
+)
+# These programs can be kubelet or an OOM handler. The symptoms matter if no line is the kernel's.
+_OTHER_RELATED = (
+    rf"[\w.-]*(?:{RUNS_KUBELET.pattern})|nohang|memqos|(?:docker|podman|sh|bash)\["
+    r"|.*xit[ _]?(?:[Cc]ode|status)\W*137"
+)
+_OTHER_PREFIX = rf"{JOURNAL_TIME}(?P=host)(?!{_OTHER_RELATED})[\w.-]{{1,64}}\[[0-9]+\]: "
+_UNESCAPED_QUOTE = re.compile(r'(?<!\\)"')
 
 
 def skip_unrelated(text: str) -> str:
-    """Empty most unrelated kernel lines that have a usual prefix of journalctl or dmesg."""
-    return text if len(text) < _MIN_LOG_LENGTH else blank_runs(text, _find_skippable_blocks(text))
+    """Remove colors, and empty most unrelated lines that journalctl or dmesg printed."""
+    return shorten_log([text])
 
 
-def _find_skippable_blocks(text: str) -> Iterator[re.Match[str]]:
-    """Yield blocks of kernel lines that are unrelated to OOM kills."""
-    pattern = re.compile(_RUN_WITH_ONE_TIME)
+def shorten_log(pieces: Iterable[str]) -> str:
+    """Apply `skip_unrelated` to a log that comes in pieces, each of which has whole lines."""
+    shortened: list[str] = []
     times: set[str] = set()
+    is_in_string = False
+    for piece in map(strip_colors, pieces):
+        # The quotes in any program's lines decide where a pod's text in a split string ends.
+        has_key_before = bool(shortened) and shortened[-1].endswith(":\n")
+        opens_string = has_key_before or OPEN_STRING.search(piece) is not None
+        runs = _find_runs(piece, times, only_kernel=is_in_string or opens_string)
+        shortened.append(piece if len(piece) < _MIN_LOG_LENGTH else blank_runs(piece, runs))
+        is_in_string = opens_string or (is_in_string and not _UNESCAPED_QUOTE.search(piece))
+    return "".join(shortened)
+
+
+def _find_runs(text: str, times: set[str], *, only_kernel: bool) -> Iterator[re.Match[str]]:
+    """Yield the runs of unrelated lines, and add their times to the sample in `times`."""
     for start, end in spans_without(text, _WORDS):
         if "invoked oom-killer" in text[max(end - _REPORT_LENGTH, 0) : start]:
             continue
         offset = start
-        while run := pattern.search(text, offset, end):
+        while True:
+            is_sampling = len(times) < ORDER_SAMPLE_SIZE
+            pattern = _run_pattern(has_one_time=is_sampling, only_kernel=only_kernel)
+            if not (run := pattern.search(text, offset, end)):
+                break
             yield run
             offset = run.end()
-            if len(times) < ORDER_SAMPLE_SIZE:
+            if is_sampling:
                 times.add(run["time"])
-            else:
-                pattern = re.compile(_RUN)
+
+
+@cache
+def _run_pattern(*, has_one_time: bool, only_kernel: bool) -> re.Pattern[str]:
+    """Match a run. If it has kernel lines, its ends are such lines, because they date the log."""
+    time = "(?=(?P=time))" if has_one_time else ""
+    kernel, other = (f"(?:{time}{it}{_MESSAGE})" for it in (_KERNEL_PREFIX, _OTHER_PREFIX))
+    lines = f"{kernel}{RUN_LENGTH}"
+    if not only_kernel:
+        lines = f"{kernel}(?:{other}{{0,100}}?{kernel}){{0,1000}}|{other}{RUN_LENGTH}"
+    return re.compile(f"(?m)^(?={_FIRST_PREFIX})(?:{lines})")
