@@ -50,6 +50,10 @@ KERNEL_NOISE = (
         "WINDOW=64240 RES=0x00 SYN URGP=0"
     ),
 )
+CONTAINERD_NOISE = (
+    'containerd[812]: time="2026-03-02T08:00:00.000000000Z" level=info msg="StartContainer for '
+    '\\"{0:064x}\\" returns successfully"'
+)
 KUBELET_NOISE = (
     (
         'pod_workers.go:1324] "Error syncing pod, skipping" err="back-off 5m0s restarting failed '
@@ -143,16 +147,21 @@ def _pod_template(workload: int) -> Template:
     return Template(_format_item({"apiVersion": "v1", "kind": "Pod", **pod}))
 
 
-def make_kernel_journal(size: int, kills: int) -> Iterator[str]:
-    """Yield `size` bytes of unrelated messages, with real OOM reports at even intervals."""
+def make_kernel_journal(size: int, kills: int, *, is_mixed: bool = False) -> Iterator[str]:
+    """Yield `size` bytes of unrelated messages, with real OOM reports at even intervals.
+
+    In a mixed journal, a line of containerd follows each unrelated line of the kernel.
+    """
     log = (ROOT / "tests/data/oom-logs/own-limit.log").read_text()
-    report = tuple(line.partition("] ")[2] for line in log.splitlines())
-    return _make_journal(size, "kernel:", KERNEL_NOISE, report, kills)
+    report = tuple(f"kernel: {line.partition('] ')[2]}" for line in log.splitlines())
+    others = [CONTAINERD_NOISE] if is_mixed else []
+    noise = tuple(line for text in KERNEL_NOISE for line in (f"kernel: {text}", *others))
+    return _make_journal(size, "worker-1", noise, report, kills)
 
 
 def make_kubelet_journal(size: int) -> Iterator[str]:
     """Yield `size` bytes of unrelated messages, followed by a failed start."""
-    prefix = "kubelet[900]: E%m%d %H:%M:%S.000000     900"
+    prefix = "worker-1 kubelet[900]: E%m%d %H:%M:%S.000000     900"
     return _make_journal(size, prefix, KUBELET_NOISE, FAILED_START, 1)
 
 
@@ -163,7 +172,7 @@ def _make_journal(
     for number in range(1, faults + 1):
         while written < size * number // faults:
             now = time.gmtime(EPOCH + written // 4000)
-            head = time.strftime(f"%b %d %H:%M:%S worker-1 {prefix}", now)
+            head = time.strftime(f"%b %d %H:%M:%S {prefix}", now)
             text = "".join(f"{head} {line.format(written)}\n" for line in noise)
             written += len(text)
             yield text

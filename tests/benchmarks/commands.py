@@ -19,6 +19,7 @@ from tests.benchmarks._inputs import (
     make_node_root,
     make_recording,
 )
+from tests.benchmarks._large_inputs import make_kernel_journal
 from tests.benchmarks.timing import Command, compare, format_ratios, measure
 from tests.support.control_plane import VERSION
 from tests.support.tools import KUSTOMIZE, conda_program
@@ -184,6 +185,23 @@ COMPARISONS = (
 )
 
 
+def print_peaks_for_long_logs(selected: str) -> None:
+    """Print the peak memory of the selected commands that read a journal of 200 MB."""
+    node = ROOT / "examples/worker-1/before.tar.gz"
+    commands = {"explain-oom": ("explain-oom",), "doctor": ("doctor", node, "--kernel-log")}
+    commands = {name: argv for name, argv in commands.items() if selected in f"`{name}`"}
+    journals = {"kernel lines": False, "alternating kernel and containerd lines": True}
+    for content, is_mixed in journals.items() if commands else ():
+        with TemporaryDirectory() as directory:
+            path = Path(directory, "journal.txt")
+            with path.open("w") as file:
+                file.writelines(make_kernel_journal(200 * 10**6, 1, is_mixed=is_mixed))
+            for name, argv in commands.items():
+                seconds, peak = measure((*MEMQOS, *argv, path))
+                label = f"Peak memory of `{name}`, 200 MB of {content}"
+                print(f"{label}: {peak:.0f} MiB, in {seconds:.1f} CPU seconds", flush=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("command", nargs="?", default="", help="measure only this command")
@@ -205,6 +223,7 @@ def main() -> None:
         with TemporaryDirectory() as directory:
             peak = measure(doctor_with_kills(Path(directory), 110)).peak_mebibytes
         print(f"\nPeak memory of `doctor`, 110 pods and 2 OOM kills: {peak:.0f} MiB")
+    print_peaks_for_long_logs(options.command)
 
 
 if __name__ == "__main__":
