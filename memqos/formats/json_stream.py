@@ -48,6 +48,7 @@ class JSONStream:
         self._text = _check_value_count(text)
         self._position = 0
         self._chunks = iter(chunks)
+        self._has_more = True
 
     def peek(self, length: int = 1) -> str:
         """Skip whitespace, and return the next `length` characters without consuming them."""
@@ -102,6 +103,9 @@ class JSONStream:
             raise JSONError(message, line=self.line)
 
     def _decode(self) -> tuple[Any, int]:
+        # Read ahead, because a value that is cut off must be decoded again.
+        if self._has_more and len(self._text) - self._position < _MIN_READ_LENGTH // 4:
+            self._read_more()
         while True:
             try:
                 return _DECODER.raw_decode(self._text, self._position)
@@ -123,6 +127,7 @@ class JSONStream:
         while missing > 0 and (chunk := next(self._chunks, "")):
             parts.append(chunk)
             missing -= len(chunk)
+        self._has_more = missing <= 0
         if len(parts) == 1:
             return False
         self._text = _check_value_count("".join(parts))

@@ -14,7 +14,7 @@ from memqos.base.quantity import is_hugepages
 from memqos.base.wording import nearest
 from memqos.errors import InputError, RequestAboveLimitError, UnrenderedError
 from memqos.formats import fields
-from memqos.manifests.affinity import parse_node_affinity
+from memqos.manifests.affinity import ANY_NODE, NodeTerms, parse_node_affinity
 from memqos.manifests.jvm import max_ram_percentage
 from memqos.manifests.names import parse_name
 from memqos.manifests.owners import MIRROR_ANNOTATION, TALOS_ANNOTATION, is_static_pod, owner_of
@@ -91,15 +91,23 @@ def parse_pod(
     own_uid = _optional_name(metadata.get("uid"), f"{path}.metadata.uid")
     static_uid = _static_uid(annotations)
     owner = owner_of(metadata)
+    containers = _parse_containers(spec, f"{path}.spec")
+    namespace, name = namespace_of(metadata, path), name_of(metadata, path)
+    node = _optional_name(spec.get("nodeName"), f"{path}.spec.nodeName")
+    status_path = f"{path}.status"
+    dra = _dra_memory(status, status_path)
+    running_ids, ended_ids = _container_ids(status, status_path)
+    qos = status.get("qosClass")
     pod = Pod(
         kind=shared(kind),
-        containers=_parse_containers(spec, f"{path}.spec"),
-        namespace=shared(namespace_of(metadata, path)),
-        name=name_of(metadata, path),
+        containers=containers,
+        namespace=shared(namespace),
+        name=name,
         owner=shared(owner.name),
         owner_kind=shared(owner.kind),
-        node=shared(_optional_name(spec.get("nodeName"), f"{path}.spec.nodeName")),
+        node=shared(node),
         node_selector=shared(_node_selector(spec.get("nodeSelector"))),
+        node_affinity=_node_affinity(kind, node, spec, f"{path}.spec"),
         has_scheduling_gates=bool(spec.get("schedulingGates")),
         uid=static_uid or own_uid,
         mirror_uid=None if static_uid is None else own_uid or "",
@@ -120,38 +128,29 @@ def parse_pod(
         hugepage_limits=_hugepages(resources.limits),
         has_empty_resources=is_empty and spec.get("resources") is not None,
         has_null_amount=_has_null_amount(spec),
-    )
-    if "affinity" in spec and (kind == "DaemonSet" or pod.node is None):
-        try:
-            affinity = parse_node_affinity(spec["affinity"], f"{path}.spec.affinity")
-            pod = evolve(pod, node_affinity=shared(affinity))
-        except InputError:
-            if kind == "DaemonSet":  # Only its affinity decides a node's total requests.
-                raise
-    return _apply_status(pod, status, f"{path}.status") if status else pod
-
-
-def _apply_status(pod: Pod, status: Mapping[str, object], path: str) -> Pod:
-    dra = _dra_memory(status, path)
-    pod = _apply_resize(pod, status, dra, path)
-    containers = pod.containers
-    if dra:
-        containers = tuple(
-            evolve(container, dra=dra.get(container.name, NO_DRA_MEMORY))
-            for container in containers
-        )
-    qos = status.get("qosClass")
-    running_ids, ended_ids = _container_ids(status, path)
-    return evolve(
-        pod,
-        containers=containers,
         dra=dra.get("", NO_DRA_MEMORY),
         status_qos=QOSClass(str(qos)) if qos in _QOS_CLASSES else None,
-        is_at_admission=_is_at_admission(status, path),
-        runtime=shared(_runtime(status, path)),
+        is_at_admission=_is_at_admission(status, status_path),
+        runtime=shared(_runtime(status, status_path)),
         container_ids=tuple(running_ids),
         ended_ids=tuple(ended_ids),
     )
+    # Copying a Pod is slow, so only the rare resize and DRA device do it.
+    pod = _apply_resize(pod, status, dra, status_path)
+    if not dra:
+        return pod
+    with_dra = (evolve(item, dra=dra.get(item.name, NO_DRA_MEMORY)) for item in pod.containers)
+    return evolve(pod, containers=tuple(with_dra))
+
+
+def _node_affinity(kind: str, node: str | None, spec: Mapping[str, Any], path: str) -> NodeTerms:
+    if "affinity" in spec and (kind == "DaemonSet" or node is None):
+        try:
+            return shared(parse_node_affinity(spec["affinity"], f"{path}.affinity"))
+        except InputError:
+            if kind == "DaemonSet":  # Only its affinity decides a node's total requests.
+                raise
+    return ANY_NODE
 
 
 def _is_at_admission(status: Mapping[str, object], path: str) -> bool:
