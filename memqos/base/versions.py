@@ -240,6 +240,7 @@ class TalosFeature(Enum):
     DEBUG_SHELL = "talosctl debug exists"
     REMOVES_CHECKPOINTS = "a checkpoint that was written with other settings is removed"
     KILLS_OWN_WORKLOADS = "Talos' own containers and virtual machines are ranked"
+    WORKLOAD_RESOURCES = "WorkloadResourceConfig exists, and systemReserved always gets memory"
 
 
 # The release that introduced each feature, followed by its backports.
@@ -254,6 +255,7 @@ _TALOS_VERSIONS: dict[TalosFeature, tuple[TalosVersion, ...]] = {
     TalosFeature.DEBUG_SHELL: ((1, 13, 0),),
     TalosFeature.REMOVES_CHECKPOINTS: ((1, 14, 2),),
     TalosFeature.KILLS_OWN_WORKLOADS: ((1, 15, 0),),
+    TalosFeature.WORKLOAD_RESOURCES: ((1, 15, 0),),
 }
 
 
@@ -309,11 +311,16 @@ def talos_has(version: TalosVersion, feature: TalosFeature) -> bool:
     )
 
 
+def first_talos(feature: TalosFeature) -> TalosVersion:
+    """Return the release that introduced a feature."""
+    return _TALOS_VERSIONS[feature][0]
+
+
 def talos_warning(version: TalosVersion) -> str | None:
     """Return a warning if the version is newer than any known one."""
     if version[1] <= NEWEST_TALOS:
         return None
     return (
         f"Talos 1.{version[1]} is newer than the versions that memqos was verified against, so "
-        f"memqos uses the rules of 1.{NEWEST_TALOS}"
+        f"memqos uses the rules of 1.{NEWEST_TALOS} and the later changes that it knows"
     )

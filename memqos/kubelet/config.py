@@ -90,7 +90,8 @@ class SourceFacts:
             which makes the memory in ``systemReserved`` unknown.
         talos_settings: The fields that a Talos machine configuration or patch gives to kubelet.
             None for any other source, including the files that Talos generates.
-        talos_version: The release in the installer image of such a source, if it has one.
+        talos_version: The release in the installer image of such a source, if it has one. After
+            parsing, it is at least the first release that has all of the source's documents.
         found_at: The unusual location in which the file was found, relative to the node's root.
         faults: The reasons why kubelet cannot decode the files.
         flag_faults: The reasons why the kubelet of a node rejects its flags.

@@ -10,6 +10,7 @@ import yaml
 
 from memqos.base.versions import NEWEST_KUBELET
 from tests.support.program import CommandResult, memqos
+from tests.support.screens import ROOT
 
 
 NODE = Path(__file__).parents[2] / "examples" / "worker-1" / "rebooted"
@@ -343,3 +344,16 @@ def test_repeated_setting_or_option_of_memqos_is_no_warning(tmp_path: Path) -> N
     )
 
     assert (result["status"], result["findings"]) == ("OK", [])
+
+
+@pytest.mark.parametrize(("release", "is_rejected"), [("v1.14.2", False), ("v1.15.0", True)])
+def test_release_of_the_node_decides_whether_talos_adds_reserved_memory(
+    tmp_path: Path, release: str, is_rejected: bool
+) -> None:
+    node = talos_node(tmp_path, release, "Static", HEALTHY)
+    config = ROOT / "tests/data/reports/validate-checkpoint/talos-adds-reserved-memory/before.yaml"
+
+    result = report("validate-checkpoint", "--root", node, "--kubelet-config", config)
+
+    codes = {finding["code"] for finding in result["findings"]}
+    assert ("reserved-memory-invalid" in codes) == is_rejected

@@ -492,19 +492,20 @@ def _talos(document: Field, settings: Field, arguments: Field, notes: list[str])
     return evolve(reserialize(config), distribution=TALOS, is_pool=not config.is_partial)
 
 
-def _talos_workload_resources(document: Field) -> ConfigFragment | None:
+def _talos_workload_resources(document: Field) -> ConfigFragment:
     """Read the document from which Talos 1.15 derives the memory in ``systemReserved``.
 
     With a limit for kubepods, that depends on the machine's memory, and so is unknown.
     Source: "Workload Memory Limits" in the documentation of Talos 1.15.
     """
-    config = ConfigFragment(is_partial=True, distribution=TALOS)
+    sections = [document.get(name).value for name in ("reserved", "kubepods")]
+    if document.get(DIRECTIVE).value or has_directive(sections):
+        raise TalosPatchError(f"uses {DIRECTIVE} in a WorkloadResourceConfig")
+    config = ConfigFragment(is_partial=True, distribution=TALOS, has_workload_resources=True)
     if document.get("kubepods", "memory").value not in (None, {}):
         return evolve(config, added_reservations=("systemReserved",), has_kubepods_limit=True)
-    if document.get(DIRECTIVE).value or has_directive(document.get("reserved").value):
-        raise TalosPatchError(f"uses {DIRECTIVE} in a WorkloadResourceConfig")
     memory = document.get("reserved", "memory")
-    return None if memory.value is None else evolve(config, talos_reservation=_talos_size(memory))
+    return evolve(config, talos_reservation=None if memory.value is None else _talos_size(memory))
 
 
 def _talos_size(field: Field) -> str:

@@ -8,6 +8,7 @@ from typing import Any, Final
 from attrs import Factory, evolve, fields_dict, frozen
 
 from memqos.base.distributions import first_recognized, recognize_config
+from memqos.base.versions import TalosFeature, TalosVersion, first_talos, talos_has, talos_warning
 from memqos.base.wording import clause
 from memqos.errors import InputError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
@@ -73,8 +74,9 @@ class ConfigFragment(SourceFacts):
         extends_file: Whether these flags go with a configuration file that they do not name.
         has_own_types: Whether a tool converts the values, so that kubelet's types do not apply.
         talos_sections: Which of Talos' two places for kubelet's settings the source has.
-        talos_reservation: ``reserved.memory`` of a WorkloadResourceConfig, as a quantity. It
-            applies unless ``systemReserved`` states its own memory.
+        has_workload_resources: Whether the source has a WorkloadResourceConfig of Talos.
+        talos_reservation: ``reserved.memory`` of that document, as a quantity. It applies unless
+            ``systemReserved`` states its own memory.
     """
 
     fields: Mapping[str, Any] | None = None
@@ -93,6 +95,7 @@ class ConfigFragment(SourceFacts):
     extends_file: bool = False
     has_own_types: bool = False
     talos_sections: frozenset[str] = frozenset()
+    has_workload_resources: bool = False
     talos_reservation: str | None = None
 
     @property
@@ -119,6 +122,20 @@ class ConfigFragment(SourceFacts):
         """The faults that stop every verified version of kubelet."""
         return [fault for fault in self.faults if fault.first_minor <= OLDEST_DECODER]
 
+    @property
+    def _talos_release(self) -> TalosVersion | None:
+        """The release of the installer image, unless a document needs a later one."""
+        if not self.has_workload_resources:
+            return self.talos_version
+        first = first_talos(TalosFeature.WORKLOAD_RESOURCES)
+        return max(first, self.talos_version or first)
+
+    @property
+    def _talos_adds_memory(self) -> bool:
+        """Whether Talos adds memory to a ``systemReserved`` that has only other resources."""
+        release = self._talos_release
+        return release is not None and talos_has(release, TalosFeature.WORKLOAD_RESOURCES)
+
     def _require_all_read(self, source: str) -> None:
         """Raise UnreadSettingError if a setting is `unread`. `source` is the default file name."""
         if self.unread:
@@ -137,11 +154,12 @@ class ConfigFragment(SourceFacts):
             del set_fields["systemReserved"]  # Talos' default applies if it is empty after patches
         document = {**self.defaults, **set_fields}
         reserved = document.get("systemReserved")
+        memory = self.talos_reservation or lookup(self.defaults, "systemReserved", "memory")
         if self.has_kubepods_limit and isinstance(reserved, dict):
             document["systemReserved"] = merge_patch(reserved, {"memory": None})
-        elif self.talos_reservation and isinstance(reserved, dict):
+        elif memory and self._talos_adds_memory and isinstance(reserved, dict):
             stated = set_fields.get("systemReserved", {})
-            document["systemReserved"] = {**reserved, "memory": self.talos_reservation, **stated}
+            document["systemReserved"] = {**reserved, "memory": memory, **stated}
         document.update(self.flags)
         if self.is_merged or "evictionHard" in self.flags:
             # kubelet merges the default thresholds before it applies drop-ins and flags.
@@ -212,28 +230,39 @@ class ConfigFragment(SourceFacts):
             raise error.locate(source=source, line=line) from None
 
     def _talos_notes(self) -> Iterator[str]:
-        """Say where Talos gets the memory in ``systemReserved``."""
+        """Warn about a newer release, and say where Talos gets the reserved memory."""
+        if (release := self._talos_release) and (warning := talos_warning(release)):
+            yield warning
         default = lookup(self.defaults, "systemReserved", "memory")
-        is_set = lookup(self.fields, "systemReserved") or "systemReserved" in self.flags
+        stated = lookup(self.fields, "systemReserved")
+        if lookup(stated, "memory") or "systemReserved" in self.flags:
+            return
         if self.has_kubepods_limit:
             yield (
                 "the WorkloadResourceConfig sets memory, so only the running kubelet knows the "
                 "reservation. Do not add systemReserved.memory, because Talos can then reject it"
             )
-        elif self.is_talos and default and not is_set and not self.talos_reservation:
-            yield f"if systemReserved is not set, memqos assumes the Talos default of {default}"
+        elif self.is_talos and default and not self.talos_reservation:
+            assumption = f"memqos assumes the Talos default of {default}"
+            if not stated:
+                yield f"if systemReserved is not set, {assumption}"
+            elif self._talos_adds_memory:
+                yield f"since 1.15, Talos adds memory to systemReserved, so {assumption}"
 
     def _facts(self) -> dict[str, Any]:
         facts = {name: getattr(self, name) for name in fields_dict(SourceFacts)}
         shown = recognize_config(self.fields or {})
-        return facts | {"distribution": first_recognized(self.distribution, shown)}
+        distribution = first_recognized(self.distribution, shown)
+        return facts | {"distribution": distribution, "talos_version": self._talos_release}
 
     def _tool_reservations(self, document: Mapping[str, Any]) -> tuple[str, ...]:
         """Return the fields to which a provisioning tool can add memory."""
         # Without evictionHard, the tools have the same threshold as kubelet.
-        names = (
+        names = [
             name for name in self.added_reservations if name != "evictionHard" or name in document
-        )
+        ]
+        if self._talos_adds_memory and not lookup(document, "systemReserved", "memory"):
+            names.append("systemReserved")  # A patch does not show the type of the machine.
         return tuple(dict.fromkeys([*names, *self.node_reservations]))
 
 
@@ -267,6 +296,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         distribution=first_recognized(base.distribution, overlay.distribution),
         is_pool=base.is_pool or overlay.is_pool,
         has_kubepods_limit=base.has_kubepods_limit or overlay.has_kubepods_limit,
+        has_workload_resources=base.has_workload_resources or overlay.has_workload_resources,
         talos_reservation=overlay.talos_reservation or base.talos_reservation,
     )
     if overlay.fields is None or base.fields is None:  # flags win in either order

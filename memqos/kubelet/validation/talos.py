@@ -11,7 +11,8 @@ from typing import Final, NamedTuple
 
 from memqos.base.versions import NEWEST_KUBELET, talos_kubernetes
 from memqos.base.wording import join_words, nearest
-from memqos.formats.fields import is_field_name
+from memqos.errors import InputError
+from memqos.formats.fields import is_field_name, lookup
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import OLDEST_DECODER
 from memqos.kubelet.sources._type_table import KUBELET_TYPES
@@ -39,6 +40,15 @@ PROTECTED_FIELDS: Final = (
     "staticPodPath",
     "systemCgroups",
 )
+#: The flags for memory that Talos refuses beside a limit for kubepods, whatever their values.
+_LIMIT_FLAGS: Final = {
+    "systemReserved": "system-reserved",
+    "kubeReserved": "kube-reserved",
+    "evictionHard": "eviction-hard",
+    "memoryManagerPolicy": "memory-manager-policy",
+    "reservedMemory": "reserved-memory",
+}
+_REMOVE_LIMIT: Final = "Remove kubepods.memory.limit from the WorkloadResourceConfig"
 _CONSEQUENCE: Final = "kubelet will not start after the next boot"
 
 
@@ -56,6 +66,8 @@ def talos_errors(config: KubeletConfig, minor_version: int) -> Report:
     settings = source.talos_settings or {}
     protected = [name for name in PROTECTED_FIELDS if settings.get(name, DELETE) != DELETE]
     errors = [_protected_error(protected)] if protected else []
+    if source.has_kubepods_limit and (conflicts := _limit_conflicts(config)):
+        errors.append(_limit_error(conflicts))
     uncertainties = []
     for field in _fields_beyond_release(config):
         if field.first_minor <= max(minor_version, source.minor_version or 0):
@@ -98,6 +110,32 @@ def receives_options(config: KubeletConfig) -> bool:
     """Return whether ``memoryManagerPolicyOptions`` is set, and Talos cannot refuse it first."""
     refused = (field.path for field in _fields_beyond_release(config))
     return bool(config.memory_manager_policy_options) and OPTIONS_FIELD not in refused
+
+
+def require_static_allowed(config: KubeletConfig) -> None:
+    """Raise InputError if Talos refuses the only policy that uses ``reservedMemory``."""
+    if config.source.has_kubepods_limit:
+        raise InputError(
+            "reservedMemory is for the Static policy, which Talos rejects together with a memory "
+            f"limit for kubepods. {_REMOVE_LIMIT} first"
+        )
+
+
+def _limit_conflicts(config: KubeletConfig) -> dict[str, str]:
+    """Describe each setting that Talos refuses beside a limit for kubepods, by its field.
+
+    Source: ``ValidateMemoryLimitConfiguration`` and the release notes of Talos 1.15.
+    """
+    source = config.source
+    conflicts = {}
+    if config.memory_manager_policy == "Static":
+        conflicts["memoryManagerPolicy"] = "the Static policy"
+    if lookup(source.talos_settings, "systemReserved", "memory") not in (None, DELETE):
+        conflicts["systemReserved"] = "systemReserved.memory"
+    if "memory" in config.kube_reserved:
+        conflicts["kubeReserved"] = "kubeReserved.memory"
+    flags = (name for name in _LIMIT_FLAGS if name in source.flag_fields)
+    return conflicts | {name: f"--{_LIMIT_FLAGS[name]}" for name in flags}
 
 
 def _fields_beyond_release(config: KubeletConfig) -> Iterator[_NewField]:
@@ -149,6 +187,22 @@ def _protected_error(names: list[str]) -> Finding:
         "configuration.",
         advice=fix(f"Remove {listed} from kubelet's settings."),
         setting=names[0],
+    )
+
+
+def _limit_error(conflicts: dict[str, str]) -> Finding:
+    setting = next(iter(conflicts))
+    listed = join_words(list(conflicts.values()))
+    remedy = _REMOVE_LIMIT
+    if "memoryManagerPolicy" not in conflicts:  # A change of the policy needs its own procedure.
+        remedy += f", or remove {listed} from kubelet's settings"
+    return Finding(
+        rule=CONFIG_UNDECODABLE,
+        summary=f"Talos rejects {conflicts[setting]} together with a kubepods limit",
+        message=f"Talos does not allow {listed} together with a memory limit for kubepods, so it "
+        "refuses this machine configuration.",
+        advice=fix(f"{remedy}."),
+        setting=setting,
     )
 
 

@@ -20,6 +20,7 @@ from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.choices import new_values, require_known_policy
 from memqos.kubelet.validation.rejections import state_caution, uncertain_refusal
 from memqos.kubelet.validation.review import review_config
+from memqos.kubelet.validation.talos import require_static_allowed
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.policy.allocation import Allocation, summarize_allocation
 from memqos.memory_manager.policy.config import placeholder_machine, recorded_reservations
@@ -160,6 +161,7 @@ def plan_reservation(
     require_settings(inputs.config, inputs.minor_version)
     config = inputs.config or KubeletConfig()
     require_known_policy(config, inputs.minor_version)
+    require_static_allowed(config)
     proposed = config.with_fields(changed_fields(config, reservations or {}))
     if error := unknown_total(proposed):
         raise error

@@ -14,7 +14,7 @@ from attrs import evolve
 from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cpus import read_hardware
-from memqos.adapters.node.distribution import read_distribution
+from memqos.adapters.node.distribution import read_distribution, read_talos_version
 from memqos.adapters.node.kubelet.sources import (
     SourceFinder,
     find_malformed_file,
@@ -322,6 +322,9 @@ def _replace_file(host: Host, given: ConfigFragment, find: SourceFinder) -> Conf
     # the node come from the configuration that this one replaces.
     distribution = site_of(None, given.distribution, read_distribution(host)).distribution
     is_replaced = given.is_pool and distribution.generates_config
+    release = read_talos_version(host, None)
+    if release and given.talos_settings is not None:  # An upgrade leaves the installer image.
+        given = evolve(given, talos_version=max(release, given.talos_version or release))
     if is_replaced and distribution != EKS:
         return given
     try:

@@ -10,6 +10,7 @@ from memqos.kubelet.config import KubeletConfig, unknown_reservations
 from memqos.kubelet.sources.fragment import apply_overlay
 from memqos.kubelet.sources.loader import parse_fragment, parse_kubelet
 from memqos.kubelet.validation.rejections import state_caution
+from memqos.kubelet.validation.talos import talos_errors
 
 
 CONFIG = {"memoryManagerPolicy": "Static", "kubeReserved": {"memory": "1Gi"}}
@@ -100,6 +101,7 @@ def test_reserved_memory_of_talos_applies_unless_a_patch_overrides_it(
         (WORKER, "reserved: {memory: 10%}", "not a quantity"),
         (WORKER, "reserved: {memory: [1]}", "a quantity"),
         (WORKER, "reserved: {$patch: delete}", "cannot merge"),
+        (WORKER, "kubepods: {$patch: delete}", "cannot merge"),
         (WORKER, "$patch: delete", "cannot merge"),
         (
             "kind: KubeletConfiguration\nsystemReserved: {memory: 384Mi}",
@@ -111,6 +113,60 @@ def test_reserved_memory_of_talos_applies_unless_a_patch_overrides_it(
 def test_unusable_workload_resources_are_refused(base: str, sections: str, problem: str) -> None:
     with pytest.raises(InputError, match=problem):
         apply_patch(base, RESOURCES + sections)
+
+
+UPGRADE = "machine: {install: {image: example.com/installer:v1.15.0}}"
+ONLY_CPU = "kubelet: {extraConfig: {systemReserved: {cpu: 100m}}}"
+
+
+@pytest.mark.parametrize(
+    ("machine_type", "patch", "memory"),
+    [
+        ("worker", UPGRADE, "384Mi"),
+        ("controlplane", UPGRADE, "512Mi"),
+        ("worker", UPGRADE.replace("15", "14"), None),
+        ("worker", RESOURCES + "taloscontainers: {memory: {limit: 10%}}", "384Mi"),
+        ("worker", UPGRADE[:-1] + ", kubelet: {extraArgs: {system-reserved: cpu=1}}}", None),
+    ],
+)
+def test_talos_1_15_adds_its_default_to_a_reservation_without_memory(
+    machine_type: str, patch: str, memory: str | None
+) -> None:
+    config = apply_patch(
+        f"version: v1alpha1\nmachine: {{type: {machine_type}, {ONLY_CPU}}}", patch
+    )
+
+    assert config.system_reserved.get("memory") == memory
+    assert unknown_reservations(config) == ()
+
+
+def test_memory_that_talos_1_15_adds_is_unknown_without_the_machine_type() -> None:
+    config = apply_patch(f"machine: {{{ONLY_CPU}}}", UPGRADE)
+
+    assert unknown_reservations(config) == ("systemReserved",)
+
+
+@pytest.mark.parametrize(
+    ("kubelet", "settings"),
+    [
+        ("extraConfig: {systemReserved: {memory: 1Gi}}", ["systemReserved"]),
+        ("extraConfig: {kubeReserved: {memory: 1Gi}}", ["kubeReserved"]),
+        ("extraConfig: {memoryManagerPolicy: Static}", ["memoryManagerPolicy"]),
+        ("extraArgs: {kube-reserved: cpu=1}", ["kubeReserved"]),
+        ("extraArgs: {eviction-hard: memory.available<1Gi}", ["evictionHard"]),
+        ("extraConfig: {kubeReserved: {cpu: 100m}, evictionHard: {memory.available: 1Gi}}", []),
+    ],
+)
+def test_talos_rejects_memory_settings_beside_a_limit_for_kubepods(
+    kubelet: str, settings: list[str]
+) -> None:
+    limit, patch = "kubepods: {memory: {limit: 50%}}", f"machine: {{kubelet: {{{kubelet}}}}}"
+
+    for config in (
+        apply_patch(WORKER + RESOURCES + limit, patch),
+        apply_patch(patch, RESOURCES + limit),
+    ):
+        assert [error.setting for error in talos_errors(config, 37).findings] == settings
 
 
 def test_gardener_shoot_is_unsupported() -> None:
