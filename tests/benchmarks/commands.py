@@ -96,10 +96,14 @@ def render_and_pipe(directory: Path, overlays: int) -> Command:
     return with_kustomize(script, directory, overlays)
 
 
-def kubectl_label(directory: Path, deployments: int) -> Command:
+def kubectl_read(path: str | Path) -> Command:
+    """Return a kubectl command that only reads the objects in a file."""
     kubectl = shutil.which("kubectl") or conda_program("kubectl", f"kubernetes-client={VERSION}")
-    path = write_deployments(directory, deployments)
     return (kubectl, "label", "--local", "-f", path, "a=b", "-o", "name")
+
+
+def kubectl_label(directory: Path, deployments: int) -> Command:
+    return kubectl_read(write_deployments(directory, deployments))
 
 
 def validate_checkpoint(_directory: Path, _size: int) -> Command:
@@ -197,7 +201,7 @@ def print_peaks_for_long_logs(selected: str) -> None:
             with path.open("w") as file:
                 file.writelines(make_kernel_journal(200 * 10**6, 1, is_mixed=is_mixed))
             for name, argv in commands.items():
-                seconds, peak = measure((*MEMQOS, *argv, path))
+                seconds, _, peak = measure((*MEMQOS, *argv, path))
                 label = f"Peak memory of `{name}`, 200 MB of {content}"
                 print(f"{label}: {peak:.0f} MiB, in {seconds:.1f} CPU seconds", flush=True)
 

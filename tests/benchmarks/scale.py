@@ -1,4 +1,4 @@
-"""Measure CPU time and peak memory on the largest supported cluster, and on long journals.
+"""Measure user time and peak memory on the largest supported cluster, and on long journals.
 
 Prints the tables of "Large inputs" in docs/benchmarks.md. Needs jq, 2 GB in the temporary
 directory, and 7 GiB of memory for the baselines.
@@ -17,19 +17,23 @@ from tests.benchmarks._large_inputs import (
     make_kubelet_journal,
     make_pod_list,
 )
-from tests.benchmarks.commands import MEMQOS, write_config
+from tests.benchmarks.commands import MEMQOS, kubectl_read, write_config
 from tests.benchmarks.timing import Command, measure
 
 
 JSON_LOAD = (sys.executable, "-c", "import json, sys; json.load(sys.stdin)")
 SPLIT_LINES = (sys.executable, "-c", "import sys\nfor line in sys.stdin: line.split()")
+#: kubectl holds the whole list in memory, several times over.
+MAX_KUBECTL_PODS = 20_000
 
 
-def pod_commands(directory: Path) -> dict[str, Command]:
+def pod_commands(directory: Path, pods: int) -> dict[str, Command]:
     plan = (*MEMQOS, "plan-cgroups", "-")
+    kubectl = {"`kubectl label --local`": kubectl_read("-")} if pods <= MAX_KUBECTL_PODS else {}
     return {
         "Python's `json.load`": JSON_LOAD,
         "`jq`": ("jq", "-c", ".items[].spec.containers[].resources"),
+        **kubectl,
         "`plan-cgroups` with a throttling factor": (*plan, "--memory-throttling-factor", "0.8"),
         "`plan-cgroups --diff`": (*plan, "--diff", write_config(directory)),
         "`list-killable`": (*MEMQOS, "list-killable", "-"),
@@ -51,8 +55,8 @@ def print_rows(
     pipe = ("sh", "-c", 'cat "$0" | "$@"', path)
     runs = [[measure((*pipe, *command)) for command in commands.values()] for _ in range(rounds)]
     for index, name in enumerate(commands):
-        seconds = median(run[index].cpu_seconds for run in runs)
-        ratio = median(run[index].cpu_seconds / run[0].cpu_seconds for run in runs)
+        seconds = median(run[index].user_seconds for run in runs)
+        ratio = median(run[index].user_seconds / run[0].user_seconds for run in runs)
         peak = max(run[index].peak_mebibytes for run in runs)
         cells = ("" if index else label, name, f"{seconds:.1f}", f"{ratio:.1f}", f"{peak:,.0f}")
         print(f"| {' | '.join(cells)} |", flush=True)
@@ -64,11 +68,13 @@ def main() -> None:
     parser.add_argument("--megabytes", type=int, nargs="*", default=[200], help="of each journal")
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
-    print("| Input | Command | CPU seconds | Ratio | Peak MiB |")
+    print("| Input | Command | User seconds | Ratio | Peak MiB |")
     print("| --- | --- | --- | --- | --- |")
     with TemporaryDirectory() as directory:
-        commands = pod_commands(Path(directory))
-        cases = [(f"{pods:,} pods", make_pod_list(pods), commands) for pods in options.pods]
+        cases = [
+            (f"{pods:,} pods", make_pod_list(pods), pod_commands(Path(directory), pods))
+            for pods in options.pods
+        ]
         explain, validate = map(log_commands, ("explain-oom", "validate-checkpoint"))
         for size in (megabytes * 10**6 for megabytes in options.megabytes):
             cases += [

@@ -18,14 +18,15 @@ has_verdict = result.returncode == 1 and result.stdout
 if result.returncode != 0 and not has_verdict:
     sys.exit(result.stderr.decode())
 usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-print(usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024)
+print(usage.ru_utime + usage.ru_stime, usage.ru_utime, usage.ru_maxrss / 1024)
 """
 
 
 class Usage(NamedTuple):
-    """The user and system time of a command, and its peak resident memory."""
+    """The CPU time of a command, the part in user mode, and its peak resident memory."""
 
     cpu_seconds: float
+    user_seconds: float
     peak_mebibytes: float
 
 
