@@ -10,10 +10,9 @@ from memqos.base.quantity import bytes_quantity
 from memqos.base.wording import counted
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, qos_class, to_bytes, workload_of
-from memqos.reporting.advice import fix
+from memqos.reporting.advice import Command, Step, fix
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules.postmortem import NUMA_REJECTION
-from memqos.triage.postmortem.causes.remedies import run
 from memqos.triage.postmortem.parsing.api_objects import status_messages
 from memqos.triage.postmortem.parsing.pod_statuses import PodObjects
 
@@ -49,7 +48,14 @@ def _describe(replicas: Sequence[Pod], reason: str, source: str) -> Finding:
             "also cause this error."
         )
     argv = "memqos", "reserve-memory", "--pod-size", _pod_size(pod)
-    check = "To see whether the pod's memory request fits now, run this on the node:"
+    check = "To see whether the pod's memory request fits now,"
+    on_talos = Step(
+        f"{check} collect the node's files as memqos' guide docs/any-node.md describes, and run:",
+        Command((*argv, "--root", "DIR")),
+    )
+    step = Step(
+        f"{check} run this on the node:", Command(argv, needs_root=True), on_talos=on_talos
+    )
     return Finding(
         rule=NUMA_REJECTION,
         pod=pod.path,
@@ -57,7 +63,7 @@ def _describe(replicas: Sequence[Pod], reason: str, source: str) -> Finding:
         summary=f"workload {workload} was rejected with {reason}",
         message=f"kubelet rejected {counted(len(replicas), 'pod')} of workload {workload} with "
         f"{reason}. {cause}",
-        advice=fix(NUMA_REJECTION.fix, run(check, *argv, needs_root=True)),
+        advice=fix(NUMA_REJECTION.fix, step),
         evidence={"workload": workload, "count": len(replicas), "reason": reason},
     )
 

@@ -64,6 +64,16 @@ def test_topology_error_is_not_about_memory_without_the_static_policy(tmp_path: 
     assert rejections(tmp_path, TOPOLOGY, "--kubelet-config", str(config)) == []
 
 
+def test_talos_node_is_checked_from_a_copy_of_its_files(tmp_path: Path) -> None:
+    config = tmp_path / "worker.yaml"
+    config.write_text("version: v1alpha1\nmachine: {type: worker, kubelet: {}}\n")
+
+    (finding,) = rejections(tmp_path, ("OutOfmemory", NO_HINT), "--kubelet-config", str(config))
+
+    assert finding["advice"]["command"] == "memqos reserve-memory --pod-size 1000Mi --root DIR"
+    assert finding["advice"]["sideEffects"] == []
+
+
 @pytest.mark.parametrize(
     ("containers", "size"),
     [
