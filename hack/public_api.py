@@ -49,7 +49,7 @@ MEMBERS = {
     "spares_zero_scores needs_both_expressions ignored_classes legacy_cel warning",
     "TriggerResult": "fires clauses error",
     # Reports
-    "Advice": "type explanation steps side_effects annotation alternative edits",
+    "Advice": "type explanation steps side_effects condition annotation alternative edits",
     "Command": "argv needs_root needs_shell",
     "Edit": "target fields as_flags json_patch",
     "Finding": "code severity message pod container path setting location evidence advice to_dict",

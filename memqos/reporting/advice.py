@@ -247,6 +247,25 @@ class Reservation:
 
 
 @frozen
+class Undo:
+    """Earlier settings to restore. A program would apply an `Edit` of them, and then drain.
+
+    Attributes:
+        introduction: The clause that introduces them.
+        values: Each setting and its value.
+        follow_up: What else to do, in complete sentences; may be empty.
+    """
+
+    introduction: str
+    values: tuple[str, ...]
+    follow_up: str
+
+    def __str__(self) -> str:
+        """Join the parts into one paragraph."""
+        return f"{self.introduction}: {'; '.join(self.values)}. {self.follow_up}".rstrip()
+
+
+@frozen
 class Advice:
     """The recommended response to a result.
 
@@ -259,7 +278,9 @@ class Advice:
         alternative: Another remedy, to use instead. `steps` and `side_effects` do not apply to it.
         setting: The kubelet field that `explanation` says to change, until the advice is placed.
         raises_request: Whether it advises a higher memory request, with or without an edit.
-        condition: The start of `explanation`, if a person must confirm that the steps apply.
+        condition: What a person must confirm first, as a sentence, or None. A program must not run
+            the steps or apply the edits while it is set.
+        undo: The start of `explanation`, if that offers to restore earlier settings instead.
         rejected_edit: The edit that `steps` lack, because a LimitRange does not allow it.
     """
 
@@ -271,7 +292,8 @@ class Advice:
     alternative: Step | None = None
     setting: str | Reservation | None = field(default=None, repr=False)
     raises_request: bool = field(default=False, repr=False)
-    condition: str = field(default="", repr=False)
+    condition: str | None = None
+    undo: Undo | None = field(default=None, repr=False)
     rejected_edit: Edit | None = field(default=None, repr=False)
 
     @property
@@ -293,6 +315,7 @@ class Advice:
             "sideEffects": list(self.side_effects),
             "command": self._command_line() or None,
             **_edit_fields(next(iter(self.edits), None)),
+            **({"condition": self.condition} if self.condition else {}),
             **({"annotation": self.annotation} if self.annotation else {}),
             **({"alternative": self.alternative.to_dict()} if self.alternative else {}),
         }

@@ -10,8 +10,6 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.checkpoint.access import find_unit
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.records import NEXT_START_RECORD
-from memqos.kubelet.validation.next_start import question_deletion
-from memqos.reporting.advice import Command, Step, fix
 from tests.support import installations as nodes
 from tests.support.installations import FLAGS, Edit, Layout, write_node
 from tests.support.program import memqos
@@ -203,18 +201,10 @@ def test_fix_first_questions_that_a_flag_was_deleted(tmp_path: Path, command: st
 
     screen = " ".join(memqos(command, "--root", root).out.split())
 
-    before_drain, _, _ = screen.partition("drain")
-    assert "First restore --system-reserved " in before_drain
-    assert "'systemctl show-environment'" in before_drain
-
-
-def test_fix_for_a_deleted_flag_has_no_command_line_to_run_unattended(tmp_path: Path) -> None:
-    config = KubeletReader(
-        open_host(write_node(tmp_path, nodes.kubeadm_deb, nodes.DELETED))
-    ).config
-    drain = fix("Drain the node.", Step(command=Command(("kubectl", "drain", "node"))))
-
-    assert question_deletion(drain, config).to_dict()["command"] is None
+    undo, _, steps = screen.partition("If you meant the change")
+    assert "restore these settings: --system-reserved: " in undo
+    assert "'systemctl show-environment'" in undo
+    assert "kubectl drain" in steps
 
 
 @pytest.mark.sweep(keep=4)
@@ -348,7 +338,7 @@ def test_fix_questions_that_an_overriding_flag_was_deleted(tmp_path: Path) -> No
 
     for path in (root, snapshot(root)):
         (finding,) = check(path)["findings"]
-        assert finding["advice"]["explanation"].startswith("First restore --system-reserved ")
+        assert "--system-reserved" in finding["advice"]["condition"]
 
 
 @pytest.mark.parametrize("is_running", [True, False])
@@ -396,7 +386,7 @@ def test_deleted_config_flag_fails_if_running_or_stopped(tmp_path: Path, flags: 
     stopped = write_node(tmp_path / "stopped", make, edit, is_running=False)
     assert verdict(stopped) == verdict(snapshot(stopped)) == (status, codes)
     (finding,) = check(stopped)["findings"]
-    assert finding["advice"]["explanation"].startswith("First restore --config")
+    assert "--config" in finding["advice"]["condition"]
 
 
 def test_removed_flag_that_only_the_old_process_has_is_no_error(tmp_path: Path) -> None:

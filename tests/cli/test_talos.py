@@ -164,7 +164,9 @@ def test_only_the_nodes_own_settings_show_that_kubelet_is_down(
     result = report(*arguments)
 
     assert verbs(result.get("advice") or result["findings"][0]["advice"]) == steps
-    assert ("Restore the policies" in memqos(*arguments).out) == (not steps)
+    assert ("restore the policies" in " ".join(memqos(*arguments).out.lower().split())) == (
+        not steps
+    )
 
 
 @pytest.mark.parametrize("command", ["reserve-memory", "validate-checkpoint"])

@@ -20,6 +20,7 @@ from tests.support.guest import Guest
 from tests.support.snippets import snippet
 from tests.support.standalone_node import (
     CHECKPOINT,
+    CONFIG_FILE,
     MOUNT,
     StandaloneNode,
     boot_standalone,
@@ -231,6 +232,56 @@ def test_doctor_names_a_drift_and_the_printed_unit_repairs_it(node: StandaloneNo
     assert node.pods()["db"]["metadata"]["uid"] in entries
     assert json.loads(node.shell(f"cat {CHECKPOINT}"))["entries"] == entries
     assert node.status("db", "db")["containerID"] == container_id
+
+
+def pinned_nodes(node: StandaloneNode) -> str:
+    """Return the NUMA nodes from which the pod db gets its memory."""
+    return node.shell(f"cat {MOUNT}{node.cgroup('db', 'db')}/cpuset.mems")
+
+
+def test_undo_of_a_lost_policy_starts_kubelet_and_keeps_the_pinning(node: StandaloneNode) -> None:
+    before = node.status("db", "db")["containerID"], pinned_nodes(node)
+    lost = dict.fromkeys(("memoryManagerPolicy", "reservedMemory", "kubeReserved"))
+    node.write(CONFIG_FILE, kubelet_config(**lost))
+    node.shell("systemctl restart kubelet")
+    wait("kubelet to exit", lambda: node.shell("systemctl is-active kubelet || true") == "failed")
+
+    screen = node.shell("memqos validate-checkpoint || true")
+    undo, _, _ = screen.partition("If you meant the change")
+    (policy,) = re.findall(r"memoryManagerPolicy: (\w+)", undo)
+    shares = re.findall(r"(\d+Mi) on NUMA node (\d)", undo)
+    (total_mib,) = re.findall(r"(\d+)Mi in total", undo)
+    node.start_kubelet(
+        memoryManagerPolicy=policy,
+        reservedMemory=[{"numaNode": int(at), "limits": {"memory": size}} for size, at in shares],
+        kubeReserved=None,
+        systemReserved={"memory": f"{int(total_mib) - 100}Mi"},  # evictionHard has the rest.
+    )
+
+    assert "without a drain" in undo
+    assert before[1] in ("0", "1")
+    assert (node.status("db", "db")["containerID"], pinned_nodes(node)) == before
+    assert node.memqos("validate-checkpoint")["status"] == "OK"
+
+
+def test_steps_for_a_meant_change_turn_on_the_static_policy(node: StandaloneNode) -> None:
+    node.remove_pods("db")
+    node.shell(f"systemctl stop kubelet && rm {CHECKPOINT}")
+    node.start_kubelet(memoryManagerPolicy=None)
+    node.start_pod("db", PODS["db"])
+    node.write(CONFIG_FILE, kubelet_config())
+
+    (finding,) = node.memqos("validate-checkpoint")["findings"]
+    for step in finding["advice"]["steps"]:
+        if step["argv"][:2] == ["kubectl", "drain"]:
+            node.remove_pods("db")  # The step says to remove Guaranteed static pods.
+        elif step["argv"][0] != "kubectl":
+            node.shell(step["command"])
+    node.start_pod("db", PODS["db"])
+
+    assert finding["advice"]["condition"]
+    assert pinned_nodes(node) in ("0", "1")
+    assert node.memqos("validate-checkpoint")["status"] == "OK"
 
 
 def test_only_the_container_that_the_preview_names_stalls(node: StandaloneNode) -> None:

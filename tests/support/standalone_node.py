@@ -28,7 +28,7 @@ T = TypeVar("T")
 MOUNT = "/sys/fs/cgroup"
 CHECKPOINT = "/var/lib/kubelet/memory_manager_state"
 _SCRIPT = Path(__file__).parents[1] / "guest" / "scripts" / "standalone.py"
-_CONFIG_FILE = "/var/lib/kubelet/config.yaml"
+CONFIG_FILE = "/var/lib/kubelet/config.yaml"
 _MANIFESTS = "/run/manifests"
 _JOIN_FILE = "/run/systemd/system/kubelet.service.d/join.conf"
 _IMAGE = "memqos.example/busybox:1"
@@ -126,9 +126,9 @@ class StandaloneNode(GuestNode):
     def start_kubelet(self, **changes: Any) -> None:
         """Start kubelet with changes to the usual configuration, unless it runs with them."""
         config = kubelet_config(**changes)
-        if self.shell(f"cat {_CONFIG_FILE} || true") != config:
+        if self.shell(f"cat {CONFIG_FILE} || true") != config:
             self.shell("systemctl stop kubelet")
-            self.write(_CONFIG_FILE, config)
+            self.write(CONFIG_FILE, config)
         self.shell(f"mkdir -p {_MANIFESTS} && systemctl start kubelet")
         self.wait_for_pods()
 

@@ -169,7 +169,7 @@ def advice_text(advice: Advice, indent: int = 0, *, is_brief: bool = False) -> s
     Brief advice is one fix, so its parts are not numbered.
     """
     label = _LABELS[advice.type]
-    heading = _paragraph(f"{label} {advice.explanation}", indent)
+    heading = explanation_text(advice, indent, f"{label} ")
     lines = [heading.replace(label, color(label, bold=True), 1)]
     lines += steps_text(advice, indent + 2, is_brief=is_brief).splitlines()
     if advice.side_effects:
@@ -182,6 +182,20 @@ def advice_text(advice: Advice, indent: int = 0, *, is_brief: bool = False) -> s
         lines.append(_paragraph("To ignore this finding instead, add this annotation:", indent))
         lines.append(" " * (indent + 2) + advice.annotation)
     return "".join(f"{line}\n" for line in lines)
+
+
+def explanation_text(advice: Advice, indent: int, prefix: str = "", hanging: int = 2) -> str:
+    """Format the explanation, with the settings to restore as a list. It has no final newline."""
+    undo, inner = advice.undo, indent + hanging
+    if undo is None:
+        return _paragraph(prefix + advice.explanation, indent, hanging)
+    before, _, after = advice.explanation.partition(str(undo))
+    lines = (
+        _paragraph(f"{prefix}{before}{undo.introduction}:", indent, hanging),
+        *(_paragraph(value, inner + 2) for value in undo.values),
+        *(_paragraph(text, inner, hanging=0) for text in (undo.follow_up, after.lstrip()) if text),
+    )
+    return "\n".join(lines)
 
 
 def steps_text(advice: Advice, indent: int, *, is_brief: bool = False) -> str:

@@ -7,7 +7,7 @@ from typing import Any
 
 from attrs import evolve
 
-from memqos.base.wording import join_words
+from memqos.base.wording import join_words, sentence
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import EditedFlag, NextStart
 from memqos.kubelet.sources.command_line import READ_FLAGS, flag_setting
@@ -72,14 +72,10 @@ def without_checked(start: NextStart, fields: Mapping[str, Any]) -> NextStart:
 
 def report_next_start(start: NextStart, checks: Report) -> Report:
     """Say what stands between the result of the startup `checks` and the next start."""
-    fails = any(finding.prevents_startup for finding in checks.findings)
-    mistakes = (
-        (_SECOND_COMMAND, start.rejected_file),
-        (_MISSING_FILE, start.missing_file),
-        (_MALFORMED_FILE, start.malformed_file),
-        (_LOST_CONFIG, "" if fails else start.replacing_file),  # See `question_deletion`.
-    )
-    findings = [evolve(finding, location=Location(file)) for finding, file in mistakes if file]
+    has_undo = any(finding.advice.undo for finding in checks.findings)
+    findings = _unit_mistakes(start)
+    if start.replacing_file and not has_undo:  # An undo names the `lost_flags`.
+        findings.append(evolve(_LOST_CONFIG, location=Location(start.replacing_file)))
     if start.has_full_command and findings:
         return Report(findings=findings)
     if start.has_full_command:
@@ -90,6 +86,39 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
         findings=[*map(_edit_warning, start.edits), *findings],
         skipped=[SkippedCheck("next-start-flags", MissingInput.KUBELET_COMMAND)],
         notes=[Note.for_file(start.unread_file, problem)] if start.unread_file else [],
+    )
+
+
+def _unit_mistakes(start: NextStart) -> list[Finding]:
+    mistakes = (
+        (_SECOND_COMMAND, start.rejected_file),
+        (_MISSING_FILE, start.missing_file),
+        (_MALFORMED_FILE, start.malformed_file),
+    )
+    return [evolve(finding, location=Location(file)) for finding, file in mistakes if file]
+
+
+def unit_mistakes(config: KubeletConfig | None) -> list[Finding]:
+    """Return the mistakes with which kubelet's unit does not start at all."""
+    start = config.source.next_start if config else None
+    return _unit_mistakes(start) if start else []
+
+
+def after_unit_fix(advice: Advice | None, config: KubeletConfig | None) -> Advice:
+    """Return the fix of the `unit_mistakes`, followed by any advice that still applies."""
+    mistakes = unit_mistakes(config)
+    advice = advice or fix("Change nothing else until memqos has checked the corrected unit.")
+    fixes = (
+        f"{sentence(f'{item.summary} ({item.location.file})')} {item.advice.explanation}"
+        for item in mistakes
+        if item.location
+    )
+    effects = (effect for item in mistakes for effect in item.advice.side_effects)
+    return evolve(
+        advice,
+        explanation=" ".join((*fixes, advice.explanation)),
+        side_effects=tuple(dict.fromkeys((*effects, *advice.side_effects))),
+        condition="kubelet's unit has been corrected.",
     )
 
 
@@ -117,13 +146,14 @@ def _edit_warning(edit: EditedFlag) -> Finding:
 
 
 def explain_failures(report: Report, config: KubeletConfig | None) -> Report:
-    """Name the flags that differ in the first startup failure, and guard the fix of each."""
+    """Name the flags that differ in the first startup failure, and put the unit's fix first."""
     flags = [f"--{edit.flag}" for edit in _checked_edits(config)]
     findings = []
     for finding in report.findings:
         message, advice = finding.message, finding.advice
         if finding.prevents_startup:
-            advice = question_deletion(advice, config)
+            if unit_mistakes(config) and not advice.condition:
+                advice = after_unit_fix(None if advice.steps else advice, config)
             if flags:
                 difference = (
                     f"The next start differs from the running kubelet in {join_words(flags)}"
@@ -133,29 +163,17 @@ def explain_failures(report: Report, config: KubeletConfig | None) -> Report:
     return evolve(report, findings=findings)
 
 
-def question_deletion(advice: Advice, config: KubeletConfig | None) -> Advice:
-    """Make advice conditional if a flag seems deleted, as it does if its source is not visible."""
-    flags = [f"--{flag}" for flag in deleted_flags(config)]
-    if flags:
-        condition = (
-            f"First restore {join_words(flags)} to match the running kubelet, or check "
-            "'systemctl cat' for kubelet's unit and 'systemctl show-environment' for a source "
-            "that memqos cannot see. The other steps apply only if the deletion was intended."
-        )
-    elif config and config.source.next_start and config.source.next_start.replacing_file:
-        condition = (
-            "First restore --config, which a drop-in removes from kubelet's unit, and run memqos "
-            "again. The other steps apply only if this error remains."
-        )
-    else:
-        return advice
-    return evolve(advice, explanation=f"{condition} {advice.explanation}", condition=condition)
-
-
-def deleted_flags(config: KubeletConfig | None) -> list[str]:
-    """Return the names of the running kubelet's flags that its next start lacks."""
-    edits = _checked_edits(config)
-    return [edit.flag for edit in edits if edit.is_deleted and edit.flag in READ_FLAGS]
+def lost_flags(config: KubeletConfig | None) -> dict[str, str]:
+    """Return each flag that kubelet's next start has lost, and where to find its value."""
+    edits = (edit for edit in _checked_edits(config) if edit.is_deleted)
+    flags = {
+        f"--{edit.flag}": "as the running kubelet has it"
+        for edit in edits
+        if edit.flag in READ_FLAGS
+    }
+    if config and (start := config.source.next_start) and start.replacing_file:
+        flags["--config"] = f"as kubelet's unit has it without {start.replacing_file}"
+    return flags
 
 
 def _checked_edits(config: KubeletConfig | None) -> tuple[EditedFlag, ...]:

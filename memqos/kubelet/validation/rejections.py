@@ -266,6 +266,16 @@ def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(effects))
 
 
+def explain_lost_policy(config: KubeletConfig, setting: str) -> str | None:
+    """Say that a manager's policy may have been lost, or return None if something sets it."""
+    if not config.source.is_unset(setting):
+        return None
+    return (
+        f"Nothing sets {setting} now, so it may have been lost, for example to a repeated key, an "
+        "open quote, or a file that memqos cannot see."
+    )
+
+
 def state_caution(config: KubeletConfig, handled: Container[str] = ()) -> tuple[str, ...]:
     """Return a caution about the checkpoints of the static policies, or nothing if there are none.
 

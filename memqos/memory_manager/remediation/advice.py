@@ -17,7 +17,6 @@ from memqos.base.quantity import (
 )
 from memqos.base.wording import join_words, sentence
 from memqos.core.iomem import ImageStatus, KernelImage
-from memqos.kubelet.validation.next_start import deleted_flags
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
@@ -27,6 +26,7 @@ from memqos.kubelet.validation.rejections import (
     UNPINNED,
     combine_edits,
     describe_changes,
+    explain_lost_policy,
     has_unclear_memory,
     stand_ins,
 )
@@ -36,8 +36,6 @@ from memqos.memory_manager.policy.config import (
     POD_LEVEL_GATE,
     ToleranceSource,
     excess_reservation,
-    recorded_reservations,
-    recorded_total,
     reservation_uncertainty,
 )
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
@@ -55,7 +53,6 @@ from memqos.memory_manager.remediation.config_fixes import (
     loses_pinning,
     repair_config,
     setting_errors,
-    with_total,
 )
 from memqos.memory_manager.remediation.rebaseline import (
     for_repair,
@@ -70,7 +67,7 @@ from memqos.memory_manager.startup.prediction import (
     require_verdict,
 )
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
-from memqos.memory_manager.state import MEMORY, memory_map
+from memqos.memory_manager.state import MEMORY
 from memqos.reporting.advice import AdviceType, MissingInputError, edited_fields
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.kubelet import RESERVATION_EXCEEDS_CAPACITY
@@ -146,8 +143,7 @@ class Remedy:
         tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small
             or unknown.
         needs_recheck: Whether the user should repeat the check as root on the node.
-        earlier_total_bytes: The total reservation to restore instead, if that avoids a drain.
-        repair_after_undo: The update that the checkpoint then needs, if the node also drifted.
+        precautions: What to check before kubelet is restarted, one paragraph each.
         instructions: How to correct each setting whose intended value only the operator knows.
     """
 
@@ -161,8 +157,7 @@ class Remedy:
     needs_drain: bool = Factory(lambda remedy: bool(remedy.state_files), takes_self=True)
     tolerance: str | None = None
     needs_recheck: bool = False
-    earlier_total_bytes: int | None = None
-    repair_after_undo: Remedy | None = None
+    precautions: tuple[str, ...] = ()
     instructions: tuple[str, ...] = ()
 
 
@@ -205,26 +200,7 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
         or (decision.rejects_config and remedy.action is Action.INVESTIGATE)
     ):
         remedy = complete_remedy(inputs, remedy)
-    if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and "reservedMemory" in remedy.fields:
-        remedy = _with_undo(inputs, remedy)
     return evolve(remedy, what_if=_try_tolerances(inputs))
-
-
-def _with_undo(inputs: ValidationInput, remedy: Remedy) -> Remedy:
-    """Add the total that the checkpoint records, if kubelet then needs at most a re-baseline."""
-    total = recorded_total(recorded_reservations(inputs.resolved.loaded))
-    if inputs.config is None or not total:
-        return remedy
-    if {"system-reserved", "kube-reserved", "eviction-hard"} & set(deleted_flags(inputs.config)):
-        return remedy  # `question_deletion` already says to restore the flag.
-    # The real kubelet must start, and it does not have a simulated tolerance.
-    restored = evolve(inputs, config=with_total(inputs.config, total), drift_tolerance=None)
-    if evaluate(restored).starts:
-        return evolve(remedy, earlier_total_bytes=total)
-    remaining = _remaining_remedies(restored)
-    if [item.action for item in remaining] == [Action.REBASELINE]:
-        return evolve(remedy, earlier_total_bytes=total, repair_after_undo=remaining[0])
-    return remedy
 
 
 def advise_with_excess(inputs: ValidationInput) -> Remedy:
@@ -260,7 +236,7 @@ def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
         return remedy
     fields, effects = dict(remedy.fields), list(remedy.side_effects)
     for _ in range(MAX_CORRECTIONS):
-        remaining = _remaining_remedies(_with_fields(inputs, fields))
+        remaining = remaining_remedies(_with_fields(inputs, fields))
         correction = next(
             (item for item in remaining if {**fields, **item.fields} != fields), None
         )
@@ -389,7 +365,7 @@ def _own_fields(result: ValidationResult, remedy: Remedy) -> dict[str, object]:
     return {name: value for name, value in remedy.fields.items() if name in names}
 
 
-def _remaining_remedies(inputs: ValidationInput) -> list[Remedy]:
+def remaining_remedies(inputs: ValidationInput) -> list[Remedy]:
     """Return a remedy for each failed check, without regard to the other checks."""
     decision = evaluate(inputs)
     is_uncertain = (  # Another file may make up the total.
@@ -507,14 +483,11 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
     if reason in _UNREADABLE:
         return _resolve_unreadable(inputs)
     if reason is Reason.POLICY_MISMATCH:
-        policy = inputs.resolved.content.policy_name
-        if not policy:
+        if not inputs.resolved.content.policy_name:
             return _resolve_unreadable(inputs)
-        return _reset(
-            inputs,
-            "kubelet accepts a checkpoint only with the policy that wrote it. To keep this "
-            f"checkpoint instead of replacing it, set memoryManagerPolicy back to {policy}",
-        )
+        lost = explain_lost_policy(inputs.resolved.config, "memoryManagerPolicy")
+        cause = lost or "kubelet accepts a checkpoint only with the policy that wrote it"
+        return _reset(inputs, cause.removesuffix("."))
     return _resolve_difference(inputs, decision)
 
 
@@ -688,7 +661,7 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
         if isinstance(later, AssignmentFailure):
             reason = _lost_assignment(later)
             return _reset(inputs, f"updating the sizes is not enough, because {reason}")
-    return _reset(inputs, _describe_difference(inputs, cause, too_large))
+    return _reset(inputs, _describe_difference(cause, too_large))
 
 
 def _investigate_drift(inputs: ValidationInput, drift_bytes: int) -> Remedy:
@@ -761,26 +734,7 @@ def _assignments_differ(inputs: ValidationInput) -> Remedy:
     return _reset(inputs, explanation)
 
 
-def _hugepage_writes(inputs: ValidationInput) -> list[str]:
-    """Return ``COUNT to PATH`` for each hugepage pool that differs from the checkpoint."""
-    state = inputs.resolved.stored_state
-    shrinking: list[str] = []
-    growing: list[str] = []
-    for node in inputs.machine.nodes:
-        for pool in node.hugepages or ():
-            recorded = memory_map(state.get(node.id)).get(pool.resource)
-            if recorded is None or recorded.total == pool.total_bytes or not pool.page_size_kib:
-                continue
-            pages = recorded.total // (pool.page_size_kib * 1024)
-            writes = shrinking if pages < pool.pages else growing
-            writes.append(
-                f"{pages} to /sys/devices/system/node/node{node.id}/hugepages/"
-                f"hugepages-{pool.page_size_kib}kB/nr_hugepages"
-            )
-    return shrinking + growing  # One pool may need the memory that another frees.
-
-
-def _describe_difference(inputs: ValidationInput, cause: Difference, too_large: str) -> str:
+def _describe_difference(cause: Difference, too_large: str) -> str:
     old = cause.recorded
     new = cause.expected
     if cause.reason in (Reason.NODE_SET_DIFFERS, Reason.RESOURCE_SET_DIFFERS):
@@ -789,11 +743,8 @@ def _describe_difference(inputs: ValidationInput, cause: Difference, too_large: 
         changes = [f"{kind}{item} was added" for item in now if item not in (*before, None)]
         changes += [f"{kind}{item} was removed" for item in before if item not in (*now, None)]
         return f"{join_words(changes)} after the checkpoint was written"
-    if is_hugepages(cause.resource or "") and (writes := _hugepage_writes(inputs)):
-        return (
-            "the number of hugepages has changed. To keep the checkpoint instead, write "
-            f"{' and '.join(writes)}, then check again and restart kubelet"
-        )
+    if is_hugepages(cause.resource or "") and cause.field == "total":
+        return "the number of hugepages has changed"
     if cause.reason is Reason.KUBELET_WOULD_PANIC:
         return f"the checkpoint is missing an entry for NUMA node {cause.node}"
     if too_large:

@@ -131,17 +131,6 @@ def _fix_totals(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig
     return split_reservation(config, machine, recorded, image_headroom(inputs.kernel_image))
 
 
-def with_total(config: KubeletConfig, total: int) -> KubeletConfig:
-    """Return a configuration whose memory reservations add up to `total` bytes."""
-    # The checkpoint does not record which setting changed, and only their sum matters.
-    return evolve(
-        config,
-        system_reserved={**config.system_reserved, MEMORY: str(total)},
-        kube_reserved={**config.kube_reserved, MEMORY: "0"},
-        eviction_hard={**(config.eviction_hard or {}), MEMORY_AVAILABLE: "0%"},
-    )
-
-
 def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Update ``systemReserved`` to match the hugepage reservations in the checkpoint."""
     if not kubelet_has(inputs.minor_version, Feature.RESERVED_HUGEPAGES):

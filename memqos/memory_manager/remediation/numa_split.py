@@ -111,6 +111,16 @@ def configured_reservations(config: KubeletConfig) -> SystemReserved:
     return reserved
 
 
+def nonzero_amounts(reserved: SystemReserved) -> set[tuple[int, str, int]]:
+    """List the reserved amounts, without the zeros that only a checkpoint has."""
+    return {
+        (node, resource, size)
+        for node, sizes in reserved.items()
+        for resource, size in sizes.items()
+        if size
+    }
+
+
 def _memory_shares(reserved: SystemReserved) -> dict[int, int]:
     return {node: amounts[MEMORY] for node, amounts in reserved.items() if MEMORY in amounts}
 

@@ -26,7 +26,7 @@ from memqos.memory_manager.policy.allocation import Allocation, summarize_alloca
 from memqos.memory_manager.policy.config import placeholder_machine, recorded_reservations
 from memqos.memory_manager.policy.numa_admission import Admission, admit_container
 from memqos.memory_manager.reasons import Reason
-from memqos.memory_manager.remediation.advice import Remedy
+from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.numa_split import image_headroom
 from memqos.memory_manager.remediation.reserved_memory import (
     Reservation,
@@ -34,7 +34,8 @@ from memqos.memory_manager.remediation.reserved_memory import (
     keep_reservation,
     reserve_memory,
 )
-from memqos.memory_manager.remediation.steps import default_access, plan_steps
+from memqos.memory_manager.remediation.steps import NodeAccess, default_access, plan_steps
+from memqos.memory_manager.remediation.undo import Changes, find_changes, guard_advice
 from memqos.memory_manager.startup.prediction import startup_uncertainty
 from memqos.memory_manager.startup.validate import (
     ValidationInput,
@@ -194,7 +195,7 @@ def plan_reservation(
     return ReservationPlan(
         reservation=reservation,
         rollout=rollout,
-        advice=_advice(reservation, rollout, inputs),
+        advice=reservation_advice(reservation, rollout, inputs, default_access(inputs)),
         report=Report(
             findings=(
                 *_findings(reservation, admission),
@@ -242,18 +243,23 @@ def _without_sizes(
     return evolve(inputs, machine=placeholder_machine(config, numa_nodes))
 
 
-def _advice(
-    reservation: Reservation, rollout: Remedy | None, inputs: ValidationInput
+def reservation_advice(
+    reservation: Reservation, rollout: Remedy | None, inputs: ValidationInput, node: NodeAccess
 ) -> Advice | None:
+    """Return the `ReservationPlan.advice` with a node's commands. No edit is placed."""
+    fields = reservation.fields
     if rollout:
-        return plan_steps(rollout, default_access(inputs))
-    if reservation.refusal or not reservation.fields or reservation.is_set_in(inputs.config):
+        advice = plan_steps(rollout, node)
+    elif reservation.refusal or not fields or reservation.is_set_in(inputs.config):
         return None
-    return fix(
-        "Set the reservation.",
-        Step(edit=Edit(KUBELET_CONFIGURATION, reservation.fields)),
-        side_effects=default_access(inputs).talos.static_caution(reservation.fields),
-    )
+    else:
+        edit = Step(edit=Edit(KUBELET_CONFIGURATION, fields))
+        advice = fix("Set the reservation.", edit, side_effects=node.talos.static_caution(fields))
+    remedy = rollout or Remedy(action=Action.CONFIGURE, explanation="", fields=fields)
+    # What the caller passed is meant, so only the node's own settings can be a mistake.
+    own = inputs.coverage.own_config
+    changes = find_changes(evolve(inputs, config=own)) if own else Changes(config=inputs.config)
+    return guard_advice(advice, remedy, changes, node)
 
 
 def _findings(reservation: Reservation, admission: Admission | None) -> Iterator[Finding]:

@@ -39,6 +39,7 @@ from memqos.memory_manager.remediation.numa_split import (
     DEFAULT_IMAGE_BYTES,
     configured_reservations,
     image_headroom,
+    nonzero_amounts,
     regular_memory,
     reservable_memory,
     split_reservation,
@@ -105,7 +106,11 @@ class Reservation:
         proposed = configured_reservations(self.config)
         loaded = inputs.resolved.loaded
         if isinstance(loaded, LoadedCheckpoint):
-            is_changed = _amounts(recorded_reservations(loaded)) != _amounts(proposed)
+            is_changed = nonzero_amounts(recorded_reservations(loaded)) != nonzero_amounts(
+                proposed
+            )
+        elif loaded is None and inputs.coverage.is_node and not inputs.coverage.missing_inputs:
+            is_changed = False  # The node has no checkpoint.
         else:  # kubelet may have run with the current configuration
             is_changed = configured_reservations(current) not in ({}, proposed)
         if not is_changed:
@@ -129,16 +134,6 @@ class Reservation:
             needs_drain=remedy.needs_drain or reset_needs_drain(inputs),
         )
         return with_unseen_cpu_state(inputs, reset)
-
-
-def _amounts(reserved: SystemReserved) -> set[tuple[int, str, int]]:
-    """List the reserved amounts, without the zeros that only a checkpoint has."""
-    return {
-        (node, resource, size)
-        for node, sizes in reserved.items()
-        for resource, size in sizes.items()
-        if size
-    }
 
 
 def reserve_memory(

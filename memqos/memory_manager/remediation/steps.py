@@ -9,8 +9,8 @@ from typing import Any
 from attrs import Factory, evolve, frozen
 
 from memqos.base.distributions import TALOS, UPSTREAM, BootService, Distribution, Rollout
-from memqos.base.quantity import bytes_quantity
-from memqos.kubelet.sources.flags import flag_name, format_flag
+from memqos.base.wording import join_words, sentence
+from memqos.kubelet.sources.flags import format_flag
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.manifests.names import node_argument
@@ -173,9 +173,9 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         return Advice(AdviceType.NO_ACTION, remedy.explanation)
     if node.is_talos:  # It has neither a shell nor systemd.
         cautions = node.talos.static_caution(remedy.fields)
-        remedy = evolve(remedy, needs_recheck=False, side_effects=cautions + remedy.side_effects)
+        remedy = evolve(remedy, needs_recheck=False, precautions=cautions + remedy.precautions)
         node = evolve(node, unit=None)
-    effects = remedy.side_effects
+    effects = remedy.precautions + remedy.side_effects
     is_rolled_out = (
         remedy.fields or node.is_draft
     ) and node.distribution.rollout_resets_checkpoints
@@ -192,7 +192,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         if remedy.fields:
             steps.append(_edit_step(remedy))
     elif remedy.action is Action.CONFIGURE or is_rolled_out:
-        return _offer_undo(remedy, node, _configure(remedy, node))
+        return _configure(remedy, node)
     elif node.is_talos and node.talos.method(remedy) is Method.RESTORE:
         return Advice(AdviceType.WORKAROUND, _TALOS_RESTORE)
     else:
@@ -204,7 +204,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
             effects += (INSTALLER_CAUTION,)
         if node.is_talos:
             effects += tuple(_talos_cautions(remedy, node.talos))
-    return _offer_undo(remedy, node, Advice(remedy.type, summary, tuple(steps), effects))
+    return Advice(remedy.type, summary, tuple(steps), effects)
 
 
 def flag_check(flags: Mapping[str, Any], names: InputNames, node: NodeAccess) -> Advice:
@@ -240,36 +240,6 @@ def reboot_advice(node: NodeAccess) -> Advice:
     return Advice(AdviceType.FIX, summary, (_install_unit(node),))
 
 
-def _offer_undo(remedy: Remedy, node: NodeAccess, advice: Advice) -> Advice:
-    """Begin the advice with restoring the earlier reserved total, if that avoids a drain."""
-    repair = remedy.repair_after_undo
-    if remedy.state_files and not (remedy.needs_drain or node.distribution.generates_config):
-        return advice  # The fix itself needs no drain.
-    if remedy.earlier_total_bytes is None or (repair and node.is_talos):
-        return advice
-    undo = (
-        "To start kubelet without a drain, restore systemReserved, kubeReserved and evictionHard "
-        f"to their earlier total of {bytes_quantity(remedy.earlier_total_bytes)}."
-    )
-    then = _describe_repair(repair, node) if repair else ()
-    rest = "You need the rest of this fix only to keep the new total."
-    return evolve(advice, explanation=" ".join((undo, *then, rest, advice.explanation)))
-
-
-def _describe_repair(repair: Remedy, node: NodeAccess) -> Iterator[str]:
-    """Yield a re-baseline as sentences, because the numbered steps belong to another fix."""
-    unit = node.unit or "kubelet"
-    user = " as root" if node.needs_root else ""
-    copy = f"copy {node.local_copy} to {node.checkpoint} on the node, " if node.local_copy else ""
-    yield (
-        f"Then stop {unit}, run '{_rebaseline_command(repair, node)}'{user} to update the sizes "
-        f"in the checkpoint, {copy}and start {unit}."
-    )
-    if node.edits_copy or any(f"--{flag_name(name)}" in node.arguments for name in OPTION_FIELDS):
-        yield "Pass the restored values to that command."
-    yield from (step.description for step in _save_piped_input(node))
-
-
 def _configure(remedy: Remedy, node: NodeAccess) -> Advice:
     """Return the advice for a change of settings after which the user resets no checkpoint."""
     distribution = node.distribution
@@ -287,7 +257,10 @@ def _configure(remedy: Remedy, node: NodeAccess) -> Advice:
         others = "any other change in the settings that you passed, such as a new policy"
         steps.append(Step(f"Make sure that {distribution.name} also gets {others}."))
     if distribution.rollout is Rollout.MANUAL:
-        steps += [*_install_draft(node, has_edits=True), _service_step("restart", node)]
+        steps += _install_draft(node, has_edits=True)
+    steps += map(Step, remedy.precautions)
+    if distribution.rollout is Rollout.MANUAL:
+        steps.append(_service_step("restart", node))
     elif distribution.rollout is Rollout.RESTART:
         steps.append(Step(f"Apply the change. {distribution.name} then restarts kubelet."))
     elif distribution.rollout is Rollout.NEW_NODES:
@@ -297,17 +270,18 @@ def _configure(remedy: Remedy, node: NodeAccess) -> Advice:
 
 
 def _state_summary(remedy: Remedy) -> str:
-    sentences = (
-        ["Correct the kubelet configuration."] if remedy.fields or remedy.instructions else []
-    )
-    if remedy.action is Action.REBASELINE:
-        sentences.append("Update the checkpoint's sizes.")
-        if not remedy.needs_drain:
-            sentences.append("Pods will keep their NUMA assignments.")
-    if remedy.state_files:
-        sentences.append("Let kubelet write a new checkpoint.")
-        if not remedy.needs_drain:
-            sentences.append("No running pod depends on it, so the node needs no drain.")
+    is_rebaseline = remedy.action is Action.REBASELINE
+    actions = {
+        "correct the kubelet configuration": remedy.fields or remedy.instructions,
+        "update the checkpoint's sizes": is_rebaseline,
+        "let kubelet write a new checkpoint": remedy.state_files,
+    }
+    # One sentence, so that a condition before it covers every action.
+    sentences = [sentence(join_words([action for action in actions if actions[action]]))]
+    if is_rebaseline and not remedy.needs_drain:
+        sentences.append("Pods will keep their NUMA assignments.")
+    if remedy.state_files and not remedy.needs_drain:
+        sentences.append("No running pod depends on it, so the node needs no drain.")
     return " ".join(sentences)
 
 
@@ -380,7 +354,7 @@ def _talos_shell_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     is_rebaseline = remedy.action is Action.REBASELINE
     if is_rebaseline:
         arguments = node.arguments if node.local_copy else ("--root", "DIR")
-        command = _rebaseline_command(remedy, evolve(node, arguments=arguments, needs_root=False))
+        command = rebaseline_command(remedy, evolve(node, arguments=arguments, needs_root=False))
         yield Step(f"Update a current copy of the node's files with '{command}'.")
     yield Step(_TALOS_SHELL)
     yield from _talos_moves(remedy, node)
@@ -399,7 +373,8 @@ def _talos_moves(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         yield Step(f"Move the old checkpoint aside in that shell: {command}", script=(command,))
 
 
-def _rebaseline_command(remedy: Remedy, node: NodeAccess) -> Command:
+def rebaseline_command(remedy: Remedy, node: NodeAccess) -> Command:
+    """Return the command that repairs a drift."""
     tolerance = (_TOLERANCE_OPTION, remedy.tolerance) if remedy.tolerance else ()
     argv = (*node.program, _REBASELINE, *node.arguments, *tolerance, "--write")
     return Command(argv, node.needs_root)
@@ -528,7 +503,7 @@ def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         yield _move_state_file(state_file, node)
     if is_rebaseline:
         yield Step(
-            "Run this command, which also saves a backup:", _rebaseline_command(remedy, node)
+            "Run this command, which also saves a backup:", rebaseline_command(remedy, node)
         )
         if node.local_copy is not None:
             yield Step(f"Copy {node.local_copy} to {node.checkpoint} on the node.")

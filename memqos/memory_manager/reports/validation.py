@@ -47,6 +47,13 @@ from memqos.memory_manager.remediation.steps import (
     reboot_advice,
 )
 from memqos.memory_manager.remediation.tolerances import kubelet_tolerance, repair_tolerance
+from memqos.memory_manager.remediation.undo import (
+    TOTAL,
+    Changes,
+    find_changes,
+    guard_advice,
+    without_reset,
+)
 from memqos.memory_manager.startup.prediction import (
     OtherMachineError,
     depends_on_machine,
@@ -90,6 +97,7 @@ class NodeContext:
         pod_names: The known ``namespace/name`` of each pod, by UID.
         notes: Problems found while reading the node.
         names: The files and settings that the caller passed, if it read a node.
+        changes: The settings that the advice offers to restore.
     """
 
     access: NodeAccess = field(factory=NodeAccess)
@@ -97,16 +105,19 @@ class NodeContext:
     pod_names: Mapping[str, str] = field(factory=dict)
     notes: tuple[Note, ...] = ()
     names: InputNames | None = None
+    changes: Changes = field(factory=Changes)
 
     def with_remedy(self, finding: Finding, remedy: Remedy, *, explains: bool) -> Finding:
         """Give a finding the steps of its remedy.
 
         If `explains` is set, the remedy's explanation becomes the diagnosis in the evidence.
         """
-        diagnosis = remedy.explanation if explains else ""
+        diagnosis = remedy.explanation if explains else finding.evidence.get("diagnosis")
+        remedy = without_reset(remedy, self.changes)
+        advice = plan_steps(remedy, self.access)
         return evolve(
             finding,
-            advice=plan_steps(remedy, self.access),
+            advice=guard_advice(advice, remedy, self.changes, self.access),
             evidence={
                 **finding.evidence,
                 "action": remedy.action,
@@ -288,7 +299,7 @@ def report_validation(
         repair_tolerance=repair_tolerance(inputs),
         kubelet_tolerance=kubelet_tolerance(inputs),
     )
-    node = evolve(node, access=access)
+    node = evolve(node, access=access, changes=find_changes(inputs))
     skipped = result.skipped
     hidden = hidden_excess(inputs, result)
     is_other_machine = any(note.needs is MissingInput.MATCHING_MACHINE for note in node.notes)
@@ -306,7 +317,7 @@ def report_validation(
     )
     distinct = {
         (finding.code, finding.message, finding.location): _with_sources(
-            finding, inputs, failed, explained
+            finding, failed, node.changes
         )
         for failed, explained in failures
         for finding in _memory_findings(failed, explained, node)
@@ -375,17 +386,16 @@ def _other_findings(
             yield node.with_remedy(finding, remedy, explains=False)  # it quotes the failure
 
 
-def _with_sources(
-    finding: Finding, inputs: ValidationInput, result: ValidationResult, remedy: Remedy
-) -> Finding:
+def _with_sources(finding: Finding, result: ValidationResult, changes: Changes) -> Finding:
     """Say where a wrong total comes from."""
-    if inputs.config is None or result.reason not in WRONG_TOTAL:
+    config = changes.config
+    if config is None or result.reason not in WRONG_TOTAL:
         return finding
-    if remedy.earlier_total_bytes and "reservedMemory" not in inputs.config.source.flag_fields:
+    if changes.recorded.keys() == {TOTAL} and "reservedMemory" not in config.source.flag_fields:
         # The file with reservedMemory still matches the checkpoint, so point at a flag instead.
-        lines = (at for at in total_flags(inputs.config).values() if at and at.line)
+        lines = (at for at in total_flags(config).values() if at and at.line)
         finding = evolve(finding, location=next(lines, None))
-    return evolve(finding, message=with_total_sources(finding.message, inputs.config))
+    return evolve(finding, message=with_total_sources(finding.message, config))
 
 
 def state_notes(inputs: ValidationInput | None) -> list[Note]:
@@ -402,8 +412,7 @@ def _cover_unseen_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     if remedy.action is Action.RESET and remedy.needs_drain and inputs.checkpoint is not None:
         return with_unseen_cpu_state(inputs, remedy)
     notes = state_notes(evolve(inputs, config=inputs.config.with_fields(remedy.fields)))
-    cautions = (sentence(note.message) for note in notes)
-    return evolve(remedy, side_effects=(*cautions, *remedy.side_effects))
+    return evolve(remedy, precautions=tuple(sentence(note.message) for note in notes))
 
 
 def _threshold_risk(

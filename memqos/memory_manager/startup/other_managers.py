@@ -30,6 +30,7 @@ from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
     decide,
     describe_changes,
+    explain_lost_policy,
     reject,
     stand_ins,
     uncertain_refusal,
@@ -190,11 +191,13 @@ def _check_with_config(
             setting="cpuManagerPolicy",
         )
     if state.policy != config.cpu_manager_policy:
-        return _stale(
+        stale = _stale(
             f"was written with the policy {state.policy}, but cpuManagerPolicy is now "
             f"{config.cpu_manager_policy}",
             describe_changes({"cpuManagerPolicy": config.cpu_manager_policy}),
         )
+        cause = explain_lost_policy(config, "cpuManagerPolicy")
+        return evolve(stale, evidence={"diagnosis": cause}) if cause else stale
     if state.policy != "static":
         return None
     if not state.shared:

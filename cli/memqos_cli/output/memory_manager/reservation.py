@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 
+from attrs import evolve
+
 from memqos.base.quantity import format_bytes, format_size
 from memqos.base.wording import counted
 from memqos.memory_manager.remediation.advice import Action, Remedy
@@ -13,7 +15,7 @@ from memqos.memory_manager.remediation.reserved_memory import Reservation
 from memqos.placement.settings import introduce_edit
 from memqos.reporting.advice import Advice, Edit, MissingInput
 from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
-from memqos_cli.output.advice import HINTS, advice_text, edit_lines, steps_text
+from memqos_cli.output.advice import HINTS, advice_text, edit_lines, explanation_text, steps_text
 from memqos_cli.output.memory_manager.allocation import admission_text
 from memqos_cli.output.model import Screen
 from memqos_cli.output.screen import paragraph, sections, sentence
@@ -86,23 +88,27 @@ def _steps_text(plan: ReservationPlan) -> str:
         return _rollout_text(plan.rollout, plan.advice)
     cautions = set(plan.advice.side_effects) - {INSTALLER_CAUTION}
     if cautions or plan.advice.condition or not plan.advice.edits:
-        return _procedure_text(plan.advice.explanation, plan.advice)
+        return _procedure_text(plan.advice)
     return sections("".join(map(_edit_text, plan.advice.edits)), _cautions_text(plan.advice))
 
 
 def _rollout_text(rollout: Remedy, advice: Advice) -> str:
     """Format the steps that apply a reservation and replace the checkpoint."""
+    start = (
+        f"{advice.undo} If you meant the change" if advice.undo else "To apply this reservation"
+    )
     introduction = (
-        "To apply this reservation, follow these steps. They replace the Memory Manager "
-        f"checkpoint, because {rollout.explanation}."
+        f"{start}, follow these steps. They replace the Memory Manager checkpoint, because "
+        f"{rollout.explanation}."
     )
     if not rollout.needs_drain:
         introduction += " No running pod depends on the checkpoint, so the node needs no drain."
-    return _procedure_text(f"{advice.condition} {introduction}".lstrip(), advice)
+    return _procedure_text(evolve(advice, explanation=introduction))
 
 
-def _procedure_text(introduction: str, advice: Advice) -> str:
-    return paragraph(introduction) + steps_text(advice, 2) + _cautions_text(advice)
+def _procedure_text(advice: Advice) -> str:
+    introduction = explanation_text(advice, indent=0, hanging=0)
+    return f"{introduction}\n{steps_text(advice, 2)}{_cautions_text(advice)}"
 
 
 def _cautions_text(advice: Advice) -> str:

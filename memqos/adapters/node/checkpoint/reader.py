@@ -517,6 +517,7 @@ def read_reservation_input(
     is_own = is_node or origin.is_live
     config = _select_config(kubelet, origin) if is_own else kubelet.given_config
     content = None
+    missing: tuple[MissingInput, ...] = ()
     if checkpoint is not None:
         data, path, _ = _read_checkpoint(host, checkpoint, root_dir, directory_required=False)
         content, _ = _check_checkpoint(
@@ -529,6 +530,7 @@ def read_reservation_input(
         except HostIOError:
             if needs_checkpoint:
                 raise
+            missing = (MissingInput.CHECKPOINT,)
     # A copy of a node may lack /sys. Its checkpoint or the caller then names the NUMA nodes.
     is_readable = is_node and has_topology(host)
     machine = _read_machine(host, machine_info)[0] if is_readable or machine_info else None
@@ -538,7 +540,7 @@ def read_reservation_input(
         kernel_image=_read_image(host, None, is_remote=not is_node)[0],
         config=config,
         kubelet_version=kubelet.version,
-        coverage=Coverage(machine_known=machine is not None),
+        coverage=Coverage(machine_known=machine is not None, missing_inputs=missing),
     )
     if is_node:
         inputs = _add_node_state(inputs, host, kubelet)

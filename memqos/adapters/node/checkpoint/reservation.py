@@ -15,12 +15,14 @@ from memqos.adapters.node.kubelet.config import KubeletReader, includes_copy
 from memqos.kubelet.config import with_source
 from memqos.kubelet.validation.next_start import (
     explain_failures,
-    question_deletion,
     report_next_start,
     without_checked,
 )
-from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
-from memqos.memory_manager.remediation.steps import plan_steps
+from memqos.memory_manager.remediation.reservation_plan import (
+    ReservationPlan,
+    plan_reservation,
+    reservation_advice,
+)
 from memqos.memory_manager.remediation.talos import TalosNode
 from memqos.memory_manager.startup.validate import ValidationInput, is_draft
 from memqos.placement.site import site_of
@@ -70,19 +72,17 @@ def _place_advice(
     plan: ReservationPlan, host: Host, inputs: ValidationInput, kubelet: KubeletReader
 ) -> ReservationPlan:
     """Return the plan with the node's own files, flags and commands in its advice."""
-    advice, config = plan.advice, inputs.config
-    if advice is None:
+    config = inputs.config
+    if plan.advice is None:
         return plan
     site = site_of(config, read_distribution(host), files=kubelet.config_files)
-    if plan.rollout:
-        root_dir = config.root_dir if config and kubelet.files else None
-        access = evolve(
-            read_node_access(host, root_dir),
-            is_draft=is_draft(inputs),
-            edits_copy=includes_copy(kubelet.files, host),
-            distribution=site.distribution,
-            talos=TalosNode(read_talos_version(host, config), inputs),
-            shows_flags=config is not None and config.source.shows_flags,
-        )
-        advice = plan_steps(plan.rollout, access)
-    return evolve(plan, advice=place_advice(question_deletion(advice, config), site))
+    access = evolve(
+        read_node_access(host, config.root_dir if config and kubelet.files else None),
+        is_draft=is_draft(inputs),
+        edits_copy=includes_copy(kubelet.files, host),
+        distribution=site.distribution,
+        talos=TalosNode(read_talos_version(host, config), inputs),
+        shows_flags=config is not None and config.source.shows_flags,
+    )
+    advice = reservation_advice(plan.reservation, plan.rollout, inputs, access)
+    return evolve(plan, advice=advice and place_advice(advice, site))

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -478,7 +479,7 @@ def test_piped_input_is_saved_before_kubelet_is_stopped() -> None:
         ("before-reboot", "memory: 100Mi", "memory: 200Mi", True),
         ("before-reboot", "memory: 100Mi", "memory: 50Mi", True),
         ("before-reboot", "available: 100Mi", "available: 1Gi", True),
-        ("before-reboot", "memory: 1", "memory: 3", False),  # reservedMemory changes too.
+        ("before-reboot", "memory: 1", "memory: 3", True),  # reservedMemory changes too.
         ("before-reboot", "memory: 150Mi", "memory: 1Gi", False),
         ("before-reboot", "available: 100Mi", "available: 1Gi\ncpuManagerPolicy: x", False),
         ("nodes/drifted", "available: 100Mi", "available: 1Gi", True),
@@ -494,4 +495,4 @@ def test_earlier_total_is_offered_only_if_it_starts_kubelet(
     result = memqos("validate-checkpoint", "--root", root, "-o", "json")
 
     assert result.code == 1
-    assert ("earlier total of 300Mi" in result.out) is is_offered
+    assert bool(re.search(r"without a drain[^.]* 300Mi in total", result.out)) is is_offered

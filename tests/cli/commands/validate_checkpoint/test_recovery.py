@@ -102,7 +102,7 @@ def test_boot_service_gets_a_tolerance_without_a_kernel_size(tmp_path: Path) -> 
 def test_undo_and_repair_start_kubelet(iomem: str | None, tmp_path: Path) -> None:
     unpack("undo-is-offered-after-a-reboot", tmp_path, iomem)
     explanation = first_fix(validate(tmp_path))["explanation"]
-    (command,) = re.findall(r"total of 600Mi\. Then .* run '(.*?)'", explanation)
+    (command,) = re.findall(r"600Mi in total\. That repair is '(.*?)'", explanation)
 
     configure(tmp_path / CONFIG, systemReserved={"memory": "200Mi"})
     assert validate(tmp_path)["kubeletStarts"] is False
@@ -115,7 +115,9 @@ def test_undo_and_repair_start_kubelet(iomem: str | None, tmp_path: Path) -> Non
     ("file", "text"),
     [("memqos/distribution", "talos\n"), ("var/lib/kubelet/cpu_manager_state", "{")],
 )
-def test_undo_is_not_offered_if_it_needs_other_steps(file: str, text: str, tmp_path: Path) -> None:
+def test_undo_promises_no_start_if_it_needs_other_steps(
+    file: str, text: str, tmp_path: Path
+) -> None:
     unpack("undo-is-offered-after-a-reboot", tmp_path)
     (tmp_path / file).write_text(text)
 

@@ -7,13 +7,12 @@ import pytest
 
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.policy.machine import Machine
-from memqos.memory_manager.remediation.advice import advise
 from memqos.memory_manager.remediation.config_fixes import (
     explain_reservation,
     loses_pinning,
     repair_config,
 )
-from memqos.memory_manager.startup.validate import evaluate, with_coverage
+from memqos.memory_manager.startup.validate import with_coverage
 from tests.support.static_node import (
     GIB,
     MIB,
@@ -216,24 +215,6 @@ def test_invalid_tolerance_is_corrected_and_keeps_its_gate() -> None:
     }
 
 
-@pytest.mark.parametrize(
-    ("changes", "expected"),
-    [
-        ({}, GIB),
-        ({"machine": machine((MIB, 0))}, GIB),
-        ({"machine": machine((GIB, 0))}, None),
-        ({"checkpoint": None}, None),
-        ({"config": None}, None),
-    ],
-)
-def test_recorded_total_is_offered_only_if_kubelet_starts_with_it(
-    changes: dict[str, Any], expected: int | None
-) -> None:
-    inputs = static_node(system("2Gi"), **changes)
-
-    assert advise(inputs, evaluate(inputs)).earlier_total_bytes == expected
-
-
 def test_pinning_is_lost_only_if_the_node_had_it() -> None:
     assert loses_pinning(static_node(), "None")
     assert not loses_pinning(static_node(checkpoint=None), "None")
@@ -267,12 +248,6 @@ def test_drift_tolerance_gate_is_no_reason_to_remove_reserved_memory() -> None:
     inputs = static_node(POLICY_NONE | gate | system("2GiB"), kubelet_version=None)
 
     assert repair_config(inputs) == system("2Gi")
-
-
-def test_recorded_total_is_not_offered_if_another_threshold_is_invalid() -> None:
-    inputs = static_node({"evictionHard": {"nodefs.available": "110%"}})
-
-    assert advise(inputs, evaluate(inputs)).earlier_total_bytes is None
 
 
 def test_policy_none_drops_a_reserved_memory_that_kubelet_rejects() -> None:

@@ -82,7 +82,6 @@ def test_leaving_a_static_policy_needs_a_drain() -> None:
 
     assert (remedy.action, remedy.needs_drain, remedy.what_if) == (Action.RESET, True, ())
     assert remedy.side_effects == (UNPINNED,)
-    assert "memoryManagerPolicy back to Static" in remedy.explanation
     assert reset_needs_drain(static_node(cpu_checkpoint=b'{"policyName":"static"'), CPU)
 
 
@@ -239,15 +238,6 @@ def test_unknown_needless_or_unsafe_tolerance_is_not_offered(drift: int) -> None
     )
 
     assert [item.option for item in remedy_for(inputs).what_if] == ["off"]
-
-
-def test_changed_hugepage_pool_is_undone_with_its_sysfs_file_and_page_count() -> None:
-    remedy = remedy_for(static_node(machine=machine(pages=100)))
-
-    assert remedy.action is Action.RESET
-    for node in (0, 1):
-        path = f"/sys/devices/system/node/node{node}/hugepages/hugepages-2048kB/nr_hugepages"
-        assert f" 512 to {path}" in remedy.explanation
 
 
 def test_pod_level_assignments_are_kept_by_enabling_their_gate() -> None:

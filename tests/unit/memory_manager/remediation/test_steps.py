@@ -159,12 +159,3 @@ def test_rebaseline_on_a_live_talos_node_works_on_a_copy() -> None:
     steps = plan_steps(remedy, NodeAccess(distribution=TALOS)).steps
 
     assert "'memqos rebaseline-checkpoint --root DIR --write'" in steps[0].description
-
-
-@pytest.mark.parametrize("needs_drain", [True, False])
-def test_undo_is_offered_only_instead_of_a_drain(*, needs_drain: bool) -> None:
-    remedy = Remedy(
-        action=Action.RESET, explanation="", needs_drain=needs_drain, earlier_total_bytes=2**30
-    )
-
-    assert ("earlier total of 1Gi" in plan_steps(remedy, LOCAL).explanation) is needs_drain
