@@ -10,6 +10,7 @@ from attrs import evolve, field, frozen
 from memqos.base.versions import DEFAULT_KUBELET
 from memqos.base.wording import intended_name, join_words, sentence
 from memqos.kubelet.config import ConfigSource, KubeletConfig
+from memqos.kubelet.sources.flags import flag_form, flag_name
 from memqos.kubelet.validation.choices import new_values
 from memqos.reporting.advice import (
     KUBELET_CONFIGURATION,
@@ -48,6 +49,8 @@ MEMORY_FIELDS = frozenset(
 )
 UNPINNED = "The memory of Guaranteed pods will no longer be pinned to NUMA nodes."
 
+#: Introduces an example in an instruction. A flag has another form than its field.
+_FORM = ", in a form such as "
 _ALLOCATABLE_CHANGES = "This will change the node's allocatable resources."
 _EFFECT_OF_FIELD = {
     "systemReserved": _ALLOCATABLE_CHANGES,
@@ -138,9 +141,7 @@ def reject_choice(
 def describe_entries(setting: str, names: Iterable[str], form: str) -> str | None:
     """Return the instruction of `reject` for these entries of a map, or None if there are none."""
     quoted = [f'"{name}"' for name in names]
-    return (
-        f"Rewrite {join_words(quoted)} in {setting}, in a form such as {form}." if quoted else None
-    )
+    return f"Rewrite {join_words(quoted)} in {setting}{_FORM}{form}." if quoted else None
 
 
 def stand_ins(error: Finding) -> Mapping[str, object]:
@@ -204,7 +205,7 @@ def decide(
     source, needs = config.source, MissingInput.COMPLETE_KUBELET_CONFIG
     errors, skipped, uncertainties = [], [], []
     unknown_settings = tuple(new_values(config, minor_version))
-    for error in rejections:
+    for error in (_name_flags(rejection, source) for rejection in rejections):
         if (error.setting or "").startswith(unknown_settings):
             continue
         unless = error.unless if isinstance(error, _Rejection) else ()
@@ -220,6 +221,21 @@ def decide(
         else:
             errors.append(error)
     return Report(findings=errors, skipped=skipped, unchecked=uncertainties)
+
+
+def _name_flags(error: Finding, source: ConfigSource) -> Finding:
+    """Make an instruction name the flag, its file and its form, if a flag has the mistake."""
+    names = [name for name in stand_ins(error) if name in source.flag_fields]
+    flags = {name: flag for name in names if (flag := flag_name(name))}
+    if not flags:
+        return error
+    text = sentence(error.advice.explanation.partition(_FORM)[0])
+    for name, flag in flags.items():
+        text = text.replace(name, f"--{flag}")
+        if at := source.flag_locations.get(name):
+            text += f" The flag is in {at.file}."
+        text += f" Use a form such as {flag_form(flag)}."
+    return evolve(error, advice=evolve(error.advice, explanation=text))
 
 
 def _is_expected_elsewhere(path: str, source: ConfigSource) -> bool:
