@@ -204,6 +204,9 @@ def place_edits(advice: Advice, site: Site) -> Advice:
         values = step.edit.fields
         if values.get("reservedMemory"):
             values = {**_sized_reservation(site), **values}
+        if place := _place_of_removed_gates(values, site):
+            steps.append(Step(f"Remove each rejected gate from {place}."))
+            values = {name: value for name, value in values.items() if name != "featureGates"}
         if not is_elsewhere and (in_files := list(_file_steps(values, site, distribution))):
             steps += in_files
         elif distribution.generates_config:
@@ -224,6 +227,13 @@ def place_edits(advice: Advice, site: Site) -> Advice:
         steps=tuple(steps),
         side_effects=tuple(dict.fromkeys(effects)),
     )
+
+
+def _place_of_removed_gates(fields: Mapping[str, object], site: Site) -> str | None:
+    """Return the platform's own list of gates if an edit only removes some. It takes no map."""
+    gates, current = fields.get("featureGates"), (site.config or KubeletConfig()).feature_gates
+    is_removal = isinstance(gates, Mapping) and gates.items() < current.items()
+    return site.distribution.other_places.get("featureGates") if is_removal else None
 
 
 def _sized_reservation(site: Site) -> dict[str, object]:
