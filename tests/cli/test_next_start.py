@@ -1,6 +1,7 @@
 """While kubelet runs, the startup checks use the files of its next start."""
 
 import json
+import shutil
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +12,9 @@ from memqos.adapters.node.checkpoint.access import find_unit
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.records import NEXT_START_RECORD
 from tests.support import installations as nodes
+from tests.support.examples import EXAMPLES
 from tests.support.installations import FLAGS, Edit, Layout, write_node
+from tests.support.nodes import write_files
 from tests.support.program import memqos
 
 
@@ -454,3 +457,19 @@ def test_syntax_error_is_named_and_stops_no_audit_or_snapshot(tmp_path: Path, fi
 
     assert (finding["code"], finding["location"]["file"]) == ("flag-edited", f"/{file}")
     assert KubeletReader(open_host(root)).for_audit().config is not None
+
+
+@pytest.mark.parametrize("line", ["EnvironmentFile=/etc/default/sizes", nodes.START])
+def test_drift_behind_a_unit_that_cannot_start_is_still_repaired(
+    tmp_path: Path, line: str
+) -> None:
+    root = shutil.copytree(EXAMPLES / "worker-1/rebooted", tmp_path / "node")
+    command = "ExecStart=/usr/bin/kubelet --config=/var/lib/kubelet/config.yaml"
+    write_files(root, {nodes.UNIT: nodes.service(command, line), "etc/default/kubelet": ""})
+
+    drift, unit = check(root)["findings"]
+
+    assert (drift["code"], unit["code"]) == ("total-differs", "flag-edited")
+    assert drift["advice"]["condition"]
+    assert any("--write" in (step["argv"] or ()) for step in drift["advice"]["steps"])
+    assert memqos("rebaseline-checkpoint", "--root", root, "--write", "-ojson").json["written"]
