@@ -534,9 +534,9 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
             inputs,
             f"{refusal}. A newer memqos may be able to keep the checkpoint",
         )
-    # Drift can hide a changed reservation, which is then the reason that a re-baseline fails.
-    is_reservation_changed = auto.reason is Reason.SYSTEM_RESERVED_DIFFERS
-    return _resolve_change(inputs, auto if is_reservation_changed else decision)
+    # Drift can hide a changed setting, which is then the reason that a re-baseline fails.
+    is_changed = auto.reason in (Reason.SYSTEM_RESERVED_DIFFERS, Reason.HUGEPAGES_DIFFER)
+    return _resolve_change(inputs, auto if is_changed else decision)
 
 
 def _evaluate_with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:

@@ -127,6 +127,17 @@ def test_cause_calls_a_policy_lost_only_if_nothing_sets_it(
     assert ("lost" in str(finding.evidence["diagnosis"])) is is_lost
 
 
+def test_drift_does_not_hide_a_changed_hugepage_pool() -> None:
+    nodes = (DRIFT.nodes[0], machine((0, -8 * MIB), pages=256).nodes[1])
+
+    (finding,) = validate_checkpoint(
+        static_node(machine=evolve(DRIFT, nodes=nodes))
+    ).report.findings
+
+    assert "hugepages" in str(finding.evidence["diagnosis"])
+    assert POOL.format(1) in finding.advice.explanation
+
+
 def test_lost_flag_is_the_undo_of_a_setting_that_no_checkpoint_records() -> None:
     edit = EditedFlag("cpu-manager-policy-options", (), "kubelet.service", None, is_deleted=True)
     inputs = static_node(CPU_STATIC, **cpu_state("static", shared="1-3"))
