@@ -104,17 +104,18 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
         return evidence, _fit_victim(incident, action, peaks)
     if not incident.is_repeated and (size := describe_small_victim(incident)):
         evidence += f" {size}"
+    upgrade = f"{_UPGRADE_FIRST} " if suggests_unprotected_runtime(incident) else ""
     if _only_pods_stalled(action):
         return (f"{evidence} Talos' own services hardly waited for memory."), _resize_pods(
-            f"{_RAISE_LIMIT} {_caveat(action)} Otherwise, {remedy}.", stalls, peaks
+            f"{upgrade}{_RAISE_LIMIT} {_caveat(action)} Otherwise, {remedy}.", stalls, peaks
         )
     explanation = f"{_caveat(action)} Otherwise, {remedy}. You can also add RAM to the node."
-    if suggests_unprotected_runtime(incident):
+    if upgrade:
         evidence += (
             " The Podruntime services waited for memory more than the node as a whole "
             f"({action.node_stall_percent:g}% of the time)."
         )
-        explanation = f"{_UPGRADE_FIRST} If the kills continue, {remedy}. {_caveat(action)}"
+        explanation = f"{upgrade}If the kills continue, {remedy}. {_caveat(action)}"
     if action.largest_class in (OOMClass.PODRUNTIME, OOMClass.SYSTEM):
         return evidence, fix(explanation, peaks)
     raises_request = action.largest_class is not OOMClass.GUARANTEED
@@ -127,7 +128,7 @@ def suggests_unprotected_runtime(incident: Incident) -> bool:
     if action is None or action.largest_class is None or _victim_held_most(incident, action):
         return False
     runtime, node = action.stall_percent.get(OOMClass.PODRUNTIME, 0), action.node_stall_percent
-    return node is not None and runtime > node and runtime >= _MIN_STALL_PERCENT
+    return node is not None and runtime > node
 
 
 def _victim_held_most(incident: Incident, action: TalosAction) -> bool:

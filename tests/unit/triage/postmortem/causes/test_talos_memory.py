@@ -150,9 +150,7 @@ def test_advice_names_guaranteed_pods_if_they_may_be_unmeasured(guaranteed: int)
 def test_limit_is_suspected_if_only_classes_with_limits_stalled(
     stalls: dict[str, float], is_suspected: bool
 ) -> None:
-    record = action(0, 10, qos_memory_full_avg10=stalls, memory_full_avg10=10 * bool(stalls))
-
-    (finding,) = explain_text(record).report.findings
+    (finding,) = explain_text(action(0, 10, qos_memory_full_avg10=stalls)).report.findings
 
     assert ("own limit" in finding.advice.explanation) is is_suspected
     assert ("add RAM" in finding.advice.explanation) is not is_suspected
@@ -273,7 +271,8 @@ def test_search_for_a_stalled_pod_ignores_stalls_below_one_percent(
         (8.6, 0.7, 1 << 20, True),
         (8.6, 0, 1 << 20, True),
         (8.6, 8.6, 1 << 20, False),
-        (0.5, 0.1, 1 << 20, False),
+        (0.5, 0.1, 1 << 20, True),
+        (0, 0, 1 << 20, False),
         (8.6, 0.7, 3 << 30, False),
     ],
 )
@@ -285,7 +284,7 @@ def test_upgrade_comes_first_if_the_runtime_stalled_more_than_the_node(
         10,
         score=score,
         qos_memory_current={"0": 4 << 30},
-        qos_memory_full_avg10={"3": runtime},
+        qos_memory_full_avg10={"1": 2, "3": runtime},
         memory_full_avg10=node,
     )
 
