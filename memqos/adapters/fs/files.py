@@ -50,7 +50,7 @@ def read_input(name: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
     Raises:
         HostIOError: The file is unreadable, not a regular file, or larger than `limit` bytes.
     """
-    return decode_input(_read_named(name, limit), name, limit=limit)
+    return decode_input(b"".join(_read_pieces(name, limit)), name, limit=limit)
 
 
 def is_plain(head: bytes) -> bool:
@@ -84,7 +84,7 @@ def read_log(name: str) -> Iterator[str]:
     """
     advice = f"{_SHORTER_LOG}, or only one node's pods, with --field-selector spec.nodeName=NODE"
     with explaining_log_size(advice):
-        pieces = _read_pieces(name)
+        pieces = _read_pieces(name, MAX_LOG_BYTES)
         head = next(pieces, b"")
         if not is_plain(head) or is_export(head.removeprefix(codecs.BOM_UTF8)):
             data = decode_input(b"".join((head, *pieces)), name, limit=MAX_LOG_BYTES)
@@ -97,19 +97,20 @@ def read_log(name: str) -> Iterator[str]:
             yield piece.decode("utf-8", "replace")
 
 
-def _read_pieces(name: str) -> Iterator[bytes]:
-    """Yield an input of at most `MAX_LOG_BYTES` in pieces that end where a line does."""
-    label, size = "standard input" if name == "-" else name, 0
+def _read_pieces(name: str, limit: int) -> Iterator[bytes]:
+    """Yield an input of at most `limit` bytes in pieces that end where a line does."""
+    label, noun = ("standard input", "input") if name == "-" else (name, "file")
+    size = 0
     try:
         with standard_input() if name == "-" else open_file(name) as file:
             has_more = True
             while has_more and (piece := file.read(_PIECE_BYTES)):
                 # After a short read, a terminal would wait for another end of input.
                 if has_more := len(piece) == _PIECE_BYTES:
-                    piece += file.readline(MAX_LOG_BYTES - size)
+                    piece += file.readline(limit - size)
                 size += len(piece)
-                if size > MAX_LOG_BYTES:
-                    raise _TooLargeError(label, f"the input is larger than {MAX_LOG_BYTES} bytes")
+                if size > limit:
+                    raise _TooLargeError(label, f"the {noun} is larger than {limit} bytes")
                 yield piece
     except OSError as error:
         raise host_io_error(label, error) from error
@@ -138,18 +139,6 @@ def decode_log(data: bytes, name: str, advice: str = _SHORTER_LOG) -> str:
 def _check_line_count(lines: int, name: str, advice: str) -> None:
     if lines > _MAX_LOG_LINES:
         raise HostIOError(name, f"the log has more than {_MAX_LOG_LINES} lines; {advice}")
-
-
-def _read_named(name: str, limit: int) -> bytes:
-    if name != "-":
-        return _read(_open(name, pipes=True), name, limit)
-    try:
-        data = standard_input().read(limit + 1)
-    except OSError as error:
-        raise host_io_error("standard input", error) from error
-    if len(data) > limit:
-        raise _TooLargeError("standard input", f"the input is larger than {limit} bytes")
-    return data
 
 
 def standard_input() -> BinaryIO:
