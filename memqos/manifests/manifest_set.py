@@ -4,10 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from collections.abc import Set as AbstractSet
-from itertools import takewhile
-from operator import eq
-from typing import TypeVar
 
 from attrs import Factory, evolve, frozen
 
@@ -17,13 +13,9 @@ from memqos.manifests.admission import default_requests
 from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.chart import Template
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.owners import STATIC_POD
-from memqos.manifests.pod import LimitRangeItem, Pod, Resources
+from memqos.manifests.pod import Pod, Resources
 from memqos.manifests.workload import Workload
 from memqos.reporting.findings import Note, Report
-
-
-_T = TypeVar("_T")
 
 
 @frozen(kw_only=True)
@@ -34,14 +26,11 @@ class ManifestSet:
         definitions: Every workload as it is written, even if it is invalid or inactive, by
             `Pod.path`.
         nodes: The Node objects.
-        limit_ranges: The items of each LimitRange, by namespace, name and file.
         overheads: The overhead of each RuntimeClass, by name and file.
         amounts: The requests and limits outside of the workloads; see `Workload.amounts`.
         pod_objects: With `ReadOptions.keep_pods`, the Pod objects that have a UID and may record
             a kill, by file. The others are reduced to the names and addresses of their nodes.
         has_objects: Whether there is an object of any kind, not counting lists.
-        repeated_in: The workloads with several definitions below each directory, which is keyed
-            by the parts of its path.
         superseded: The pods that were listed again later with the same UID.
         custom_kinds: The number of custom resources with pod templates, by qualified kind.
         unknown_kinds: The number of skipped objects, by qualified kind.
@@ -57,12 +46,10 @@ class ManifestSet:
 
     definitions: Mapping[str, Workload]
     nodes: tuple[NodeFacts, ...]
-    limit_ranges: Mapping[str, Mapping[str, Mapping[str, tuple[LimitRangeItem, ...]]]]
     overheads: Mapping[str, Mapping[str, Resources]]
     amounts: tuple[ResourcesBlock, ...]
     pod_objects: Mapping[str, Sequence[Mapping[str, object]]]
     has_objects: bool
-    repeated_in: Mapping[tuple[str, ...], AbstractSet[str]]
     superseded: tuple[str, ...]
     custom_kinds: Mapping[str, int]
     unknown_kinds: Mapping[str, int]
@@ -92,21 +79,6 @@ class ManifestSet:
         """Return the manifests without the workloads that do not define one of `pods`."""
         return evolve(self, definitions={pod.path: self.definitions[pod.path] for pod in pods})
 
-    def with_limit_ranges(self, workload: Workload) -> Pod:
-        """Return the pod of a workload with its `Pod.limit_ranges`. No default is applied."""
-        pod, source = workload.pod, workload.source
-        if workload.is_stored and pod.owner_kind == STATIC_POD:  # kubelet runs it in any case.
-            return pod
-        items: list[LimitRangeItem] = []
-        for by_file in self.limit_ranges.get(pod.namespace, {}).values():
-            if files := [file for file in by_file if not _are_alternatives(self, file, source)]:
-                items += _nearest({file: by_file[file] for file in files}, source)
-        return evolve(pod, limit_ranges=tuple(items)) if items else pod
-
-    def overheads_for(self, workload: Workload) -> dict[str, Resources]:
-        """Return the overhead of each RuntimeClass in a workload's environment, by name."""
-        return {name: _nearest(files, workload.source) for name, files in self.overheads.items()}
-
     def running(self) -> tuple[Pod, ...]:
         """Return the pods that have a UID, which shows that they were created in a cluster.
 
@@ -117,8 +89,7 @@ class ManifestSet:
         for item in workloads:
             if item.error is not None:
                 raise item.locate(item.error)
-        stored = (item for item in workloads if item.is_stored)
-        return tuple(default_requests(self.with_limit_ranges(item)) for item in stored)
+        return tuple(default_requests(item.pod) for item in workloads if item.is_stored)
 
     def require_running(self, *sources: str) -> tuple[Pod, ...]:
         """Return the `running` pods, and refuse the named `sources` if they would go unused.
@@ -164,29 +135,3 @@ def _labeled(manifests: ManifestSet, target: str, paths: Collection[str]) -> Man
         labeled(item) if path in paths else item for path, item in manifests.definitions.items()
     )
     return evolve(manifests, definitions={item.pod.path: item for item in items})
-
-
-def _are_alternatives(manifests: ManifestSet, first: str, second: str) -> bool:
-    """Return whether two files are in sibling directories that define the same workload.
-
-    Such directories are different environments, so they do not share LimitRanges.
-    """
-    depth = _shared_depth(first, second)
-    one, other = (tuple(file.split("/")[:-1][: depth + 1]) for file in (first, second))
-    if not len(one) == len(other) == depth + 1:
-        return False
-    repeated_in = manifests.repeated_in
-    return not repeated_in.get(one, set()).isdisjoint(repeated_in.get(other, ()))
-
-
-def _nearest(by_file: Mapping[str, _T], source: str) -> _T:
-    """Return the definition that is closest to a file. Among equally close ones, the last wins.
-
-    With one directory per environment, this is the definition for the file's environment.
-    """
-    file = max(reversed(list(by_file)), key=lambda name: _shared_depth(name, source))
-    return by_file[file]
-
-
-def _shared_depth(first: str, second: str) -> int:
-    return sum(takewhile(bool, map(eq, first.split("/"), second.split("/"))))

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from enum import Enum, auto
+from functools import cache
 from typing import NamedTuple
 
 from attrs import Factory, define, evolve, field, frozen
@@ -36,7 +37,7 @@ from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import APIObject, is_manifest, iterate_objects
 from memqos.manifests.pod import Container, LimitRangeItem, Pod, Resources, ignore_false_mirrors
 from memqos.manifests.pod_spec import may_record_kill, namespace_of, resource_errors
-from memqos.manifests.resolve import admit_valid
+from memqos.manifests.resolve import admit_valid, nearest_to, shared_depth
 from memqos.manifests.workload import Workload, identify, origin_of, parse_workload
 from memqos.reporting.findings import Note
 
@@ -212,6 +213,17 @@ class _Definitions:
                 workload = self._label_definition(workload)
         self.workloads[workload.pod.path] = workload
 
+    def are_alternatives(self, first: str, second: str) -> bool:
+        """Return whether two files are in sibling directories that define the same workload.
+
+        Such directories are different environments, so they do not share LimitRanges.
+        """
+        depth = shared_depth(first, second)
+        one, other = (tuple(file.split("/")[:-1][: depth + 1]) for file in (first, second))
+        if not len(one) == len(other) == depth + 1:
+            return False
+        return not self.repeated_in.get(one, set()).isdisjoint(self.repeated_in.get(other, ()))
+
     def _label_definition(self, workload: Workload) -> Workload:
         """Give one of several definitions of an object a unique path, which names its file."""
         parts = tuple(workload.source.split("/"))
@@ -264,6 +276,10 @@ class _Collector:
     def result(self) -> ManifestSet:
         """Return what has been added."""
         workloads = self.definitions.workloads
+        shared_items = cache(self._limit_range_items)
+        for path, workload in workloads.items():  # In place, so that no pod is kept twice.
+            if items := shared_items(workload.pod.namespace, workload.source):
+                workloads[path] = evolve(workload, pod=evolve(workload.pod, limit_ranges=items))
         pods = ignore_false_mirrors([workload.pod for workload in workloads.values()])
         notes = list(self.unknown_fields)
         if (unlisted := self.unknown_field_count - _MAX_LISTED) > 0:
@@ -275,12 +291,10 @@ class _Collector:
                 for (path, workload), pod in zip(workloads.items(), pods)
             },
             nodes=tuple(self.nodes),
-            limit_ranges=self.limit_ranges,
             overheads=self.overheads,
             amounts=tuple(self.amounts),
             pod_objects=self.pod_objects,
             has_objects=self.has_objects,
-            repeated_in=self.definitions.repeated_in,
             superseded=tuple(self.definitions.superseded),
             custom_kinds=self.custom_kinds,
             unknown_kinds=self.unknown_kinds,
@@ -290,6 +304,15 @@ class _Collector:
             validate=self.options.validate,
             source_files=self.source_files,
         )
+
+    def _limit_range_items(self, namespace: str, source: str) -> tuple[LimitRangeItem, ...]:
+        """Return the `Pod.limit_ranges` of a namespace's pods in one file."""
+        items: list[LimitRangeItem] = []
+        are_alternatives = self.definitions.are_alternatives
+        for by_file in self.limit_ranges.get(namespace, {}).values():
+            if files := [file for file in by_file if not are_alternatives(file, source)]:
+                items += nearest_to(source, {file: by_file[file] for file in files})
+        return tuple(items)
 
     def _add_only_amounts(self, document: Document, source: str) -> None:
         try:

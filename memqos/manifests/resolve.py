@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import takewhile
+from operator import eq
+from typing import TypeVar
 
 from attrs import evolve, frozen
 
@@ -36,6 +39,7 @@ REQUEST_WITHIN_LIMIT = fix(
     "Lower the request or raise the limit, so that the request does not exceed the limit."
 )
 _HELM_RELEASE = "HelmRelease.helm.toolkit.fluxcd.io"
+_T = TypeVar("_T")
 # A terminal truncates long messages, so a long list is split into several notes.
 _KINDS_PER_NOTE = 20
 # A workload can stand for objects of a lower rank. Every other kind has the highest rank.
@@ -198,10 +202,10 @@ def _owner_rank(workload: Workload) -> int:
 
 
 def _admit_pod(manifests: ManifestSet, workload: Workload, minor_version: int) -> Pod:
-    pod = manifests.with_limit_ranges(workload)
+    pod, source = workload.pod, workload.source
     if workload.is_stored:
         return default_requests(pod, minor_version=minor_version)
-    overheads = manifests.overheads_for(workload)
+    overheads = {name: nearest_to(source, files) for name, files in manifests.overheads.items()}
     try:
         return admit_pod(pod, pod.limit_ranges, overheads, minor_version=minor_version)
     except InputError as error:
@@ -213,6 +217,20 @@ def _admit_pod(manifests: ManifestSet, workload: Workload, minor_version: int) -
 def _has_tiny_limit(item: LimitRangeItem) -> bool:
     sizes = (to_bytes(amounts.get("memory")) for amounts in (item.default, item.maximum))
     return any(0 < size < UNUSABLE_LIMIT_BYTES for size in sizes)
+
+
+def nearest_to(source: str, by_file: Mapping[str, _T]) -> _T:
+    """Return the definition that is closest to a file. Among equally close ones, the last wins.
+
+    With one directory per environment, this is the definition for the file's environment.
+    """
+    file = max(reversed(list(by_file)), key=lambda name: shared_depth(name, source))
+    return by_file[file]
+
+
+def shared_depth(first: str, second: str) -> int:
+    """Return how many leading parts two paths have in common."""
+    return sum(takewhile(bool, map(eq, first.split("/"), second.split("/"))))
 
 
 def _findings(

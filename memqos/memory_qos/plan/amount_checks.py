@@ -111,7 +111,7 @@ def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
             for item in workload.amounts:
                 in_pod = evolve(item, owner=workload.pod, origin=workload.origin, is_workload=True)
                 for problem in problems([in_pod]):
-                    merger.add(_admitted(problem, workload, target, plan), target, own_values)
+                    merger.add(_admitted(problem, workload, plan), target, own_values)
                 if template := target.templates.get(workload.origin or ""):
                     merger.trace_request(in_pod, own_values, template)
         if target.source_files:
@@ -136,12 +136,12 @@ def _checked_workloads(target: ManifestSet, planned: Collection[str]) -> Iterato
             yield workload
 
 
-def _admitted(problem: _Problem, workload: Workload, target: ManifestSet, plan: Plan) -> _Problem:
+def _admitted(problem: _Problem, workload: Workload, plan: Plan) -> _Problem:
     """Replace the edit of a unit with the reason, if a LimitRange rejects the corrected pod."""
     advice = problem.finding.advice
     if not (advice.edits and _POD_RESOURCES.search(problem.stated.field)):
         return problem
-    pod = _with_corrected_units(target.with_limit_ranges(workload), workload.amounts, plan)
+    pod = _with_corrected_units(workload.pod, workload.amounts, plan)
     if violation := limit_range_violation(pod):
         advice = with_rejection(fix(CORRECT_UNIT), advice.edits[0], violation)
     return problem._replace(finding=evolve(problem.finding, advice=advice))
