@@ -158,7 +158,7 @@ def found_entries(
 
     Raises:
         HostIOError: The file cannot be read.
-        RenderError: The file is the template of a manifest that may have pods.
+        RenderError: The file is the template of a manifest.
         InputError: The file looks like a manifest, but cannot be parsed.
     """
     content = _read_found(path)
@@ -177,12 +177,10 @@ def found_entries(
                 others.append(document)
     except InputError as error:
         if options.strict or has_manifests or resembles_manifest(content):
-            is_template = is_template_error(error, content)
-            if options.strict or not is_template or may_render_pods(content):
-                yield from amount_entries(others, path)
-                if is_template:
-                    raise RenderError(str(error), Cause.TEMPLATE) from None
-                raise
+            yield from amount_entries(others, path)
+            if is_template_error(error, content):
+                raise RenderError(str(error), Cause.TEMPLATE) from None
+            raise
         values = _parse_if_memory(content, path)  # Helm accepts a repeated key.
         (omissions.files if values else omissions.unparsed).append(path)
         others = values or others
@@ -220,10 +218,10 @@ def has_unparsed_amounts(path: str) -> bool:
     return has_amount and not _parse_if_memory(content, path)
 
 
-def is_template_without_pods(path: str, error: InputError) -> bool:
-    """Return whether an error in a parsed file is due to a placeholder that hides no pod."""
+def cannot_render_pods(path: str) -> bool:
+    """Return whether a template can be read, and its output can have no pod."""
     with suppress(HostIOError):
-        return is_template_error(error) and not may_render_pods(_read_found(path))
+        return not may_render_pods(_read_found(path))
     return False
 
 

@@ -18,10 +18,10 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.manifests import (
     EXTENSIONS,
     amount_entries,
+    cannot_render_pods,
     documents_with_memory,
     found_entries,
     has_unparsed_amounts,
-    is_template_without_pods,
     named_entries,
     syntax_error,
 )
@@ -120,10 +120,7 @@ class Scan:
         def on_error(entry: Entry, error: InputError) -> None:
             if entry.role is Role.OBJECTS:  # The user named the file.
                 raise error from None
-            if is_template_without_pods(entry.source, error) and not self.options.strict:
-                self.record.omissions.documents.append(entry.source)
-            else:
-                self.record.failures.append(file_failure(entry.source, error))
+            self._add_failure(entry.source, error)
 
         self._paths = names
         entries = track(self._plain_entries(names, allow_empty=allow_empty))
@@ -204,7 +201,15 @@ class Scan:
             try:
                 yield from self._file_entries(file, root)
             except MemqosError as error:
-                self.record.failures.append(file_failure(file, error))
+                self._add_failure(file, error)
+
+    def _add_failure(self, file: str, error: MemqosError) -> None:
+        """Record an error in a file that the search found, unless it is a harmless template."""
+        failure = file_failure(file, error)
+        if failure.target and not self.options.strict and cannot_render_pods(file):
+            self.record.omissions.documents.append(file)
+        else:
+            self.record.failures.append(failure)
 
     def _file_entries(self, file: str, root: str) -> Iterator[Entry]:
         claimed = self.inventory.claimed
