@@ -29,7 +29,6 @@ from memqos.memory_qos.plan.pod_checks import (
     CORRECT_UNIT,
     FILE_CACHE_KILL,
     USE_MEBIBYTES,
-    below_page,
     implausible_limit,
     implausible_request,
     in_mebibytes,
@@ -456,28 +455,20 @@ def _unit_mistakes(
     page = plan.node.page_size
     request, limit, maximum = (to_bytes(nanos.get(key)) for key in (_REQUEST, _LIMIT, _MAX))
     corrections = _corrections(stated, nanos, plan)
-    for key, size, found in (
-        (_REQUEST, request, implausible_request(request, limit, page)),
-        (_LIMIT, limit, implausible_limit(request, limit, page)),
-        (_MAX, maximum, implausible_limit(0, maximum, page)),
+    for key, found in (
+        (_REQUEST, implausible_request(request, limit, page)),
+        (_LIMIT, implausible_limit(request, limit, page)),
+        (_MAX, implausible_limit(0, maximum, page)),
     ):
-        if 0 < size < page:
-            advice = fix(CORRECT_UNIT)
-            if text := corrections.get(key[0]):
-                edit = Edit(stated.subject, {_field(stated, *key): text})
-                advice = fix(USE_MEBIBYTES, Step(edit=edit))
-            yield key, _about_amount(stated, key, *below_page(key[0], size), advice=advice)
-        elif found:
-            finding = _about_amount(stated, key, found.rule, found.message, advice=found.advice)
-            yield (
-                key,
-                evolve(
-                    finding,
-                    severity=found.severity,
-                    summary=found.summary,
-                    predicate=found.predicate,
-                ),
-            )
+        if found is None:
+            continue
+        advice = found.advice
+        if text := corrections.get(key[0]):
+            edit = Edit(stated.subject, {_field(stated, *key): text})
+            advice = fix(USE_MEBIBYTES, Step(edit=edit))
+        wording = {"summary": found.summary, "predicate": found.predicate, "advice": advice}
+        finding = _about_amount(stated, key, found.rule, found.message, **wording)
+        yield key, evolve(finding, severity=found.severity)
 
 
 def _corrections(

@@ -33,7 +33,7 @@ from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_re
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
 from memqos.reporting.advice import Advice, Edit, Step, fix, no_action
-from memqos.reporting.findings import Evidence, Finding, Rule, Severity
+from memqos.reporting.findings import Evidence, Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.memory_qos import RESET_LEFTOVERS
 
@@ -271,27 +271,24 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
 
 
 def _check_units(plan: Plan, pod: Pod, container: Container) -> Iterator[Finding]:
-    request, limit = _own_sizes(pod, container, plan.node.page_size)
+    page = plan.node.page_size
+    request, limit = _own_sizes(pod, container, page)
     is_new = pod.uid is None or pod.is_at_admission
-    for check in (implausible_limit, implausible_request) if is_new else ():
-        if finding := check(request, limit, plan.node.page_size):
-            yield evolve(finding, pod=pod.path, container=container.name)
-    if 0 < limit < plan.node.page_size:
-        rule, message = below_page("limits", limit)
-    elif 0 < request < plan.node.page_size:
-        rule, message = below_page("requests", request)
-    else:
-        return
-    # A pod can run with such a request, and must not fail the check of a healthy cluster.
-    is_warning = not is_new and rule is rules.REQUEST_BELOW_PAGE
-    yield Finding(
-        rule=rule,
-        severity=Severity.WARNING if is_warning else rule.severity,
-        message=message,
-        pod=pod.path,
-        container=container.name,
-        advice=_use_mebibytes(pod, container),
-    )
+    about_limit = implausible_limit(request, limit, page)
+    # The fix for a limit of less than a page includes the request.
+    about_request = None if 0 < limit < page else implausible_request(request, limit, page)
+    for size, found in ((limit, about_limit), (request, about_request)):
+        if found is None or not (is_new or size < page):
+            continue
+        # A pod can run with such a request, and must not fail the check of a healthy cluster.
+        is_warning = not is_new and found is about_request
+        yield evolve(
+            found,
+            severity=Severity.WARNING if is_warning else found.severity,
+            pod=pod.path,
+            container=container.name,
+            advice=_use_mebibytes(pod, container) if size < page else found.advice,
+        )
 
 
 def _own_sizes(pod: Pod, container: Container, page_size: int) -> tuple[int, int]:
@@ -302,7 +299,7 @@ def _own_sizes(pod: Pod, container: Container, page_size: int) -> tuple[int, int
     for item in (item for item in pod.limit_ranges if item.type == "Container"):
         default_request = to_bytes(item.default_request.get("memory"))
         default = to_bytes(item.default.get("memory"))
-        is_wrong = default < page_size or implausible_limit(default_request, default, page_size)
+        is_wrong = implausible_limit(default_request, default, page_size)
         if limit == default and is_wrong and "limits" not in written:
             limit = 0
         if request == default_request < _SMALLEST_REQUEST and not written:
@@ -310,22 +307,18 @@ def _own_sizes(pod: Pod, container: Container, page_size: int) -> tuple[int, int
     return request, limit
 
 
-def below_page(side: str, size: int) -> tuple[Rule, str]:
-    """Return the rule and the message for ``requests`` or ``limits`` of less than a page."""
-    problem = f"{counted(size, 'byte')} is less than a page"
-    if side == "requests":
-        return (
-            rules.REQUEST_BELOW_PAGE,
-            f"A memory request of {problem}, so the scheduler reserves almost no memory for it.",
-        )
-    return rules.LIMIT_BELOW_PAGE, f"A memory limit of {problem}, so the container cannot start."
-
-
 def implausible_limit(request: int, limit: int, page_size: int) -> Finding | None:
     """Return a finding without a subject if a limit is too small or too large to be intended.
 
-    All sizes are in bytes. An amount of less than a page is left to `below_page`.
+    All sizes are in bytes.
     """
+    if 0 < limit < page_size:
+        return Finding(
+            rule=rules.LIMIT_BELOW_PAGE,
+            message=f"A memory limit of {counted(limit, 'byte')} is less than a page, so the "
+            "container cannot start.",
+            advice=fix(CORRECT_UNIT),
+        )
     if page_size <= limit < RUNTIME_MINIMUM_BYTES:
         is_unusable = limit < UNUSABLE_LIMIT_BYTES
         severity, verb = (Severity.ERROR, "is") if is_unusable else (Severity.WARNING, "can be")
@@ -347,10 +340,16 @@ def implausible_limit(request: int, limit: int, page_size: int) -> Finding | Non
 
 
 def implausible_request(request: int, limit: int, page_size: int) -> Finding | None:
-    """Like `implausible_limit`, for a request of a few kilobytes."""
-    if not page_size <= request < _SMALLEST_REQUEST:
-        return None
-    if request == limit or limit >= HUGE_LIMIT_BYTES:  # The limit's finding covers the request.
+    """Like `implausible_limit`, for a request that is too small to be intended."""
+    if 0 < request < page_size:
+        return Finding(
+            rule=rules.REQUEST_BELOW_PAGE,
+            message=f"A memory request of {counted(request, 'byte')} is less than a page, so the "
+            "scheduler reserves almost no memory for it.",
+            advice=fix(CORRECT_UNIT),
+        )
+    is_about_limit = request == limit or limit >= HUGE_LIMIT_BYTES  # That has its own finding.
+    if is_about_limit or not 0 < request < _SMALLEST_REQUEST:
         return None
     size = format_bytes(request)
     return Finding(
