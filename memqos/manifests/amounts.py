@@ -22,7 +22,7 @@ from memqos.manifests.rendering import has_template_syntax, is_template_error
 
 SIDES = ("requests", "limits")
 #: The fields of a LimitRange's item by the side that they stand for, from smallest to largest.
-LIMIT_RANGE_KEYS = {"min": "min", "requests": "defaultRequest", "limits": "default", "max": "max"}
+LIMIT_RANGE_KEYS = {"requests": "defaultRequest", "limits": "default", "max": "max"}
 #: Text without this states no memory amount, and need not be parsed.
 MEMORY_KEY = re.compile(r"""memory[\\"']* *:|/resources/(?:requests|limits)/memory""")
 #: Text with this seems to state a memory amount, as a number or as a template's expression.
@@ -39,7 +39,7 @@ _WORKLOAD_RESOURCES = re.compile(
 #: The path of a JSON patch whose value lacks the keys that make it recognizable.
 _PATCH_PATH = re.compile(r"/resources/((?:requests|limits)(?:/memory)?)$")
 #: An intended quantity, even an invalid one. Anything else is a pattern or a variable.
-_AMOUNT = re.compile(r"[+.]?[0-9][\w.,+ ]{0,63}")
+_AMOUNT = re.compile(r" *[+.]?[0-9][\w.,+ ]{0,63}(?:(?<=[eE])-[0-9]+)?")
 _SKIPPED_KEYS = (
     "openAPIV3Schema",
     "reservedMemory",  # These limits of kubelet belong to no pod.

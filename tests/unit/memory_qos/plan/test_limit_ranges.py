@@ -36,6 +36,8 @@ def checked(*objects: Any) -> list[Finding]:
     [
         ({"default": "512m"}, [("limit-below-page", ["512Mi"])]),
         ({"max": "2000m"}, [("limit-below-page", ["2000Mi"])]),
+        ({"default": "512e-3"}, [("limit-below-page", [])]),
+        ({"default": " 512m"}, [("limit-below-page", ["512Mi"])]),
         ({"max": "4"}, [("limit-below-page", [])]),
         ({"default": "512m", "max": "256Mi"}, [("limit-below-page", [])]),
         ({"defaultRequest": "256", "default": "1Gi"}, [("request-below-page", ["256Mi"])]),
@@ -55,6 +57,22 @@ def test_wrong_value_is_reported_at_the_limit_range_only(
 
     assert [(item.code, list(edits(item).values())) for item in result] == expected
     assert {item.pod for item in result} <= {RANGE}
+
+
+@pytest.mark.parametrize(("key", "status"), [("default", "OK"), ("max", "OK"), ("min", "UNKNOWN")])
+def test_limit_range_alone_is_ok_only_if_a_size_was_checked(key: str, status: str) -> None:
+    assert plan_cgroups(FACTOR, pods=[limit_range(**{key: "1Gi"})]).report.status() == status
+
+
+def test_pods_share_their_limit_ranges_and_are_not_copied() -> None:
+    running = (manifest(GUARANTEED) | {"metadata": {"name": name, "uid": name}} for name in "ab")
+    written = parse_manifests([*running, limit_range(min="1Mi")]).written
+
+    first, second = written.running()
+
+    assert first is written.definitions[first.path].pod
+    assert first.limit_ranges
+    assert first.limit_ranges is second.limit_ranges
 
 
 @pytest.mark.parametrize(
