@@ -5,7 +5,13 @@ from copy import deepcopy
 from itertools import product
 from typing import Any
 
+from attrs import evolve
+
 from memqos import plan_cgroups
+from memqos.manifests.pod import to_bytes
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.usage import NodeUsage, Usage
+from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.reporting.findings import expand_findings
 from tests.support.control_plane import VERSION, ControlPlane
 from tests.support.plans import CASES, FACTOR, GUARANTEED, ON, pod, resources
@@ -20,6 +26,10 @@ PODS = [
     pod(GUARANTEED, initContainers=[{"name": "i", "resources": SMALL_GUARANTEED}]),
     pod(GUARANTEED, resources=GUARANTEED),
     pod(resources("64Mi", "65Mi")),
+    pod(resources("200Mi", "300Mi")),
+    pod(resources("700Mi", "1000Mi")),
+    pod({}, resources=resources("700Mi", "1000Mi")),
+    pod(resources("700Mi", "1000Mi"), resources=resources("700Mi", "1000Mi")),
     pod(resources("32m")),
     pod(resources("256m", "1Gi")),
     pod(resources("128", "256")),
@@ -36,6 +46,19 @@ LIMITS: dict[str, list[Object]] = {
     "ratio": [{"type": "Container", "maxLimitRequestRatio": {"memory": "1"}}],
     "pod": [{"type": "Pod", "min": {"memory": "64Mi"}, "max": {"memory": "1536Mi"}}],
 }
+# The usage as a share of the limit. The last two are near and above memory.high.
+USAGES = (0, 0.92, 0.99)
+
+
+def with_usage(plan: Plan, share: float) -> Plan:
+    """Preview a plan whose pod and containers use a share of their memory limits."""
+    readings = {}
+    for item in plan.pods:
+        for name, limits in ((None, item.limits), *((c.name, c.limits) for c in item.containers)):
+            size = int(share * to_bytes(limits.memory if limits else None))
+            readings["u", name] = Usage(size, size)
+    running = tuple(evolve(item, uid="u") for item in plan.pods)
+    return preview_usage(evolve(plan, pods=running), NodeUsage(readings=readings))
 
 
 def apply_patch(manifest: Object, operations: list[Object]) -> None:
@@ -61,7 +84,7 @@ def test_api_server_accepts_the_pod_after_all_edits(control_plane: ControlPlane)
             control_plane.call("POST", f"/api/v1/namespaces/{namespace}/limitranges", body)
     applied = Counter[tuple[str, bool]]()
     rejections = []
-    for namespace, workload in product(LIMITS, PODS):
+    for namespace, workload, share in product(LIMITS, PODS, USAGES):
         spec = deepcopy(workload["spec"])
         if spec.keys() & {"overhead", "ephemeralContainers"}:  # A new pod cannot have these.
             continue
@@ -72,8 +95,8 @@ def test_api_server_accepts_the_pod_after_all_edits(control_plane: ControlPlane)
         objects = [*ranges[namespace], manifest]
         plan = plan_cgroups(ON | FACTOR, pods=objects, kubelet_version=VERSION)
         edited, codes = deepcopy(manifest), set()
-        for finding in expand_findings(plan.report.findings):
-            for edit in finding.advice.edits if finding.pod else ():
+        for finding in expand_findings(with_usage(plan, share).report.findings):
+            for edit in (item for item in finding.advice.edits if item.target == finding.pod):
                 apply_patch(edited, edit.json_patch(edited))
                 codes.add(finding.code)
         if codes:
@@ -88,7 +111,9 @@ def test_api_server_accepts_the_pod_after_all_edits(control_plane: ControlPlane)
         "empty-pod-resources",
         "limit-below-page",
         "min-equals-max",
+        "near-memory-high",
         "request-below-page",
         "request-near-limit",
+        "would-stall",
     )
     assert applied.keys() == set(product(codes_with_edits, (False, True)))
