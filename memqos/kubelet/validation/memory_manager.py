@@ -224,15 +224,14 @@ def total_errors(
             setting="reservedMemory",
             instruction=words,
         )
-    for resource, message in excess.items():
-        instruction = words if resource == _MEMORY else words and _ADD_HUGEPAGES
+    for message in excess.values():
         yield reject(
             rules.RESERVATION_EXCEEDS_CAPACITY,
             message,
             fields,
             _ADD_HUGEPAGES,
             effects,
-            instruction=instruction,
+            instruction=words,
         )
 
 

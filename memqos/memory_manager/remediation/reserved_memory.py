@@ -73,7 +73,8 @@ class Reservation:
     Attributes:
         nodes: The memory budget of each NUMA node.
         image_bytes: The headroom that each NUMA node keeps for the kernel image.
-        fields: The KubeletConfiguration fields to set.
+        fields: The KubeletConfiguration fields to set. With a `refusal`, they have no
+            ``reservedMemory``.
         config: The configuration with those fields applied.
         explanation: The components of the reserved total.
         refusal: Why the reservation is impossible, or None.
