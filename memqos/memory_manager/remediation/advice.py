@@ -303,16 +303,17 @@ def later_failures(
         Each failed result, and a copy of `remedy` that explains the cause of that failure.
     """
     if remedy.instructions and result.reason in _CONFIG_ERRORS:
-        errors = setting_errors(inputs)
+        # A reservation that is too large is a valid value, so what follows from it is no guess.
+        errors = [
+            item
+            for item in setting_errors(inputs)
+            if item.rule is not RESERVATION_EXCEEDS_CAPACITY
+        ]
         inputs = for_repair(_with_fields(inputs, combine_edits(errors)))
         try:
             result = predict_startup(inputs)
         except MissingInputError:
             return
-        if any(error.rule is RESERVATION_EXCEEDS_CAPACITY for error in errors) and (
-            excess := excess_reservation(inputs.resolved.config, inputs.machine)
-        ):
-            yield evolve(result, excess=excess), remedy
         is_guess = has_unclear_memory(errors) and (
             result.reason in _CONFIG_ERRORS or result.excess
         )
