@@ -302,7 +302,9 @@ def _own_sizes(pod: Pod, container: Container, page_size: int) -> tuple[int, int
         is_wrong = implausible_limit(default_request, default, page_size)
         if limit == default and is_wrong and "limits" not in written:
             limit = 0
-        if request == default_request < _SMALLEST_REQUEST and not written:
+        # The default can also come from min, which has no check of its own.
+        is_from_min = not default and default_request == to_bytes(item.minimum.get("memory"))
+        if request == default_request < _SMALLEST_REQUEST and not (written or is_from_min):
             request = 0
     return request, limit
 

@@ -45,7 +45,6 @@ def checked(*objects: Any) -> list[Finding]:
         ({"default": "512Ki"}, [("limit-too-small", [])]),
         ({"defaultRequest": "256Mi", "default": "512Gi"}, [("limit-far-above-request", [])]),
         ({"defaultRequest": "256Mi", "max": "512Gi"}, []),
-        ({"min": "1Ki"}, []),
         ({"default": "1Gi", "defaultRequest": "1Gi"}, []),
     ],
 )
@@ -57,6 +56,13 @@ def test_wrong_value_is_reported_at_the_limit_range_only(
 
     assert [(item.code, list(edits(item).values())) for item in result] == expected
     assert {item.pod for item in result} <= {RANGE}
+
+
+def test_request_that_comes_from_min_is_reported_at_the_pod() -> None:
+    result = checked(limit_range(min="256m"), manifest({}))
+
+    assert ("request-below-page", POD) in {(item.code, item.pod) for item in result}
+    assert RANGE not in {item.pod for item in result}
 
 
 @pytest.mark.parametrize(("key", "status"), [("default", "OK"), ("max", "OK"), ("min", "UNKNOWN")])
