@@ -170,10 +170,7 @@ class CgroupTree:
 def tree_notes(tree: CgroupTree) -> Iterator[Note]:
     """Yield the assumptions that memqos makes about a tree."""
     if tree.recursive is None:
-        yield Note(
-            "the cgroup mount options are unknown, so memory_recursiveprot is assumed",
-            is_detail=True,
-        )
+        yield Note("the cgroup mount options are unknown, so memory_recursiveprot is assumed")
     if tree.is_subtree:
         yield Note(
             "only part of the cgroup tree is visible, as in a container, so hidden parent "

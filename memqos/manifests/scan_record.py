@@ -117,13 +117,15 @@ class Omissions:
             documents = counted(len(self.documents), "document")
             files = format_names(set(self.documents))
             message = f"skipped {documents} without a Kubernetes object in {files}"
-            notes.append(Note(message, skipped=(len(self.documents), "document")))
+            notes.append(Note(message, is_detail=True))
         if self.files:
             message = (
                 f"skipped {counted(len(self.files), 'file')} without Kubernetes "
                 f"manifests: {format_names(self.files)}"
             )
-            notes.append(Note(message, skipped=(len(self.files), "file")))
+            has_chart = any(file.endswith(".tgz") for file in self.files)  # It can hide workloads.
+            skipped_files = len(self.files), "file"
+            notes.append(Note(message, skipped=skipped_files, is_detail=not has_chart))
         label = "skipped files that cannot be parsed"
         notes += _list_paths(label, "unparsable file", self.unparsed, complete=verbose)
         if self.kustomizations:

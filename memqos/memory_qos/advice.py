@@ -14,6 +14,7 @@ from memqos.reporting.advice import (
     KUBELET_CONFIGURATION,
     Advice,
     Command,
+    CommonCaution,
     Edit,
     Step,
     fix,
@@ -22,13 +23,13 @@ from memqos.reporting.rules.memory_qos import EVICTS_PODS
 
 
 #: Observed with runc 1.1.5 and systemd 252.
-CLEARS_OOM_GROUP = (
+CLEARS_OOM_GROUP = CommonCaution(
     "With runc 1.1, systemctl set-property on any container's scope will also turn off its "
     "memory.oom.group, so an OOM kill will end only one process instead of the whole container. "
     "To restore the setting, write 1 to that file in the scope's cgroup afterward, or restart "
     "the container."
 )
-INPUT_MAY_BE_WRONG = (
+INPUT_MAY_BE_WRONG = CommonCaution(
     "If kubelet uses a different configuration than the one that memqos checked, you might clear "
     "a value that is still needed. Check that first."
 )
@@ -72,7 +73,7 @@ def while_drained(explanation: str, node: str | None, *steps: Step) -> Advice:
     """Build a fix that drains the node before `steps`, and uncordons it afterward."""
     options = ("--ignore-daemonsets", "--delete-emptydir-data")
     command = Command(("kubectl", "drain", node_argument(node), *options))
-    drain = Step(f"Drain the node. {EVICTS_PODS}", command, caution=EVICTS_PODS)
+    drain = Step(f"Drain the node. {EVICTS_PODS}", command)
     # No command: a script that chains the commands would uncordon before the manual steps.
     uncordon = Step("Uncordon the node.")
     return fix(explanation, drain, *steps, uncordon)
@@ -124,7 +125,7 @@ def change_unit(advice: Advice, setting: str, cgroup: str | None = None) -> Advi
     """
     if cgroup is not None and (find_pod(cgroup) or not _unit_of(cgroup)):
         return advice
-    caution = (
+    caution = CommonCaution(
         "A reload of systemd can turn off memory.oom.group in running pods, so run "
         f"'systemctl set-property UNIT {setting}' instead of editing the unit."
     )

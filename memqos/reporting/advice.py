@@ -194,7 +194,6 @@ class Step:
         edit: The fields to change, if any.
         always: Whether to run the command even if an earlier one failed.
         script: The lines of shell code that end `description`, which a screen must not wrap.
-        caution: The harm that `description` warns of, for output that leaves the step out.
         on_talos: The step to take instead on Talos, which has no shell and no systemd.
         settings: The kubelet fields that an alternative for the whole node changes in words.
     """
@@ -204,7 +203,6 @@ class Step:
     edit: Edit | None = None
     always: bool = False
     script: tuple[str, ...] = field(default=(), kw_only=True, eq=False, repr=False)
-    caution: str = field(default="", kw_only=True, eq=False, repr=False)
     on_talos: Step | None = field(default=None, kw_only=True, eq=False, repr=False)
     settings: tuple[str, ...] = field(default=(), kw_only=True, eq=False, repr=False)
 
@@ -229,6 +227,12 @@ def _edit_fields(edit: Edit | None) -> dict[str, Any]:
     if edit is None:
         return {"place": None, "fields": None}
     return {"place": edit.target, "fields": plain(edit.fields) or None}
+
+
+class CommonCaution(str):
+    """A side effect that is the same for all commands of a kind, so a screen prints it once."""
+
+    __slots__ = ()
 
 
 @frozen
@@ -312,7 +316,7 @@ class Advice:
             "type": self.type.value,
             "explanation": self.explanation,
             "steps": [step.to_dict() for step in self.steps],
-            "sideEffects": list(self.side_effects),
+            "sideEffects": list(map(str, self.side_effects)),
             "command": self._command_line() or None,
             **_edit_fields(next(iter(self.edits), None)),
             **({"condition": self.condition} if self.condition else {}),

@@ -253,7 +253,8 @@ class Note:
         needs: The input that would make the note unnecessary, if there is one.
         is_essential: Whether the result is misleading without the note, so that even quiet
             output must show it.
-        is_detail: Whether it is a general fact that needs no action, for verbose output only.
+        is_detail: Whether it is routine, and so for verbose output only. A note is routine only if
+            it cannot change what the reader concludes or does.
         cause: The fact without the names that differ between nodes or objects, if `message` has
             any. A report shows the notes that have the same cause once.
         skipped: How much input was not used, as a count and a singular noun. Brief output adds

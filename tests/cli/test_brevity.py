@@ -5,10 +5,11 @@ import shutil
 from pathlib import Path
 
 import pytest
+from attrs import evolve
 
-from memqos.reporting.advice import Edit, MissingInput, SkippedCheck, Step, fix
-from memqos.reporting.findings import Finding, Note, Report
-from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX
+from memqos.reporting.advice import CommonCaution, Edit, MissingInput, SkippedCheck, Step, fix
+from memqos.reporting.findings import Finding, Note, Report, Rule, Severity
+from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX, PRESSURE
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.notes import print_notes
 from memqos_cli.output.report import report_text
@@ -27,7 +28,7 @@ def _in_examples(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("option", ["", "-v", "--fail-on=warning"])
-def test_warning_has_its_edit_and_cautions_and_other_fixes_on_request(option: str) -> None:
+def test_warning_has_its_edit_and_cautions_and_an_annotation_if_it_fails(option: str) -> None:
     command = f"{PLAN} ci/kubelet-next.yaml {option}".split()
     findings = memqos(*command, "-ojson").json["findings"]
     advice = next(item["advice"] for item in findings if item["code"] == "min-equals-max")
@@ -36,8 +37,78 @@ def test_warning_has_its_edit_and_cautions_and_other_fixes_on_request(option: st
 
     for part in (*advice["fields"], *advice["sideEffects"]):
         assert part in text
-    for part in (advice["annotation"], advice["alternative"]["command"]):
-        assert (part in text) == bool(option)
+    assert advice["alternative"]["command"] in text
+    assert (advice["annotation"] in text) == bool(option)
+
+
+def problem(rule: Rule, name: str, severity: Severity = Severity.WARNING) -> Finding:
+    """Return a finding in which each part of the advice can be told by `name`."""
+    advice = fix(f"Remedy-{name}.", side_effects=[f"Risk-{name}.", CommonCaution("Common.")])
+    advice = evolve(advice, alternative=Step(f"Other-{rule.code}."), annotation=f"no-{rule.code}")
+    return Finding(rule=rule, severity=severity, message=f"Problem-{name}.", advice=advice)
+
+
+def test_parts_of_a_screen_have_one_order() -> None:
+    report = Report(
+        findings=[problem(MIN_EQUALS_MAX, "a"), problem(PRESSURE, "b", Severity.ERROR)],
+        unchecked=[Note("unreadable")],
+        skipped=[SkippedCheck("min-equals-max", MissingInput.KUBELET_CONFIG)],
+    )
+
+    text = report_text(report, TEXT, Screen(caveat="Caveat", body="Answer", background="Behind"))
+
+    parts = [
+        "Caveat",
+        "Unreadable",
+        "Answer",
+        "Problem-b",
+        "Problem-a",
+        "Behind",
+        "(pass",
+        "Found",
+    ]
+    assert sorted(parts, key=text.index) == parts
+
+
+@pytest.mark.parametrize(
+    ("last", "output", "screen", "problems", "fixes"),
+    [
+        (Severity.WARNING, TEXT, Screen(), "abc", "ab"),
+        (Severity.ERROR, TEXT, Screen(), "dac", "d"),
+        (Severity.WARNING, evolve(TEXT, fail_on=("pressure",)), Screen(), "cda", "cd"),
+        (Severity.ERROR, evolve(TEXT, verbose=True), Screen(), "dcab", "dcab"),
+        (Severity.ERROR, TEXT, Screen(lists_edits=True), "dcab", "dcab"),
+    ],
+    ids=["headline", "error", "fail-on", "verbose", "edits"],
+)
+def test_findings_that_decide_the_result_come_first_and_have_their_fix(
+    last: Severity, output: Output, screen: Screen, problems: str, fixes: str
+) -> None:
+    findings = [problem(MIN_EQUALS_MAX, name) for name in "ab"]
+    findings += [problem(PRESSURE, "c"), problem(PRESSURE, "d", last)]
+
+    text = " ".join(report_text(Report(findings=findings), output, screen).split())
+
+    assert "".join(re.findall(r"Problem-(.)", text)) == problems
+    assert re.findall(r"Remedy-(.)", text) == re.findall(r"Risk-(.)", text) == list(fixes)
+    assert text.count("Common.") == 1
+    assert (
+        ("1 more finding" in text) == ("Pass -v for the other fixes." in text) == (len(fixes) < 4)
+    )
+
+
+@pytest.mark.parametrize(("fail_on", "annotations"), [((), 0), (("min-equals-max",), 1)])
+def test_alternative_and_annotation_appear_once_with_a_deciding_finding(
+    fail_on: tuple[str, ...], annotations: int
+) -> None:
+    findings = [*(problem(MIN_EQUALS_MAX, name) for name in "ab"), problem(PRESSURE, "c")]
+
+    text = report_text(
+        Report(findings=findings), evolve(TEXT, fail_on=fail_on), Screen(lists_edits=True)
+    )
+
+    assert re.findall(r"Other-(\S+)\.", text) == ["min-equals-max"]
+    assert re.findall(r"no-(\S+)", text) == ["min-equals-max"] * annotations
 
 
 def test_rejected_configuration_names_the_assumed_version_once(tmp_path: Path) -> None:
@@ -65,9 +136,8 @@ def test_findings_share_a_fix_only_if_the_caution_is_the_same() -> None:
 
     text = report_text(Report(findings=findings), TEXT, Screen())
 
-    counts = {"[min-equals-max]": 2, "Remedy.": 2, "Evicts.": 1, "Throttles.": 1, "Drain.": 0}
+    counts = {"[min-equals-max]": 2, "Remedy.": 2, "Evicts.": 1, "Throttles.": 1, "Drain.": 2}
     assert {word: text.count(word) for word in counts} == counts
-    assert text.count("see the steps") == 2
 
 
 def test_each_listed_workload_has_its_edit_below_one_caution() -> None:
@@ -78,13 +148,15 @@ def test_each_listed_workload_has_its_edit_below_one_caution() -> None:
             message="Problem.",
             advice=fix("Remedy.", Step(edit=Edit(f"web{n}", {"size": n})), side_effects=["Slow."]),
         )
-        for n in range(7)
+        for n in range(27)
     ]
 
-    text = report_text(Report(findings=findings), TEXT, Screen(groups_findings=True))
+    text = report_text(Report(findings=findings), TEXT, Screen(lists_edits=True))
     text = text.partition("\n")[2]  # The headline also names the first workload.
 
-    assert re.findall(r"web(\d).*?size: (\d)", text, re.DOTALL) == [(n, n) for n in "01234"]
+    assert re.findall(r"web(\d+).*?size: (\d+)", text, re.DOTALL) == [
+        (str(n), str(n)) for n in range(25)
+    ]
     assert [text.count(word) for word in ("web0", "Remedy.", "Slow.", "2 more")] == [1, 1, 1, 1]
 
 
@@ -100,7 +172,7 @@ def test_workloads_share_an_edit_only_if_all_have_it(sizes: str, shown: str) -> 
         for pod, size in zip("abc", sizes, strict=True)
     ]
 
-    text = report_text(Report(findings=findings), TEXT, Screen(groups_findings=True))
+    text = report_text(Report(findings=findings), TEXT, Screen(lists_edits=True))
 
     assert re.findall(r"size: (\d)", text) == list(shown)
 
@@ -144,7 +216,6 @@ def test_warning_keeps_an_edit_that_spans_files() -> None:
     text = report_text(Report(findings=[finding]), TEXT, Screen())
 
     assert [text.count(word) for word in ("field: 1", "Reset.", "Throttles.")] == [2, 1, 1]
-    assert "1. " not in text
 
 
 def test_explain_has_the_annotation() -> None:
@@ -162,7 +233,7 @@ def test_explain_has_the_annotation() -> None:
         "cgroup-root-unprotected",
     ],
 )
-def test_explain_has_the_steps_that_a_warning_omits(code: str) -> None:
+def test_explain_has_the_steps_of_a_drain(code: str) -> None:
     text = " ".join(memqos("explain", code).out.split())
 
     assert "uncordon" in text
@@ -172,7 +243,7 @@ def test_explain_has_the_steps_that_a_warning_omits(code: str) -> None:
 def test_victims_share_their_cause_and_fix() -> None:
     text = memqos("explain-oom", REPORTS / "explain-oom/talos-kill-storm/log.txt").out
 
-    counts = {"error[talos-pressure]": 5, "Cause:": 1, "--preset=psi": 1, "Follow the advice": 0}
+    counts = {"error[talos-pressure]": 1, "Cause:": 1, "--preset=psi": 1, "Follow the advice": 0}
     assert {word: text.count(word) for word in counts} == counts
 
 
@@ -182,7 +253,6 @@ def test_victims_share_their_cause_and_fix() -> None:
         ("plan-cgroups ci/pods.yaml --memory-throttling-factor 0.9", "--capacity"),
         (f"{PLAN} ci/kubelet.yaml --diff ci/kubelet-next.yaml", "resources.requests.memory"),
         (f"{PLAN} ci/kubelet-next.yaml", "StatefulSet/shop/db"),
-        ("doctor worker-1/rolled-back.tar.gz", "systemd service"),
     ],
 )
 def test_screen_names_what_to_change_once(command: str, name: str) -> None:
@@ -211,7 +281,7 @@ def test_unchecked_input_is_always_shown_and_asks_for_an_option_once() -> None:
     assert [text.count(word) for word in ("alpha", "beta", "--kubelet-config")] == [1, 1, 1]
 
 
-def test_skipped_input_shares_a_line_and_verbose_names_it(tmp_path: Path) -> None:
+def test_only_skipped_input_that_can_hide_a_workload_is_noted_by_default(tmp_path: Path) -> None:
     shutil.copy("ci/pods.yaml", tmp_path)
     (tmp_path / "LICENSE").write_text("text")
     (tmp_path / "tool.yaml").write_text("key: value")
@@ -221,6 +291,6 @@ def test_skipped_input_shares_a_line_and_verbose_names_it(tmp_path: Path) -> Non
     brief, verbose = memqos(*command).err, memqos(*command, "-v").err
 
     (line,) = brief.splitlines()
-    assert "1 document, and 1 file" in line
+    assert ".cache" in line
     assert "LICENSE" in verbose
     assert "tool.yaml" in verbose

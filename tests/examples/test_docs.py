@@ -123,7 +123,7 @@ def test_screens_match_in_the_picture_of_doctor(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     monkeypatch.setattr("memqos_cli.output.terminal._is_terminal", lambda _: True)
     monkeypatch.delenv("NO_COLOR", raising=False)
-    first_paragraphs = "\n\n".join(str(run_command(command)).split("\n\n")[:3])
+    first_paragraphs = "\n\n".join(str(run_command(command)).split("\n\n")[:2])
 
     console = Console(record=True, width=80, file=io.StringIO())
     screen = Text.from_ansi(f"$ {command}\n{first_paragraphs}\n…")

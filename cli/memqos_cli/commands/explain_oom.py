@@ -81,6 +81,6 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
     finish(
         analysis,
         output,
-        lambda: analysis_screen(analysis, log, subject=subject, is_wide=output.is_wide),
+        lambda: analysis_screen(analysis, log, output, subject=subject),
         hints=LOG_HINTS,
     )

@@ -326,7 +326,8 @@ verbosity_options = combine(
         count=True,
         expose_value=False,
         callback=_set_verbosity,
-        help="Show informational findings and details. Use -vv to also list every file opened.",
+        help="Show every fix, informational findings and details. Use -vv to also list every file "
+        "opened.",
     ),
     click.option(
         "--isolated",

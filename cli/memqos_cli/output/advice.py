@@ -20,6 +20,7 @@ from memqos.reporting.advice import (
     Advice,
     AdviceType,
     Command,
+    CommonCaution,
     Edit,
     MissingInput,
     SkippedCheck,
@@ -163,15 +164,12 @@ def _flag_line(prefix: str, field: str, value: object) -> str:
     return prefix + format_flag(field, value)
 
 
-def advice_text(advice: Advice, indent: int = 0, *, is_brief: bool = False) -> str:
-    """Format advice as lines of text. Commands and fields are never wrapped.
-
-    Brief advice is one fix, so its parts are not numbered.
-    """
+def advice_text(advice: Advice, indent: int = 0) -> str:
+    """Format advice as lines of text. Commands and fields are never wrapped."""
     label = _LABELS[advice.type]
     heading = explanation_text(advice, indent, f"{label} ")
     lines = [heading.replace(label, color(label, bold=True), 1)]
-    lines += steps_text(advice, indent + 2, is_brief=is_brief).splitlines()
+    lines += steps_text(advice, indent + 2).splitlines()
     if advice.side_effects:
         first, *others = advice.side_effects
         lines.append(_paragraph(f"Caution: {first}", indent))
@@ -198,9 +196,9 @@ def explanation_text(advice: Advice, indent: int, prefix: str = "", hanging: int
     return "\n".join(lines)
 
 
-def steps_text(advice: Advice, indent: int, *, is_brief: bool = False) -> str:
+def steps_text(advice: Advice, indent: int) -> str:
     """Format only the steps of advice. The caller must show its cautions."""
-    is_numbered = _is_numbered(advice) and not is_brief
+    is_numbered = len(advice.steps) > 1 and all(step.description for step in advice.steps)
     return "".join(
         f"{line}\n"
         for number, step in enumerate(advice.steps, start=1)
@@ -208,31 +206,18 @@ def steps_text(advice: Advice, indent: int, *, is_brief: bool = False) -> str:
     )
 
 
-def brief_advice(advice: Advice) -> Advice:
-    """Reduce advice to one fix, with its edit or command and all of its cautions.
-
-    The steps of a procedure are left out together, because an edit can be harmful without the
-    drain. Edits with at most one other step are not a procedure, and neither is a list of
-    commands that needs no caution.
-    """
-    brief = evolve(advice, alternative=None, annotation=None)
-    if not advice.side_effects and all(step.command or step.script for step in advice.steps):
-        return brief
-    if _is_numbered(advice) and sum(step.edit is None for step in advice.steps) > 1:
-        cautions = dict.fromkeys(step.caution for step in advice.steps if step.caution)
-        return evolve(
-            brief,
-            explanation=f"{advice.explanation} Pass -v to see the steps.",
-            steps=(),
-            side_effects=(*cautions, *advice.side_effects),
-        )
-    # A manual step with a caution stands in for a command on a node without a shell.
-    is_change = advice.edits or advice.commands or advice.side_effects
-    return brief if is_change else evolve(brief, steps=())
-
-
-def _is_numbered(advice: Advice) -> bool:
-    return len(advice.steps) > 1 and all(step.description for step in advice.steps)
+def without_repeats(advice: Advice, said: set[object]) -> Advice:
+    """Omit the parts that a screen prints only once if they are in `said`, and add the others."""
+    effects = advice.side_effects
+    shown = evolve(
+        advice,
+        side_effects=tuple(effect for effect in effects if effect not in said),
+        alternative=None if advice.alternative in said else advice.alternative,
+        annotation=None if advice.annotation in said else advice.annotation,
+    )
+    said.update(effect for effect in effects if isinstance(effect, CommonCaution))
+    said.update((advice.alternative, advice.annotation))
+    return shown
 
 
 def skipped_phrases(skipped: Iterable[SkippedCheck]) -> dict[MissingInput, str]:

@@ -10,12 +10,9 @@ from attrs import evolve
 
 from memqos.cgroup.paths import parent_of
 from memqos.manifests.pod import Pod, workloads_by_pod
-from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.memory_qos.sizing import limit_daemon
-from memqos.reporting.advice import MissingInput, fix
+from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Finding, Status
-from memqos.reporting.rules.memory_manager import STAYS_DOWN
 from memqos.triage.doctor.areas import Area
 from memqos.triage.doctor.diagnosis import NodeDiagnosis
 from memqos_cli.output.advice import HINTS
@@ -27,8 +24,6 @@ from memqos_cli.output.terminal import table
 
 
 _SUMMARY_WIDTH = 45  # What the other columns leave of a line.
-_DAEMONS_FIX_ABOVE = "Start with the fix above for the memory outside the pods."
-_DAEMON_LIMIT_CAUTIONS = limit_daemon(fix("Limit the daemon.")).side_effects
 DOCTOR_HINTS = HINTS | {
     MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration with --kubelet-config.",
@@ -49,31 +44,16 @@ def diagnosis_screen(
     rows = [row for area in diagnosis.areas for row in _rows(area, output)]
     describe = partial(_describe, names=display_names(names) if names else {}, output=output)
     is_unknown = diagnosis.report.status(output.fail_on) is Status.UNKNOWN
-    daemons_fix = diagnosis.audit.memory.daemons_fix if diagnosis.audit else None
     return Screen(
         headline="memqos cannot tell whether this node has a memory problem."
         if is_unknown
         else None,
         name_subject=_name_subject,
         subject="the areas that it checked",
-        body=table(("AREA", "STATUS", "SUMMARY"), rows),
-        findings=[_with_installation(finding) for finding in diagnosis.report.findings],
-        shared_cautions=[CLEARS_OOM_GROUP, *_DAEMON_LIMIT_CAUTIONS],
-        shared_fixes={daemons_fix: _DAEMONS_FIX_ABOVE} if daemons_fix else {},
+        background=table(("AREA", "STATUS", "SUMMARY"), rows),
         describe=describe,
-        has_node_fixes=True,
         workloads=workloads_by_pod(pods),
     )
-
-
-def _with_installation(finding: Finding) -> Finding:
-    """Show how to install memqos-rebaseline.service as the fix, since brief text omits a step."""
-    advice = finding.advice
-    if finding.rule is not STAYS_DOWN or finding.setting or advice.edits or not advice.steps:
-        return finding
-    (step,) = advice.steps
-    steps = (evolve(step, description=""),) if step.script else ()
-    return evolve(finding, advice=evolve(advice, explanation=step.introduction, steps=steps))
 
 
 def _rows(area: Area, output: Output) -> Iterator[tuple[str, str, str]]:

@@ -1,18 +1,17 @@
-"""Format the findings of a screen, so that advice that they share appears only once."""
+"""Format the findings of a screen. See "The layout of a screen" in CONTRIBUTING.md."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Collection, Hashable, Sequence
 
 from attrs import evolve
 
 from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod
-from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step, fix
-from memqos.reporting.findings import Finding
-from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step
+from memqos.reporting.findings import Finding, Report, Severity
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD
-from memqos_cli.output.advice import advice_text, brief_advice, steps_text
+from memqos_cli.output.advice import advice_text, steps_text, without_repeats
 from memqos_cli.output.model import Describe, Output, Screen
 from memqos_cli.output.replicas import group_by
 from memqos_cli.output.screen import (
@@ -25,56 +24,80 @@ from memqos_cli.output.terminal import printable
 
 
 _MAX_PER_CODE = 5
-# For findings that fail the command. Each after the first takes only a few lines.
-_MAX_PER_GROUP = 25
+# For a list of edits. Each after the first takes only a few lines.
+_MAX_EDITS_PER_CODE = 25
+
+
+def main_problem(report: Report, fail_on: Collection[str]) -> Finding | None:
+    """Return the finding for the headline: the worst failure, or else the first warning."""
+    problems = report.failures(fail_on) or report.failures([Severity.WARNING])
+    return max(problems, key=lambda item: (item.prevents_startup, item.severity), default=None)
 
 
 class FindingFormatter:
     """Formats the findings of one screen in order, and remembers what it has already said."""
 
-    def __init__(self, screen: Screen, output: Output) -> None:
+    def __init__(self, report: Report, screen: Screen, output: Output) -> None:
         self._screen = screen
         self._output = output
-        self._said: set[str] = set()
-        self._first: Finding | None = None
+        self._main = main_problem(report, output.fail_on)
+        self._said: set[object] = set()
+        self._first_with_fix: dict[Advice, Finding] = {}
         self._more_replicas: dict[int, int] = {}  # by the id of the finding that stands for them
 
+    def _decides(self, finding: Finding) -> bool:
+        """Return whether a finding decides the result."""
+        if self._main is None:
+            return False
+        if self._output.fails(self._main):
+            return self._output.fails(finding)
+        return finding.code == self._main.code
+
+    def shows_fix(self, finding: Finding) -> bool:
+        """Return whether the screen has a finding's fix, and not only its problem."""
+        has_all_fixes = self._output.verbose or self._screen.lists_edits or self._main is None
+        return has_all_fixes or self._decides(finding)
+
+    def advice(self, finding: Finding) -> Advice:
+        """Return a finding's advice, without an alternative or annotation that needs -v."""
+        if self._output.verbose or self._output.fails(finding):
+            return finding.advice
+        alternative = finding.advice.alternative if self._decides(finding) else None
+        return evolve(finding.advice, alternative=alternative, annotation=None)
+
     def blocks(self, findings: Sequence[Finding]) -> str:
-        """Format findings and their fixes, most severe first. Without -v, limit them per code."""
-        groups: dict[tuple[str, str | None], list[Finding]] = {}
-        for finding in _without_repeated_fixes(by_severity(findings)):
-            # The limit must not hide a different reason.
-            reason = finding.message if finding.code in self._screen.always_shown else None
-            groups.setdefault((finding.code, reason), []).append(finding)
-        blocks: list[str] = []
-        for (code, _), group in groups.items():
-            if self._output.verbose:
-                blocks += (self._verbose_text(finding) for finding in group)
-                continue
-            is_grouped = self._screen.groups_findings and all(item.pod for item in group)
-            is_failing_group = is_grouped and not self._output.is_brief(group[0])
-            limit = _MAX_PER_GROUP if is_failing_group else _MAX_PER_CODE
-            replicas = group_by(group, self._replica_key)[:limit]
-            self._more_replicas = {id(first): len(others) for first, *others in replicas}
-            shown = [items[0] for items in replicas]
-            if is_grouped:
-                sets = _partition(
-                    shown,
-                    lambda item: (
-                        item.severity,
-                        self._output.is_brief(item),
-                        item.advice.side_effects,
-                        # This rule covers unrelated mistakes.
-                        item.advice.explanation if item.rule is INVALID_WORKLOAD else None,
-                    ),
-                )
-                blocks += (self._group_text(items) for items in sets)
-            else:
-                sets = _partition(shown, self.advice)
-                blocks += (self._shared_text(items) for items in sets)
-            if omitted := len(group) - sum(map(len, replicas)):
-                blocks.append(_omitted_line(omitted, code))
-        return sections(*blocks)
+        """Format findings by code, starting with those that decide the result."""
+        ranked = sorted(findings, key=lambda it: (self._decides(it), it.severity), reverse=True)
+        return sections(*map(self._code_text, group_by(ranked, self._code_key)))
+
+    def _code_key(self, finding: Finding) -> Hashable:
+        # The limit on each code must not hide a different reason.
+        reason = finding.message if finding.code in self._screen.always_shown else None
+        return finding.code, reason, self.shows_fix(finding)
+
+    def _code_text(self, findings: Sequence[Finding]) -> str:
+        """Format findings that have the same code. Without -v, count those above a limit."""
+        if self._output.verbose:
+            return sections(*map(self._verbose_text, findings))
+        limit = _MAX_EDITS_PER_CODE if self._screen.lists_edits else _MAX_PER_CODE
+        has_fix = self.shows_fix(findings[0])
+        replicas = group_by(findings, self._replica_key)[: limit if has_fix else 1]
+        self._more_replicas = {id(first): len(others) for first, *others in replicas}
+        shown = [items[0] for items in replicas]
+        omitted = len(findings) - sum(map(len, replicas))
+        rest = _omitted_line(omitted, findings[0].code, indent=0 if has_fix else 2)
+        if not has_fix:
+            return _problem_text(shown[0], self._describe) + rest
+        if self._screen.lists_edits and all(item.pod for item in findings):
+            return sections(*map(self._group_text, group_by(shown, self._edit_key)), rest)
+        return sections(*map(self._shared_text, group_by(shown, self.advice)), rest)
+
+    def _edit_key(self, finding: Finding) -> Hashable:
+        """Return a key that is equal for findings whose edits can share their cautions."""
+        advice = finding.advice
+        # This rule covers unrelated mistakes.
+        mistake = advice.explanation if finding.rule is INVALID_WORKLOAD else None
+        return finding.severity, self._output.fails(finding), advice.side_effects, mistake
 
     def _replica_key(self, finding: Finding) -> Hashable:
         """Return a key that is equal for findings that say the same about replicas."""
@@ -114,29 +137,17 @@ class FindingFormatter:
             line = f"{subject}: {' '.join(parts)}" if parts else subject
             text += paragraph(line, indent=4, hanging=2)
             if has_own_steps:
-                text += steps_text(advice, indent=6, is_brief=self._output.is_brief(finding))
+                text += steps_text(advice, indent=6)
         return text
 
     def _shared_text(self, findings: Sequence[Finding]) -> str:
         """Format findings that have the same advice, and then that advice."""
-        advice = self._without_repeats(self.advice(findings[0]))
-        advice = _without_target(advice, findings[0])
-        first = self._first = self._first or findings[0]
-        # The first finding may have been shown without the steps that this one needs.
-        is_repeated = first.advice == findings[0].advice and (
-            self._output.is_brief(findings[0]) or not self._output.is_brief(first)
-        )
-        if first is not findings[0] and advice.side_effects and is_repeated:
-            advice = evolve(
-                fix("The advice for the first finding also applies here."), type=advice.type
-            )
-        groups = list(_partition(findings, _problem_key))
+        groups = group_by(findings, _problem_key)
         problems = sections(*map(self._same_problem_text, groups))
         if len(groups) > 1:
             problems += "\n" + paragraph(f"For the {len(findings)} findings above:")
-        return problems + advice_text(
-            advice, indent=2, is_brief=self._output.is_brief(findings[0])
-        )
+        advice = _without_target(self._new_advice(findings[0]), findings[0])
+        return problems + advice_text(advice, indent=2)
 
     def _same_problem_text(self, findings: Sequence[Finding]) -> str:
         """Format the problem of the first finding, and only the subjects of the others."""
@@ -150,7 +161,7 @@ class FindingFormatter:
     def _verbose_text(self, finding: Finding) -> str:
         """Format a finding with all of its advice, and the other findings with the same cause."""
         text = _problem_text(finding, self._describe)
-        fixes = advice_text(self._without_repeats(finding.advice), indent=2)
+        fixes = advice_text(self._new_advice(finding), indent=2)
         actions = _actions(finding.advice)
         for symptom in finding.symptoms:
             subject, _ = self._screen.describe(symptom)
@@ -161,48 +172,25 @@ class FindingFormatter:
             if _actions(symptom.advice) <= actions:
                 text += line
             else:
-                fixes += line + advice_text(self._without_repeats(symptom.advice), indent=4)
+                fixes += line + advice_text(self._new_advice(symptom), indent=4)
                 actions |= _actions(symptom.advice)
         return text + fixes
 
-    def _without_repeats(self, advice: Advice) -> Advice:
-        """Omit the shared cautions and node-wide fixes that were shown, and record the others."""
-        if (alternative := advice.alternative) and alternative.command:
-            if alternative.description in self._said:
-                advice = evolve(advice, alternative=None)
-            self._said.add(alternative.description)
-        for text, reference in self._screen.shared_fixes.items():
-            if text in self._said:
-                advice = evolve(advice, explanation=advice.explanation.replace(text, reference))
-            elif text in advice.explanation:
-                self._said.add(text)
-        effects = tuple(effect for effect in advice.side_effects if effect not in self._said)
-        shared = (INSTALLER_CAUTION, *self._screen.shared_cautions)
-        self._said.update(effect for effect in effects if effect in shared)
-        return evolve(advice, side_effects=effects)
-
-    def advice(self, finding: Finding) -> Advice:
-        """Return the part of a finding's advice that the screen shows."""
-        if not self._output.is_brief(finding):
-            return finding.advice
-        advice, alternative = brief_advice(finding.advice), finding.advice.alternative
-        if self._screen.has_node_fixes and alternative and alternative.command:
-            return evolve(advice, alternative=alternative)
-        return advice
-
-
-def _without_repeated_fixes(findings: Sequence[Finding]) -> Iterable[Finding]:
-    """Show a fix that corrects several kinds of startup error only with the first kind."""
-    errors = [item for item in findings if item.prevents_startup and item.advice.steps]
-    for finding in findings:
-        first = next((item for item in errors if _main_fix(item) == _main_fix(finding)), finding)
-        if first.code == finding.code:
-            yield finding
-            continue
-        advice = fix("The steps above also correct this error.")
-        if not _alternative_fields(finding) <= _alternative_fields(first):
-            advice = evolve(advice, alternative=finding.advice.alternative)
-        yield evolve(finding, advice=advice)
+    def _new_advice(self, finding: Finding) -> Advice:
+        """Return the advice to print next. A fix that serves several codes is printed once."""
+        advice = self.advice(finding)
+        main_fix = evolve(advice, alternative=None, annotation=None)
+        first = self._first_with_fix.setdefault(main_fix, finding)
+        reference = ""
+        if finding.prevents_startup and advice.steps:
+            reference = "The steps above also correct this error."
+        elif advice.side_effects and main_fix == next(iter(self._first_with_fix)):
+            reference = "The advice for the first finding also applies here."
+        if reference and first.code != finding.code:
+            is_covered = _alternative_fields(finding) <= _alternative_fields(first)
+            alternative = None if is_covered else advice.alternative
+            advice = Advice(advice.type, reference, (), (), advice.annotation, alternative)
+        return without_repeats(advice, self._said)
 
 
 def _alternative_fields(finding: Finding) -> set[str]:
@@ -210,23 +198,9 @@ def _alternative_fields(finding: Finding) -> set[str]:
     return set(step.edit.fields) if step and step.edit else set()
 
 
-def _main_fix(finding: Finding) -> Advice:
-    return evolve(finding.advice, alternative=None)
-
-
-def _partition(
-    findings: Sequence[Finding], key: Callable[[Finding], object]
-) -> Iterable[list[Finding]]:
-    """Group a few findings by a key that need not be hashable."""
-    keys = [key(finding) for finding in findings]
-    groups: dict[int, list[Finding]] = {}
-    for finding, value in zip(findings, keys):
-        groups.setdefault(keys.index(value), []).append(finding)
-    return groups.values()
-
-
-def _omitted_line(count: int, code: str) -> str:
-    return paragraph(f"Pass -v to see {counted(count, 'more finding')} of this kind [{code}].")
+def _omitted_line(count: int, code: str, indent: int) -> str:
+    text = f"Pass -v to see {counted(count, 'more finding')} of this kind [{code}]."
+    return paragraph(text, indent) if count else ""
 
 
 def _without_target(advice: Advice, finding: Finding) -> Advice:
@@ -271,8 +245,3 @@ def _symptom_clause(symptom: Finding, main: Finding) -> str:
     names_file = is_other_file and str(symptom.file) not in symptom.summary
     file = f" ({symptom.file})" if names_file else ""
     return f"{symptom.summary}{file} [{symptom.code}]"
-
-
-def by_severity(findings: Iterable[Finding]) -> list[Finding]:
-    """Sort findings, with the most severe first."""
-    return sorted(findings, key=lambda finding: finding.severity, reverse=True)

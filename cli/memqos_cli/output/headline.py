@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from memqos.reporting.findings import Finding, Report, Severity, Status
-from memqos_cli.output.findings import by_severity
+from memqos.manifests.owners import workload_name
+from memqos.reporting.findings import Finding, Report, Severity, Status, object_path
+from memqos_cli.output.findings import main_problem
 from memqos_cli.output.model import Screen
 from memqos_cli.output.screen import sentence
 from memqos_cli.output.terminal import WIDTH, printable
@@ -23,29 +24,38 @@ def status_label(report: Report, fail_on: Collection[str]) -> str:
 def headline(report: Report, fail_on: Collection[str], screen: Screen) -> str:
     """Return the most specific sentence that fits on one line after the `status_label`."""
     label = status_label(report, fail_on)
+    problem = main_problem(report, fail_on)
     choices: Sequence[str]
     if screen.headlines and label != WARNING:
         choices = screen.headlines
     elif label == Status.UNKNOWN:
         choices = ["memqos could not finish the check."]
-    elif label == Status.OK:
+    elif problem is None:
         place = f" in {screen.subject}" if screen.subject else ""
         answer = f"memqos found no {'new ' if screen.has_baseline else ''}problems"
         choices = [f"{answer}{place}.", f"{answer}."]
     else:
-        problems = report.failures([Severity.WARNING] if label == WARNING else fail_on)
-        problem = max(by_severity(problems), key=lambda finding: finding.prevents_startup)
         is_listed = any(finding is problem for finding, _, _ in screen.risks)
-        name = None if is_listed else screen.name_subject(problem)
-        choices = list(problem_headlines(problem, name))
+        choices = list(problem_headlines(problem, () if is_listed else _names(problem, screen)))
     fitting = (text for text in choices if len(f"{label}: {printable(text)}") <= WIDTH)
     return next(fitting, choices[-1])
 
 
-def problem_headlines(finding: Finding, name: str | None) -> Iterator[str]:
+def _names(finding: Finding, screen: Screen) -> Iterator[str]:
+    """Yield the name of a finding's subject, and then shorter names for a pod."""
+    if name := screen.name_subject(finding):
+        yield name
+        if finding.pod and finding.pod.startswith("Pod/"):
+            workload = screen.workloads.get(finding.pod) or workload_name(finding.pod)
+            name = object_path(workload).partition("/")[2]
+            if name not in finding.summary:  # The summary of a kill also counts its replicas.
+                yield from (f"A pod of {name}", name)
+
+
+def problem_headlines(finding: Finding, names: Iterable[str] = ()) -> Iterator[str]:
     """Yield sentences that describe a finding, from the most specific to the most general."""
-    if name and finding.predicate:
-        yield f"{name} {finding.predicate}."
+    if finding.predicate:
+        yield from (f"{name} {finding.predicate}." for name in names)
     yield sentence(finding.summary)
     yield sentence(finding.rule.clause)
 

@@ -49,9 +49,9 @@ class Output:
         """Whether to print exact values and complete paths."""
         return self.format == "wide"
 
-    def is_brief(self, finding: Finding) -> bool:
-        """Return whether a finding gets only one short fix, as it does not fail the command."""
-        return not (self.verbose or finding.matches({Severity.ERROR, *self.fail_on}))
+    def fails(self, finding: Finding) -> bool:
+        """Return whether a finding fails the command."""
+        return finding.matches({Severity.ERROR, *self.fail_on})
 
     def after_saving(self, save: Callable[[], None]) -> Output:
         """Call `save`, which writes a requested file besides the report.
@@ -101,18 +101,14 @@ class Screen:
         assumed: An assumed version that decides the verdict, such as ``kubelet 1.37``. No other
             part may name it.
         header: Lines directly below the verdict.
-        body: Tables and other sections, above the findings.
+        body: The tables that answer the command's question, above the findings.
         findings: The findings to list, if `body` shows the others. By default, all.
         always_shown: The codes of informational findings that are listed without -v.
-        shared_fixes: Sentences of a fix that are shown once, and what replaces them afterward.
-        shared_cautions: The side effects that describe all commands of a kind. Each is shown only
-            with the first advice that has it.
         describe: Returns the subject and the message of a finding.
-        groups_findings: Whether to show the whole advice only for the first workload with each
-            code, and the edits of the others, unless -v is given.
+        lists_edits: Whether the findings are edits to files. Each then keeps its fix, of which
+            only the first workload with each code has the parts that they share.
         workloads: The `workload_of` each pod. Without -v, replicas share their equal findings.
-        has_node_fixes: Whether a warning keeps an alternative that fixes the whole node.
-        closing: A section between the findings and the footer.
+        background: Other tables and facts, below the findings.
         has_details: Whether -v adds to these parts, so that the footer says so.
         scope: What was checked, such as ``3 pods``. It follows "Found 1 error in" or "Checked".
         has_summary: Whether to print the summary line. The answer to a question has none.
@@ -131,13 +127,10 @@ class Screen:
     body: str = ""
     findings: Sequence[Finding] | None = None
     always_shown: Collection[str] = ()
-    shared_fixes: Mapping[str, str] = Factory(dict)
-    shared_cautions: Collection[str] = ()
     describe: Describe = describe
-    groups_findings: bool = False
+    lists_edits: bool = False
     workloads: Mapping[str, str] = Factory(dict)
-    has_node_fixes: bool = False
-    closing: str = ""
+    background: str = ""
     has_details: bool = False
     scope: str = ""
     has_summary: bool = True

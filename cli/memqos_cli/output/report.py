@@ -154,28 +154,25 @@ def _note_omitted(report: Report, output: Output, hints: Mapping[MissingInput, s
 def report_text(
     report: Report, output: Output, screen: Screen, hints: Mapping[MissingInput, str] = HINTS
 ) -> str:
-    """Format the headline, the command's own sections, the findings and the footer."""
+    """Format a screen. The order of its parts is the same for every command."""
     findings = report.findings if screen.findings is None else screen.findings
     visible = _visible(findings, output, screen.always_shown)
-    formatter = FindingFormatter(screen, output)
-    has_details = screen.has_details or any(
-        item.symptoms or formatter.advice(item) != item.advice for item in visible
-    )
+    formatter = FindingFormatter(report, screen, output)
     footer = _counts(report, screen) if screen.has_summary else []
     if report.failures(output.fail_on) and not report.failures():
         footer.append("The check fails because of --fail-on.")
     if not output.verbose:
-        footer += _verbose_hint(findings, visible, has_details=has_details)
+        footer += _verbose_hint(findings, visible, screen, formatter)
     unchecked = [item for item in report.unchecked if item != screen.reason]
     explained = {item.needs for item in unchecked}
     skipped = [item for item in report.skipped if item.needs not in explained]
     return sections(
         _heading(report, output.fail_on, screen, hints),
+        _unchecked_text(evolve(report, unchecked=unchecked), hints),
         risks_text(screen.risks, headline(report, output.fail_on, screen), verbose=output.verbose),
         screen.body,
         formatter.blocks(visible),
-        _unchecked_text(evolve(report, unchecked=unchecked), hints),
-        screen.closing,
+        screen.background,
         skipped_text(skipped, hints) + (paragraph(" ".join(footer)) if footer else ""),
     )
 
@@ -226,9 +223,18 @@ def _counts(report: Report, screen: Screen) -> list[str]:
 
 
 def _verbose_hint(
-    findings: Sequence[Finding], visible: Sequence[Finding], *, has_details: bool
+    findings: Sequence[Finding],
+    visible: Sequence[Finding],
+    screen: Screen,
+    formatter: FindingFormatter,
 ) -> list[str]:
-    additions = ["details"] if has_details else []
+    additions = []
+    if not all(map(formatter.shows_fix, visible)):
+        additions.append("the other fixes")
+    elif screen.has_details or any(
+        item.symptoms or formatter.advice(item) != item.advice for item in visible
+    ):
+        additions.append("details")
     if hidden := len(findings) - len(visible):
         more = "more " if any(item.severity is Severity.INFO for item in visible) else ""
         additions.append(counted(hidden, f"{more}informational finding"))

@@ -163,8 +163,7 @@ def admit_container(
         notes.append(
             Note(
                 "this result assumes that the blocking pods are still running. kubelet releases "
-                "the memory of deleted pods before it admits the next one",
-                is_detail=True,
+                "the memory of deleted pods before it admits the next one"
             )
         )
     return evolve(admission, notes=tuple(notes))

@@ -19,7 +19,6 @@ from memqos.memory_manager.remediation.talos import Method, TalosNode
 from memqos.memory_manager.startup.validate import ValidationInput, is_draft
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
 from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
-from memqos.reporting.rules.memory_qos import EVICTS_PODS
 
 
 _DRAIN_OPTIONS = (
@@ -476,7 +475,6 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
             "Drain the node, and remove any Guaranteed DaemonSet or static pods. The drain will "
             "evict the other pods and delete their emptyDir data.",
             drain,
-            caution=EVICTS_PODS,
         )
     yield from _talos_steps(remedy, node) if node.is_talos else _stopped_steps(remedy, node)
     if remedy.needs_drain:

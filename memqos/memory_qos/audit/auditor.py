@@ -543,11 +543,14 @@ def _audit(
     ]
     memory, resources = check_headroom(audited, names)
     resources += check_pinning(audited, names, assignments)
+    findings += resources.findings
+    # A kill at an unknown time is the least useful warning, and the first one leads the report.
+    findings.sort(key=lambda it: it.rule is rules.OOM_KILL and it.severity is Severity.WARNING)
     has_pods = survey.listed is not None
     report = _report(
         survey,
         soften_uncertain_refusal(plan, is_running=True),
-        findings=explain_shortage([*findings, *resources.findings], memory, audited, names),
+        findings=explain_shortage(findings, memory, audited, names),
         skipped=[
             *_skipped_checks(audited, has_config=survey.has_config, has_pods=has_pods),
             *resources.skipped,

@@ -83,7 +83,7 @@ class NodeMemory:
         above_request: The ``namespace/name``, working set and request of the pods in the pod list
             whose usage is far above their request, furthest first.
         pod_excess: The name of each pod, and how far its working set is above its request.
-        daemons_fix: How to free the memory of the largest daemon, in complete sentences.
+        daemons_fix: How to free the memory of the largest daemon.
     """
 
     capacity_bytes: int | None = None
@@ -96,7 +96,7 @@ class NodeMemory:
     allocatable_bytes: int | None = None
     above_request: tuple[tuple[str, int, int], ...] = ()
     pod_excess: tuple[tuple[str, int], ...] = ()
-    daemons_fix: str | None = None
+    daemons_fix: Advice | None = None
 
     def lacks_room_for(self, size_bytes: int) -> bool:
         """Return whether this much more usage would bring a signal close to its threshold."""
@@ -175,7 +175,7 @@ def check_headroom(node: AuditedNode, names: CgroupNames) -> tuple[NodeMemory, R
         allocatable_bytes=allocatable_bytes(node),
         above_request=tuple((pod.name, pod.working_set, pod.request) for pod in above),
         pod_excess=tuple((pod.name, max(0, pod.working_set - pod.request)) for pod in pods),
-        daemons_fix=_free_daemon(_largest_daemons(daemons, node)[0]) if daemons else None,
+        daemons_fix=_free_daemon(_largest_daemons(daemons, node)[0], node) if daemons else None,
     )
     findings = [
         *_check_eviction(signals, memory, node, names),
@@ -316,7 +316,7 @@ def _describe_shortage(memory: NodeMemory, node: AuditedNode, names: CgroupNames
     if _is_kubepods_full(node) and not _is_low(memory, node, "MemAvailable"):
         advice = _lower_reservation(memory, node) or _MOVE_PODS
         return _Shortage("the pods are at their combined limit", details, pods, advice)
-    if _shrink_daemons(memory):
+    if _shrink_daemons(memory, node):
         details = ""  # The pods are not the cause.
     return _Shortage("the node is short of memory", details, pods, _free_memory(memory, node))
 
@@ -600,25 +600,28 @@ def _free_memory(memory: NodeMemory, node: AuditedNode) -> Advice:
     used = capacity - available
     pods = sum(filter(None, sizes))
     if pods > used / 2:
-        return _shrink_daemons(memory) or _MOVE_PODS
-    remedy = "Find what uses the memory outside kubepods."
+        return _shrink_daemons(memory, node) or _MOVE_PODS
+    advice = fix("Find what uses the memory outside kubepods.")
     if memory.daemons_fix and (memory.daemons_bytes or 0) > (used - pods) / 2:
-        remedy = memory.daemons_fix
-    return fix(
-        f"The pods use only {format_bytes(pods)} of the {format_bytes(used)} in use. {remedy}"
-    )
+        advice = memory.daemons_fix
+    share = f"The pods use only {format_bytes(pods)} of the {format_bytes(used)} in use."
+    return evolve(advice, explanation=f"{share} {advice.explanation}")
 
 
-def _shrink_daemons(memory: NodeMemory) -> Advice | None:
+def _shrink_daemons(memory: NodeMemory, node: AuditedNode) -> Advice | None:
     """Point to the daemons if they exceed their reservation more than pods do their requests."""
     if memory.daemons_bytes is None or memory.reserved_bytes is None:
         return None
     excess = memory.daemons_bytes - memory.reserved_bytes
-    if excess <= sum(size for _, size in memory.pod_excess):
+    daemons = _daemons(node)
+    if not daemons or excess <= sum(size for _, size in memory.pod_excess):
         return None
-    return fix(
-        f"Check the system daemons first, because they use {format_bytes(excess)} more than is "
-        "reserved for them. If they need that memory, move pods to other nodes."
+    leak = _stop_leak(_largest_daemons(daemons, node)[0], memory, node)
+    return evolve(
+        leak,
+        explanation=f"Check the system daemons first, because they use {format_bytes(excess)} "
+        f"more than is reserved for them. {leak.explanation} If they need that memory, move pods "
+        "to other nodes.",
     )
 
 
@@ -729,16 +732,35 @@ def _list_daemons(daemons: Iterable[_Daemon]) -> str:
     )
 
 
-def _free_daemon(daemon: _Daemon) -> str:
-    remedy = "Check that daemon for a leak."
+def _free_daemon(daemon: _Daemon, node: AuditedNode) -> Advice:
+    advice = fix("Check that daemon for a leak.")
     if daemon.is_mostly_shmem:
-        remedy = FREE_SHMEM
+        advice = fix(FREE_SHMEM)
     elif daemon.may_restart:
-        remedy = "Unless that usage is normal, restart the service."
-    return (
-        "First free memory outside the pods, where the most is used by "
-        f"{_list_daemons([daemon])}. {remedy}"
+        restart = fix("Unless that usage is normal, restart the service.")
+        advice = _limit_leak(daemon, node) or restart
+    return evolve(
+        advice,
+        explanation="First free memory outside the pods, where the most is used by "
+        f"{_list_daemons([daemon])}. {advice.explanation}",
     )
+
+
+def _stop_leak(largest: _Daemon, memory: NodeMemory, node: AuditedNode) -> Advice:
+    if largest.is_mostly_shmem:
+        return fix(FREE_SHMEM)
+    is_suspect = largest.may_restart and largest.size > _spare(memory)
+    limit = _limit_leak(largest, node) if is_suspect else None
+    return limit or fix("Check the largest daemons for a leak.")
+
+
+def _limit_leak(daemon: _Daemon, node: AuditedNode) -> Advice | None:
+    """Advise a restart and a limit for a daemon, unless it has a limit."""
+    unit = node.by_path.get(daemon.name)
+    if unit is not None and unit.sizes["memory.max"] < MAX:
+        return None
+    remedy = f"If {daemon.name} leaks, restart it, and then limit it with MemoryMax=."
+    return limit_daemon(fix(remedy))
 
 
 def _check_daemons(
@@ -748,15 +770,10 @@ def _check_daemons(
     if daemons is None or used is None or reserved is None or used <= reserved:
         return
     largest = _largest_daemons(daemons, node)
-    unit = node.by_path.get(largest[0].name)
-    has_limit = unit is not None and unit.sizes["memory.max"] < MAX
-    reserve = "Raise kubeReserved or systemReserved only if the usage is normal."
-    advice = fix(f"Check the largest daemons for a leak. {reserve}")
-    if largest[0].is_mostly_shmem:
-        advice = fix(f"{FREE_SHMEM} {reserve}")
-    elif largest[0].may_restart and largest[0].size > _spare(memory) and not has_limit:
-        remedy = f"If {largest[0].name} leaks, restart it, and then limit it with MemoryMax=."
-        advice = limit_daemon(fix(f"{remedy} {reserve}"))
+    advice = _stop_leak(largest[0], memory, node)
+    explanation = (
+        f"{advice.explanation} Raise kubeReserved or systemReserved only if the usage is normal."
+    )
     total = f"only {format_bytes(reserved)}" if reserved else "no memory"
     yield Finding(
         rule=rules.RESERVATION_EXCEEDED,
@@ -765,5 +782,5 @@ def _check_daemons(
         "scheduler can therefore give pods memory that is already in use. The most memory is "
         f"used by {_list_daemons(largest)}.",
         evidence={"expected": str(reserved), "actual": str(used)},
-        advice=evolve(advice, setting=Reservation("systemReserved")),
+        advice=evolve(advice, explanation=explanation, setting=Reservation("systemReserved")),
     )

@@ -1,10 +1,11 @@
 """The rules for configurations that kubelet rejects. Their codes are public."""
 
+from memqos.reporting.advice import CommonCaution
 from memqos.reporting.rules import RuleGroup, Severity
 
 
 #: Observed with ``kubeadm upgrade node`` 1.34.
-INSTALLER_CAUTION = (
+INSTALLER_CAUTION = CommonCaution(
     "An installer can rewrite kubelet's main configuration file, so make the change in the "
     "installer too. For kubeadm, use the kubelet-config ConfigMap or patches."
 )

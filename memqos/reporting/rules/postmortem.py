@@ -1,12 +1,13 @@
 """The causes of OOM kills and evictions. Their codes are public."""
 
+from memqos.reporting.advice import CommonCaution
 from memqos.reporting.rules import RuleGroup, Severity
 from memqos.reporting.rules.kubelet import STATIC_CAUTION
 from memqos.reporting.rules.oom import LIMIT_MOVES_KILL
 
 
 OUTSIDE_POD = "The shortage was outside the pod, because its cgroup counts no OOM at its limits."
-MEMORY_MAX_CAUTION = (
+MEMORY_MAX_CAUTION = CommonCaution(
     "If MemoryMax= is below the daemon's current usage, the kernel will probably kill the "
     "daemon at once. Check the usage first with 'systemctl status UNIT'."
 )

@@ -41,13 +41,15 @@ _SHORTAGES = (
 _RISKS = (rules.MIN_EQUALS_MAX, rules.RESERVATION_EXCEEDED, STAYS_DOWN)
 
 
-def urgency(finding: Finding) -> tuple[Severity, bool, bool]:
-    """Rank by severity. Of the warnings, a shortage is first, and a mere risk is last."""
+def urgency(finding: Finding) -> tuple[Severity, bool, bool, bool]:
+    """Rank by severity. Warnings rank as shortages, other events, undated kills and mere risks."""
     is_warning = finding.severity is Severity.WARNING
+    is_undated = finding.rule is rules.OOM_KILL or finding.evidence.get("age_seconds", 0) is None
     return (
         finding.severity,
         is_warning and finding.rule in _SHORTAGES,
         not (is_warning and finding.rule in _RISKS),
+        not (is_warning and is_undated),
     )
 
 
@@ -78,8 +80,12 @@ def reconcile_fixes(
             yield evolve(finding, advice=advice, symptoms=())
 
 
-def _begin_with(remedy: str, advice: Advice) -> Advice:
-    return evolve(advice, explanation=f"{remedy} {advice.explanation}")
+def _begin_with(remedy: Advice, advice: Advice) -> Advice:
+    return evolve(
+        advice,
+        explanation=f"{remedy.explanation} {advice.explanation}",
+        side_effects=tuple(dict.fromkeys((*remedy.side_effects, *advice.side_effects))),
+    )
 
 
 def _include_running_pods(advice: Advice) -> Advice:
@@ -92,7 +98,7 @@ def _include_running_pods(advice: Advice) -> Advice:
 
 def _free_outside_pods(
     memory: NodeMemory, kills: Iterable[Incident], *, is_short: bool
-) -> str | None:
+) -> Advice | None:
     """Return the fix for the memory outside the pods, if its excess is larger than theirs."""
     if memory.daemons_bytes is None or memory.reserved_bytes is None:
         return None
@@ -110,12 +116,12 @@ def _free_outside_pods(
     return memory.daemons_fix if unreserved > sum(excess.values()) else None
 
 
-def _free_in_pods(memory: NodeMemory) -> str:
+def _free_in_pods(memory: NodeMemory) -> Advice:
     remedy = "First free memory, because a higher request frees none."
     if memory.above_request:
         name, _, _ = memory.above_request[0]
         remedy += f" Reduce the usage of pod {name}, which is furthest above its request."
-    return remedy
+    return fix(remedy)
 
 
 class Workloads:

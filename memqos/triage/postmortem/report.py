@@ -143,12 +143,6 @@ class OOMAnalysis:
         return document("OOMKills", self.report.to_dict(fail_on), fields)
 
 
-def general_advice(kill: KillExplanation) -> tuple[Advice, ...]:
-    """Return the advice of each diagnosis, worded so that it applies to several containers."""
-    report = _diagnose(evolve(kill, names_container=False))
-    return tuple(finding.advice for finding in report.findings)
-
-
 def find_bursts(events: Iterable[KillExplanation]) -> list[list[KillExplanation]]:
     """Group the events from Talos action records, oldest first.
 
@@ -362,9 +356,7 @@ def _page_size_note(incident: Incident) -> Note | None:
             "the largest processes are not shown, because the kernel's process list is "
             "incomplete or the page size is not 4Ki"
         )
-    return Note(
-        "memqos assumes a page size of 4Ki, because the log does not show it", is_detail=True
-    )
+    return Note("memqos assumes a page size of 4Ki, because the log does not show it")
 
 
 def group_events(events: Iterable[KillExplanation], source: str) -> KillGroup:

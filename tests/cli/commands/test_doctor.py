@@ -787,13 +787,15 @@ def test_warning_next_to_an_error_keeps_its_cause(node: Path) -> None:
 
     assert result.code == 1
     warning = " ".join(result.out.partition("warning[eviction]")[2].split())
-    assert all(part in warning for part in ("x2k4p", "eviction threshold", "Fix:"))
+    assert all(part in warning for part in ("x2k4p", "eviction threshold"))
+    assert "Fix:" not in warning
 
 
 def test_warnings_with_the_same_fix_show_it_once() -> None:
     case = DATA / "reports/doctor/node-wide-fix-without-pods"
+    options = ("--kernel-log", case / "dmesg.txt", "--fail-on=warning")
 
-    text = memqos("doctor", case / "before.tar.gz", "--kernel-log", case / "dmesg.txt").out
+    text = memqos("doctor", case / "before.tar.gz", *options).out
 
     assert text.count("warning[min-equals-max]") == text.count("The same problem affects") == 1
     screen = " ".join(text.split())
@@ -835,16 +837,16 @@ def test_reload_of_systemd_is_one_warning_for_the_node() -> None:
     assert (finding["severity"], len(finding["evidence"]["paths"])) == ("warning", 2)
 
 
-def test_screen_starts_with_the_cause_and_gives_each_warning_one_fix() -> None:
+def test_screen_starts_with_the_cause_and_leaves_the_fixes_of_warnings_to_verbose() -> None:
     snapshot = EXAMPLES / "worker-1/after.tar.gz"
 
     brief, verbose = memqos("doctor", snapshot), memqos("doctor", snapshot, "-v").out
 
     lines = (brief.out + brief.err).splitlines()
-    assert brief.out.count("  Fix: ") == brief.out.count("warning[") == 2
-    assert brief.out.count("audit-cgroups --rollback -v") == 1
+    assert (brief.out.count("  Fix: "), brief.out.count("warning[")) == (0, 2)
+    assert verbose.count("audit-cgroups --rollback -v") == 1
     assert all(word in lines[0] for word in ("shop/web", "memory.high"))
-    assert brief.out.count("--print-unit") == verbose.count("--print-unit") == 1
+    assert verbose.count("--print-unit") == 1
 
 
 def test_stall_comes_before_a_mere_risk(node: Path) -> None:

@@ -19,7 +19,6 @@ from memqos.reporting.rules.skipped import PHRASES, describe_check
 from memqos_cli.output.advice import (
     HINTS,
     advice_text,
-    brief_advice,
     command_line,
     skipped_text,
 )
@@ -93,15 +92,7 @@ def test_json_has_no_command_line_that_skips_a_manual_step(
     assert Advice(AdviceType.FIX, "Fix it.", tuple(steps)).to_dict()["command"] == line
 
 
-def test_brief_advice_keeps_commands_that_have_descriptions() -> None:
-    steps = (Step("List tmpfs:", Command(("df",))), Step("List segments:", Command(("ipcs",))))
-
-    assert brief_advice(Advice(AdviceType.FIX, "Find the memory.", steps)).steps == steps
-
-
-def test_drain_names_the_lost_data_once_with_or_without_its_steps() -> None:
+def test_drain_names_the_lost_data_once() -> None:
     advice = while_drained("Recreate the pods.", "a", Step("Restart kubelet."))
-    brief = brief_advice(advice)
 
-    assert brief.steps == ()
-    assert [advice_text(each).count("emptyDir") for each in (advice, brief)] == [1, 1]
+    assert advice_text(advice).count("emptyDir") == 1

@@ -73,7 +73,7 @@ def validation_screen(
             _settled_text(validation, cautions) if is_settled else "",
         ),
         describe=describe_finding,
-        closing=_summary(inputs, result, is_detailed=is_detailed)
+        background=_summary(inputs, result, is_detailed=is_detailed)
         + _settings_text(
             inputs.validation, result, names_version=not (assumed or result.assumption)
         ),
@@ -98,7 +98,7 @@ def contents_screen(contents: CheckpointContents) -> Screen:
             table(("NUMA NODE", "RESOURCE", "TOTAL", "RESERVED"), rows, align_right=(2, 3)),
             allocation_text(contents.allocation),
         ),
-        closing=paragraph(
+        background=paragraph(
             f"The checkpoint has format {loaded.format} and policy {loaded.policy_name}. Its "
             f"checksum is {loaded.checksum_status}."
         ),
@@ -152,7 +152,7 @@ def _settled_text(validation: CheckpointValidation, cautions: Sequence[Note]) ->
         return text + caution
     if risk := validation.reboot_risk:
         prevention = steps_text(risk.advice, indent=0) or paragraph(risk.advice.explanation)
-        if risk.advice.edits:
+        if risk.advice.edits or risk.advice.side_effects:
             prevention = advice_text(risk.advice)
         return sections(text + paragraph(explanation), paragraph(risk.message) + prevention)
     return text + advice_text(no_action(explanation))
@@ -194,7 +194,7 @@ def _failure_headlines(result: ValidationResult) -> list[str]:
     cause = first_failure(result)
     if cause.code == Reason.TOTAL_DIFFERS:
         return ["kubelet cannot start because its Memory Manager checkpoint is out of date."]
-    return list(problem_headlines(cause, name=None))
+    return list(problem_headlines(cause))
 
 
 def _comparison(result: ValidationResult) -> str:

@@ -39,7 +39,7 @@ def rebaseline_screen(result: CheckpointRebaseline, inputs: NodeInputs, *, wide:
             result.report.findings, key=lambda item: item.rule is not REBASELINE_REFUSED
         ),
         describe=describe_finding,
-        closing=paragraph(_status(inputs, update, outcome)),
+        background=paragraph(_status(inputs, update, outcome)),
     )
 
 

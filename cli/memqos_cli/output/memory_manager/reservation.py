@@ -46,7 +46,7 @@ def reservation_screen(plan: ReservationPlan, machine_source: str, *, wide: bool
         header=header,
         body=sections(memory, proposal, _steps_text(plan)),
         describe=lambda finding: ("", finding.message),
-        closing=paragraph(_topology_text(machine_source)),
+        background=paragraph(_topology_text(machine_source)),
         has_summary=False,
     )
 

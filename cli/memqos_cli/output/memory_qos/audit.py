@@ -9,7 +9,6 @@ from attrs import evolve
 
 from memqos.base.wording import counted
 from memqos.manifests.pod import Pod, workloads_by_pod
-from memqos.memory_qos.advice import CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG
 from memqos.memory_qos.audit.auditor import PREVIEW, Audit
 from memqos.memory_qos.audit.containers import (
     cleared_by,
@@ -58,8 +57,6 @@ def audit_screen(
         subject=counted(len(audit.protected), "cgroup"),
         header=_state(audit),
         always_shown=ALWAYS_SHOWN,
-        shared_cautions=[CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG],
-        has_node_fixes=True,
         workloads=workloads_by_pod(pods),
         describe=partial(describe_finding, names=names, wide=output.is_wide),
         scope=counted(len(audit.protected), "cgroup"),
@@ -68,7 +65,7 @@ def audit_screen(
         return evolve(screen, body=protection_tree(audit.effective, names))
     if audit.rollback:
         return _rollback_screen(screen, audit, names, output)
-    return evolve(screen, body=_container_table(audit, cgroups, wide=output.is_wide))
+    return evolve(screen, background=_container_table(audit, cgroups, wide=output.is_wide))
 
 
 def _rollback_screen(

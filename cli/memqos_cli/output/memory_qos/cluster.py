@@ -70,11 +70,10 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
         headline=_headline(status, verdicts),
         name_subject=partial(_workload_name, groups),
         risks=list(risks) if len(status.nodes) > MAX_ROWS else (),
-        body=body if status.nodes else "",
+        body=sections(_WITHOUT_PROXY if is_denied else "", body if status.nodes else ""),
         findings=[group.example for group in status.findings],
         always_shown=ALWAYS_SHOWN,
         describe=partial(_describe, groups),
-        closing=_WITHOUT_PROXY if is_denied else "",
         scope=_scope(status),
     )
 

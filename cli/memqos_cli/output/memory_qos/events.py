@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from functools import partial
 
 from memqos.base.wording import counted
-from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.canary.report import MeasuredEvents
 from memqos.reporting.advice import MissingInput
@@ -55,7 +54,6 @@ def events_screen(
         subject=scope,
         header=header,
         body=body,
-        shared_cautions=[CLEARS_OOM_GROUP],
         describe=describe,
         scope=scope,
     )

@@ -239,7 +239,7 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         always_shown=ALWAYS_SHOWN | ({THROTTLED_WITHOUT_SWAP.code} if output.is_wide else set()),
         describe=partial(_describe, omits_version=is_decisive and not output.verbose),
         name_subject=_name_subject,
-        groups_findings=True,
+        lists_edits=True,
         workloads=workloads_by_pod(plan.pods),
         shown_notes=[NODES_COMBINED],  # It matters only beside the values of kubepods.
     )
@@ -249,7 +249,7 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         return _exact_table(plan, with_paths=False)
     if output.format == "text" and not has_config and _sets_only_limits(plan):
         return _defaults_screen(screen, plan, output)
-    screen = evolve(screen, closing=not_previewed_text(plan), scope=_footer_scope(plan))
+    screen = evolve(screen, background=not_previewed_text(plan), scope=_footer_scope(plan))
     overview = sections(_summary_text(plan, screen.workloads), _usage(plan, wide=output.is_wide))
     if not _lists_values(plan, output):
         return evolve(screen, body=overview)
@@ -271,8 +271,8 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
         needs = next(skipped_for_allocatable(plan)).needs
         values = sections(values, _unknown_high_note(plan, needs))
     body = sections(overview, values, _changes(plan, exact=output.is_wide))
-    closing = sections(screen.closing, _preview_hint(plan, output))
-    return evolve(screen, assumed="", header=_state(plan), body=body, closing=closing)
+    background = sections(screen.background, _preview_hint(plan, output))
+    return evolve(screen, assumed="", header=_state(plan), body=body, background=background)
 
 
 def _preview_hint(plan: Plan, output: Output) -> str:
@@ -304,7 +304,7 @@ def _defaults_screen(screen: Screen, plan: Plan, output: Output) -> Screen:
         screen,
         assumed="",
         header=paragraph(f"{version} Memory QoS is inactive by default."),
-        closing=_preview_hint(plan, output),
+        background=_preview_hint(plan, output),
         body=_workload_table(plan, ["memory.max"], screen.workloads, verbose=output.verbose),
         scope=_footer_scope(plan),
         shown_notes=(*screen.shown_notes, *assumptions),

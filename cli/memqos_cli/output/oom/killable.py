@@ -29,7 +29,7 @@ def killable_screen(result: KillablePods, output: Output, *, talos: str, assumed
         assumed=assumed,
         body=_table(rows, is_wide=output.is_wide) + omitted + _explain_ties(result.pods),
         describe=_describe,
-        groups_findings=True,
+        lists_edits=True,
         workloads={pod.pod: pod.workload for pod in result.pods},
         has_details=not omitted and len(rows) < len(result.pods),
         scope="" if assumed else f"{counted(len(result.pods), 'pod')} for {talos}",

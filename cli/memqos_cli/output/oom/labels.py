@@ -8,6 +8,7 @@ from memqos.base.quantity import format_bytes
 from memqos.base.versions import assumed_talos_version
 from memqos.cgroup.paths import MOUNT, pod_uid
 from memqos.core import OOMClass
+from memqos.manifests.owners import workload_name
 from memqos.reporting.findings import Note
 from memqos_cli.output.advice import note_text
 from memqos_cli.output.screen import paragraph, sentence
@@ -42,6 +43,12 @@ def cgroup_label(path: str, pod_names: Mapping[str, str], *, full_uid: bool = Fa
         # A tree from talosctl has namespace_name in place of the UID.
         return name.replace("_", "/") if name.count("_") == 1 else name
     return path.removeprefix(f"{MOUNT}/")
+
+
+def workload_label(path: str, pod_names: Mapping[str, str]) -> str:
+    """Like `cgroup_label`, but name a pod's workload, for a headline that its name overflows."""
+    name = pod_names.get(pod_uid(path) or "")
+    return f"a pod of {workload_name(name)}" if name else cgroup_label(path, pod_names)
 
 
 def score_label(score: float | None, *, exact: bool = False) -> str:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
+
+from attrs import evolve
 
 from memqos.base._util import parse_int
 from memqos.base.quantity import format_bytes
@@ -23,15 +25,16 @@ from memqos.triage.postmortem.report import (
     PRESSURE_WITHOUT_EVICTION,
     OOMAnalysis,
     find_bursts,
-    general_advice,
 )
 from memqos.triage.postmortem.summaries import describe_outcome, victim_name
 from memqos_cli.output.advice import (
     HINTS,
     advice_text,
+    without_repeats,
 )
-from memqos_cli.output.model import Screen
+from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.oom.labels import class_label
+from memqos_cli.output.replicas import group_by
 from memqos_cli.output.screen import (
     file_location,
     finding_block,
@@ -46,8 +49,6 @@ LOG_HINTS = HINTS | {
     MissingInput.NODE_NAME: "Pass only the pods of the node that wrote the log with -f.",
 }
 _DETAILED_GROUPS = 5
-# From this many events in several groups, the default output describes each cause only once.
-_STORM_EVENTS = 20
 _LISTED_NAMES = 3
 _LISTED_BURSTS = 10
 _MIN_SHOWN_SHARE = 0.01
@@ -93,30 +94,29 @@ _CAUSES = _MEMORY_CAUSES | {
     rules.EVICTION: "eviction",
     rules.UNDETERMINED: "unknown",
 }
+_NUMBER = re.compile(r"(?<![^ (])[0-9][0-9.]*[A-Za-z%]*")
 _UPTIME = re.compile(r"[0-9]{1,9}\.[0-9]+")
 _NUMERIC_DAY = re.compile(r"(0[1-9]|1[0-2])-?([0-9]{2})")
 _DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[\w.]{3,5} +[0-9]{1,2}|[0-9]{4})[T ]([0-9:]{8})")
 
 
-def analysis_screen(analysis: OOMAnalysis, log: str, *, subject: str, is_wide: bool) -> Screen:
+def analysis_screen(analysis: OOMAnalysis, log: str, output: Output, *, subject: str) -> Screen:
     """Build the text output. `log` is the input's file name, and `subject` describes it."""
     events, groups = analysis.events, analysis.groups
     if not events:
         return _screen_without_events(analysis, subject)
-    if is_wide:
-        details = [_event_text(item, log) for item in events]
-    elif len(groups) > 1 and len(events) >= _STORM_EVENTS:
-        details = list(_storm_texts(groups, log))
+    if output.is_wide:
+        details, further, bursts = [_event_text(item, log) for item in events], [], ""
     else:
-        details = list(_group_texts(groups, log))
-    bursts = [] if is_wide else find_bursts(events)
-    has_only_bursts = sum(map(len, bursts)) == len(events) and len(bursts) <= _LISTED_BURSTS
+        details = list(_cause_texts(groups, log, verbose=output.verbose))
+        further = [finding for group in groups for finding in _further_causes(group)]
+        bursts = _bursts_text(find_bursts(events))
     return Screen(
         headline=list(_headlines(analysis)),
-        body=sections(
-            "" if has_only_bursts else _group_table(groups), _bursts_text(bursts), *details
-        ),
-        findings=(*analysis.node_findings, *analysis.exits),
+        body=sections(_group_table(groups), *details),
+        findings=(*further, *analysis.node_findings, *analysis.exits),
+        always_shown={finding.code for finding in further},
+        background=bursts,
     )
 
 
@@ -283,82 +283,59 @@ def _short_time(when: str) -> str:
     return f"{day} {time}"
 
 
-def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
-    """Describe each cause of OOM events once.
+def _cause_texts(groups: Sequence[KillGroup], log: str, *, verbose: bool) -> Iterator[str]:
+    """Describe each main cause and its fix once, with the largest group that has them.
 
-    Under each cause, show the evidence for the workloads that were affected most.
+    Without `verbose`, a cause of small groups is described only if its code has not been shown.
     """
-    causes: dict[tuple[str, Advice], dict[tuple[str, str], list[KillExplanation]]] = {}
-    for rank, group in enumerate(groups):
-        example = group.example
-        # Each limit needs its own size, so only the largest groups can get one.
-        has_size = rank < _LISTED_NAMES and example.is_own_limit
-        for diagnosis, general in zip(example.diagnoses, general_advice(example)):
-            advice = diagnosis.advice if has_size else general
-            evidence = causes.setdefault((diagnosis.code, advice), {})
-            label = uncertainty_label(diagnosis, example.event)
-            text = f"{label}: {diagnosis.message}" if label else diagnosis.message
-            evidence.setdefault((diagnosis.severity, text), []).append(example)
-    for (code, advice), evidence in causes.items():
-        blocks = []
-        for (severity, text), examples in list(evidence.items())[:_LISTED_NAMES]:
-            names = ", ".join(map(_victim_label, examples[:_LISTED_NAMES]))
-            if len(examples) > _LISTED_NAMES:
-                names += f" and {len(examples) - _LISTED_NAMES} more"
-            location = _location(examples[0], log)
-            blocks.append(finding_block(severity, code, names, text, location=location))
-        yield _before_shared_advice(blocks) + advice_text(advice, 2)
-    node_ooms = [group.example for group in groups if group.example.cause is KillCause.NODE]
-    if node_ooms:
-        yield paragraph(node_ooms[0].message) + _memory_text(node_ooms[0], is_wide=False)
-    yield "Pass -o wide to see every event with its memory usage and its own advice.\n"
-
-
-def _before_shared_advice(blocks: Sequence[str]) -> str:
-    """Join findings, and say that what follows applies to all of them."""
-    if len(blocks) == 1:
-        return blocks[0]
-    return sections(*blocks, f"For the {len(blocks)} findings above:")
-
-
-def _group_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
-    """Describe the largest groups of OOM events.
-
-    A smaller group is described only if it has a cause that has not been shown yet. Groups with
-    the same causes and advice share them.
-    """
-    by_causes: dict[tuple[tuple[str, Advice], ...], list[KillGroup]] = {}
-    shown_codes: set[str] = set()
-    hidden = 0
-    for rank, group in enumerate(groups):
-        example = group.example
-        codes = {diagnosis.code for diagnosis in example.diagnoses}
-        if rank >= _DETAILED_GROUPS and codes <= shown_codes:
-            hidden += 1
-            continue
-        shown_codes |= codes
-        causes = tuple((_evidence_text(example, item), item.advice) for item in example.diagnoses)
-        by_causes.setdefault(causes, []).append(group)
-    shown_advice: dict[Advice, str] = {}
     # Real victims come first, so that they get the advice to which the others refer.
-    for causes, similar in sorted(by_causes.items(), key=lambda item: not _has_victim(item[1][0])):
-        blocks = [
-            _finding(group.example, _heading(group), log)
-            + _memory_text(group.example, is_wide=False)
-            for group in similar
-        ]
-        text = _before_shared_advice(blocks)
-        for evidence, advice in causes:
-            text += evidence
-            if advice in shown_advice:
-                text += _paragraph(f"Fix: Follow the advice for {shown_advice[advice]} above.")
-            else:
-                name = similar[0].example.workload if _has_victim(similar[0]) else "the event"
-                shown_advice[advice] = name
-                text += advice_text(advice, 2)
+    ranked = sorted(groups, key=lambda group: not _has_victim(group))
+    advised: dict[Advice, str] = {}
+    said: set[object] = set()
+    codes = set()
+    hidden = 0
+    for rank, (first, *others) in enumerate(group_by(ranked, id if verbose else _cause_key)):
+        example, cause = first.example, first.example.diagnoses[0]
+        if rank >= _DETAILED_GROUPS and cause.code in codes and not verbose:
+            hidden += 1 + len(others)
+            continue
+        codes.add(cause.code)
+        text = _finding(example, _heading(first), log) + _memory_text(example, is_wide=False)
+        text += _evidence_text(example, cause)
+        if cause.advice in advised:
+            text += _paragraph(f"Fix: Follow the advice for {advised[cause.advice]} above.")
+        else:
+            advised[cause.advice] = example.workload if _has_victim(first) else "the event"
+            text += advice_text(without_repeats(cause.advice, said), 2)
+        if others:
+            text += _paragraph("The same problem affects:")
+        for group in others[:_DETAILED_GROUPS]:
+            text += _paragraph(_difference(group, cause), indent=4)
+        hidden += len(others[_DETAILED_GROUPS:])
         yield text
     if hidden:
         yield f"Pass -o wide to see the details of {counted(hidden, 'more victim')}.\n"
+
+
+def _cause_key(group: KillGroup) -> Hashable:
+    cause = group.example.diagnoses[0]
+    return cause.code, cause.advice, uncertainty_label(cause, group.example.event)
+
+
+def _difference(group: KillGroup, shown: Finding) -> str:
+    """Name a group, with the sentences of its cause that differ in more than a measurement."""
+    known = _NUMBER.sub("", shown.message)
+    sentences = re.split(r"(?<=\.) (?=[A-Z])", group.example.diagnoses[0].message)
+    own = " ".join(text for text in sentences if _NUMBER.sub("", text) not in known)
+    return f"{_heading(group)}: {own}" if own else _heading(group)
+
+
+def _further_causes(group: KillGroup) -> Iterator[Finding]:
+    """Yield the causes of a group other than the main one, with the group as their subject."""
+    subject = _heading(group) if _has_victim(group) else None
+    for finding, cause in zip(group.findings[1:], group.example.diagnoses[1:]):
+        message = _labeled_message(group.example, cause)
+        yield evolve(finding, pod=subject, container=None, path=None, message=message)
 
 
 def _has_victim(group: KillGroup) -> bool:
@@ -409,11 +386,15 @@ def _event_text(item: KillExplanation, log: str) -> str:
 
 
 def _evidence_text(item: KillExplanation, diagnosis: Finding) -> str:
-    label = uncertainty_label(diagnosis, item.event)
     if diagnosis is item.diagnoses[0]:  # its code is in the heading
-        return _paragraph(f"{label or 'Cause'}: {diagnosis.message}")
-    message = f"{label}: {diagnosis.message}" if label else diagnosis.message
+        return _paragraph(_labeled_message(item, diagnosis, "Cause"))
+    message = _labeled_message(item, diagnosis)
     return "\n" + finding_block(diagnosis.severity, diagnosis.code, "in the same event", message)
+
+
+def _labeled_message(item: KillExplanation, diagnosis: Finding, default_label: str = "") -> str:
+    label = uncertainty_label(diagnosis, item.event) or default_label
+    return f"{label}: {diagnosis.message}" if label else diagnosis.message
 
 
 def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:

@@ -24,6 +24,7 @@ from memqos_cli.output.oom.labels import (
     class_label,
     notes_text,
     score_label,
+    workload_label,
 )
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table, utc
@@ -88,7 +89,7 @@ def replay_screen(
         caveat="This result leaves out samples that could not be evaluated." if is_partial else "",
         assumed=assumed,
         body=sections(*bodies),
-        closing=notes_text(cut) + scope,
+        background=notes_text(cut) + scope,
         has_summary=False,
         shown_notes=(
             *cut,
@@ -125,8 +126,10 @@ def _replay_headlines(result: RecordingResult, pod_names: Mapping[str, str]) -> 
     start = f"The OOM trigger would fire {current}"
     kills = (step for step in result.replays[0].steps if step.fired and not step.is_inhibited)
     paths = dict.fromkeys(step.victim.path for step in kills if step.victim)
-    if victims := [cgroup_label(path, pod_names) for path in paths]:
-        return [f"{start} and kill {join_words(victims)}.", f"{start}."]
+    if paths:
+        names = [cgroup_label(path, pod_names) for path in paths]
+        workloads = [workload_label(path, pod_names) for path in paths]
+        return [*(f"{start} and kill {join_words(it)}." for it in (names, workloads)), f"{start}."]
     return [f"{start} during this recording."]
 
 
@@ -216,7 +219,7 @@ def actions_screen(
         caveat=_explain_counts(result),
         assumed=assumed,
         body=sections(totals, *details) if is_detailed else totals,
-        closing=sections(_next_step(result), notes_text(notes)),
+        background=sections(_next_step(result), notes_text(notes)),
         has_details=not is_detailed,
         has_summary=False,
         shown_notes=notes,

@@ -16,6 +16,7 @@ from memqos_cli.output.oom.labels import (
     class_label,
     notes_text,
     score_label,
+    workload_label,
 )
 from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import table
@@ -53,7 +54,7 @@ def selection_screen(
     return Screen(
         headline=_headlines(selection, pod_names, can_fire=can_fire),
         body=_table(selection, pod_names, is_wide=is_wide),
-        closing=sections(notes_text(notes), _reason(selection) + paragraph(summary)),
+        background=sections(notes_text(notes), _reason(selection) + paragraph(summary)),
         has_summary=False,
         shown_notes=notes,
     )
@@ -67,7 +68,7 @@ def _headlines(
     if selection.victim is None:
         return ["The OOM handler would find no eligible cgroup to kill."]
     name = cgroup_label(selection.victim.path, pod_names, full_uid=True)
-    names = [name, cgroup_label(selection.victim.path, pod_names), "the first cgroup below"]
+    names = [name, workload_label(selection.victim.path, pod_names), "the first cgroup below"]
     if selection.tied:
         tied = f"one of {len(selection.tied) + 1} tied cgroups"
         names = [f"{tied}, such as {name}", tied]

@@ -105,7 +105,6 @@ class Incident:
         pinned: A description of the container or cgroup that `OOMEvent.cpuset` names.
         next_kills: The node-level kills that followed within a minute on the same node.
         min_equals_max: See `explain_text`.
-        names_container: Whether advice includes the container's name and the size of its limit.
         is_blamed: Whether the advice for another event is to limit the victim's program.
         is_repeated: Whether the input has other Talos records of the same workload.
         peak: See `ReachedLimit`.
@@ -124,7 +123,6 @@ class Incident:
     pinned: str | None = None
     next_kills: tuple[OOMEvent, ...] = ()
     min_equals_max: Mapping[str, Advice | None] = field(factory=dict)
-    names_container: bool = True
     is_blamed: bool = False
     is_repeated: bool = False
     peak: Peak | None = None
@@ -216,7 +214,7 @@ class Incident:
     def subject(self) -> str:
         """A description of the victim for messages: its container, pod, cgroup or process."""
         if self.container:
-            return f"container {self.container}" if self.names_container else "the container"
+            return f"container {self.container}"
         if self.pod:
             return "the pod"
         if self.event.cgroup.strip("/"):

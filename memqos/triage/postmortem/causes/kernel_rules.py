@@ -509,11 +509,11 @@ def _group_kill(incident: Incident, cause: Finding) -> Finding | None:
     processes = counted(len(event.processes), "process")
     may_be_processes = cause.rule in (rules.PROCESS_MEMORY, rules.UNDETERMINED)
     may_be_one_process = may_be_processes and not _blamed_group_bytes(incident)
-    return diagnosis(
-        rules.GROUP_KILL,
-        f"The kernel killed the whole container ({processes}), because memory.oom.group is set.",
-        remedies.kill_single_process(incident) if may_be_one_process else remedies.KEEP_GROUP_KILL,
-    )
+    text = f"The kernel killed the whole container ({processes}), because memory.oom.group is set"
+    if not may_be_one_process:
+        return diagnosis(rules.GROUP_KILL, f"{text}.", remedies.KEEP_GROUP_KILL)
+    text += ". kubelet sets it unless singleProcessOOMKill is true."
+    return diagnosis(rules.GROUP_KILL, text, remedies.kill_single_process(incident))
 
 
 def _undetermined(incident: Incident) -> Finding:

@@ -72,7 +72,7 @@ _MOVE_CHECKPOINT = Step(
 )
 HUGEPAGES = fix(
     "Shrink the hugepage pool to what the pods request.",
-    Step(f"Drain the node. {EVICTS_PODS}", caution=EVICTS_PODS),
+    Step(f"Drain the node. {EVICTS_PODS}"),
     Step("Lower vm.nr_hugepages, or hugepages= on the kernel command line."),
     _MOVE_CHECKPOINT,
     Step("Reboot the node or restart kubelet to update the node's reported capacity."),
@@ -363,9 +363,9 @@ def reached_limit(incident: Incident) -> ReachedLimit:
     container, unnamed = _container_to_resize(incident)
     manifest = incident.manifest or event.manifest
     return ReachedLimit(
-        size_bytes=event.limit_bytes if incident.names_container else None,
+        size_bytes=event.limit_bytes,
         is_pod_cgroup=incident.cause is KillCause.POD_LIMIT,
-        pod=incident.pod_name if incident.names_container else None,
+        pod=incident.pod_name,
         manifest=manifest,
         replacement=incident.replacement,
         qos=incident.qos or (qos_class(manifest) if manifest else None),
@@ -380,8 +380,6 @@ def reached_limit(incident: Incident) -> ReachedLimit:
 def _container_to_resize(incident: Incident) -> tuple[str | None, str]:
     """Return the name of the container that used the memory, if known, and a description."""
     victim, consumers = incident.event.victim, incident.memory.consumers
-    if not incident.names_container:
-        return None, "the container"
     if incident.manifest and len(incident.manifest.containers) == 1:
         return incident.manifest.containers[0].name, "the container"
     if incident.cause is KillCause.POD_LIMIT and victim:  # The kernel kills in any container.
@@ -505,7 +503,7 @@ def _raise_other_limit(incident: Incident) -> Advice:
         )
     else:
         limit = ReachedLimit(
-            size_bytes=size if incident.names_container else None,
+            size_bytes=size,
             setting=setting,
             node_bytes=incident.node.capacity_bytes,
         )

@@ -136,8 +136,8 @@ def diagnose_talos_nodes(
                 rule=rules.TALOS_KILL_STORM,
                 message=f"On {node or 'the node'}, {len(early)} of {len(series)} OOM actions came "
                 f"less than {_TALOS_WAIT_SECONDS} seconds after the previous one, before the "
-                "memory pressure could fall. Either the node runs an older Talos release, or its "
-                "OOM trigger waits less than that between kills.",
+                "memory pressure could fall. Either the node runs an older Talos release and "
+                "needs an upgrade, or its OOM trigger waits less than that between kills.",
                 location=Location(source, early[0].line),
                 evidence={"node": node, "count": len(early)},
             )
@@ -216,7 +216,7 @@ def find_runaway(eviction: Eviction) -> EvictedContainer | None:
 
 
 def _fit_runaway(container: EvictedContainer, incident: Incident) -> Advice:
-    subject = f"container {container.name}" if incident.names_container else "the container"
+    subject = f"container {container.name}"
     limit, usage = declared_limit(incident, container.name), recorded_bytes(container.usage)
     if limit:
         explanation = (

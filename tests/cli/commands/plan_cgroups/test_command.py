@@ -911,7 +911,7 @@ def test_directory_is_read_recursively_in_sorted_order(tmp_path: Path) -> None:
     (tmp_path / "values.yaml").write_text("replicas: 3\non: push\n")
     (tmp_path / "list.json").write_text("[1]")
 
-    result = memqos("plan-cgroups", "-f", tmp_path, "-o", "json")
+    result = memqos("plan-cgroups", "-f", tmp_path, "-o", "json", "-v")
     strict = memqos("plan-cgroups", "-f", tmp_path, "--fail-on-unknown-kinds")
 
     names = ("first", "second", "third", "fourth")

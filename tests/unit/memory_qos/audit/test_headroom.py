@@ -821,7 +821,7 @@ def test_slice_of_pods_is_not_the_largest_daemon() -> None:
         {path: {"current": size, "stat": flat(inactive_file=0)} for path, size in sizes.items()}
     )
 
-    assert "/daemon" in (audit_cgroups(reading).memory.daemons_fix or "")
+    assert "/daemon" in str(audit_cgroups(reading).memory.daemons_fix)
 
 
 def test_finding_about_a_daemon_does_not_hide_the_missing_threshold() -> None:

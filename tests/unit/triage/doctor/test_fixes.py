@@ -7,7 +7,7 @@ from memqos.base.quantity import NANO
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.memory_qos.audit.headroom import NodeMemory
 from memqos.memory_qos.plan.pod_edits import edit_memory
-from memqos.reporting.advice import Advice
+from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules.memory_qos import EVICTION_HEADROOM
 from memqos.reporting.rules.postmortem import EVICTION
@@ -64,7 +64,7 @@ def test_higher_request_names_the_daemon_only_if_its_excess_is_larger(
     memory = NodeMemory(
         daemons_bytes=daemons_bytes,
         reserved_bytes=100,
-        daemons_fix="Shrink agent.",
+        daemons_fix=fix("Shrink agent."),
         above_request=(("a/hog", 50, 10), ("a/db", 20, 10)),
         pod_excess=(("a/hog", 40), ("a/db", 10)),
     )
