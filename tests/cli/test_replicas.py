@@ -92,7 +92,7 @@ def test_replicas_on_a_node_share_a_finding(command: str, tmp_path: Path) -> Non
         if int(file.parent.stem[-2:], 16) % 3 == 0:  # the first container of each pod
             file.write_text(f"{2**30}\n")
 
-    text = memqos(command, root, "-f", "-", stdin=stream(*pods)).out
+    text = memqos(command, root, "-f", "-", "--fail-on=value-differs", stdin=stream(*pods)).out
 
     assert re.findall(r"(?:\[value-differs\]|same problem affects:)\s+(.*)", text) == [
         "default/p0, container c0 and 5 more replicas",

@@ -225,6 +225,8 @@ def test_verbose_audit_has_no_write_for_the_value_of_an_earlier_factor() -> None
 
 @pytest.mark.parametrize("command", ["audit-cgroups", "doctor"])
 def test_fix_for_the_whole_node_is_offered_once_without_pods(command: str) -> None:
-    text = memqos(command, CASES / "doctor/node-wide-fix-without-pods/before.tar.gz").out
+    snapshot = CASES / "doctor/node-wide-fix-without-pods/before.tar.gz"
+
+    text = memqos(command, snapshot, "--fail-on=min-equals-max").out
 
     assert (text.count("warning[min-equals-max]"), text.count("for the whole node")) == (2, 1)

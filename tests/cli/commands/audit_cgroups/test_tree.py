@@ -71,9 +71,7 @@ def test_ineffective_settings_name_the_limiting_ancestor(tmp_path: Path) -> None
     )
     assert "limited by /kubepods.slice/kubepods-burstable.slice" in text
     assert "Parent cgroups limit 4 protection settings. They cancel 4 and reduce 0." in lines
-    assert "mount options" not in result.err
-    verbose = memqos("audit-cgroups", "-v", "--cgroup-root", tmp_path)
-    assert "mount options are unknown" in verbose.err
+    assert "mount options are unknown" in result.err
 
 
 def test_healthy_tree_has_no_markers(tmp_path: Path) -> None:

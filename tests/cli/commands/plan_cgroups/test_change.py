@@ -98,17 +98,16 @@ def test_only_a_preview_of_manifests_needs_pods(arguments: list[str]) -> None:
     assert memqos("plan-cgroups", *arguments, "--fail-on=nothing-previewed").code == 0
 
 
-def test_screen_does_not_grow_with_the_number_of_workloads() -> None:
+def test_screen_stops_growing_at_25_workloads_per_code() -> None:
+    write_files({f"deploy/db8{n}.yaml": deployment("1Gi, cpu: 1", f"db8{n}") for n in range(26)})
     lines = preview().out.count("\n")
     write_files({f"deploy/db9{n}.yaml": deployment("1Gi, cpu: 1", f"db9{n}") for n in range(20)})
 
     assert preview().out.count("\n") == lines
 
 
-@pytest.mark.parametrize("option", ["-v", "--fail-on=protection-delayed"])
-def test_steps_are_shown_on_request_or_for_a_failure(option: str) -> None:
-    assert "kubectl drain" not in preview().out
-    assert "kubectl drain" in preview(option).out
+def test_warning_has_its_whole_procedure() -> None:
+    assert re.search(r"(?s)emptyDir.*kubectl drain.*Uncordon", preview().out)
 
 
 def test_file_of_a_workload_with_a_namesake_is_named_once() -> None:

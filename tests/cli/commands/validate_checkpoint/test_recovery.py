@@ -93,7 +93,7 @@ def test_boot_service_gets_a_tolerance_without_a_kernel_size(tmp_path: Path) -> 
     assert command in run("validate-checkpoint", tmp_path)[1]
     repair(tmp_path)
     assert command in run("validate-checkpoint", tmp_path)[1]
-    assert command in run("doctor", tmp_path)[1]
+    assert command in run("doctor", tmp_path, "-v")[1]
     enable_service(tmp_path)
     assert "needs --drift-tolerance 64Mi, and repairs no more" in run("doctor", tmp_path)[1]
 
