@@ -179,7 +179,8 @@ class FindingFormatter:
     def _new_advice(self, finding: Finding) -> Advice:
         """Return the advice to print next. A fix that serves several codes is printed once."""
         advice = self.advice(finding)
-        main_fix = evolve(advice, alternative=None, annotation=None)
+        cautions = tuple(sorted(advice.side_effects))  # Each finding lists its own first.
+        main_fix = evolve(advice, side_effects=cautions, alternative=None, annotation=None)
         first = self._first_with_fix.setdefault(main_fix, finding)
         reference = ""
         if finding.prevents_startup and advice.steps:
