@@ -69,6 +69,10 @@ _ENABLE_STATIC = (
     "Changing the policy will stop kubelet unless you drain the node and replace its checkpoint. "
     "For the steps, repeat this command with a copy of the configuration that sets Static"
 )
+_RESTORE_STATIC = (
+    "The checkpoint has that policy, so it may have been lost. Before you change a reservation, "
+    "run memqos validate-checkpoint for the settings to restore"
+)
 _NO_HUGEPAGES = Note(
     "the machine's hugepages are unknown. If it has any, less memory is left for pods"
 )
@@ -329,7 +333,9 @@ def _policy_notes(
         handled = ()  # `Reservation.rollout` compares no checkpoint without a configuration.
     elif config.memory_manager_policy != "Static":
         message = _NOT_STATIC.format(config.memory_manager_policy)
-        if inputs.checkpoint is None or config.source.distribution.rollout_resets_checkpoints:
+        if inputs.resolved.content.policy_name == "Static":
+            yield Note(f"{message}. {_RESTORE_STATIC}")
+        elif inputs.checkpoint is None or config.source.distribution.rollout_resets_checkpoints:
             yield Note(message)
         else:
             yield Note(f"{message}. {_ENABLE_STATIC}", MissingInput.KUBELET_CONFIG)
