@@ -392,6 +392,31 @@ def test_deleted_config_flag_fails_if_running_or_stopped(tmp_path: Path, flags: 
     assert "--config" in finding["advice"]["condition"]
 
 
+def test_config_flag_that_no_file_has_any_more_is_the_undo(tmp_path: Path) -> None:
+    edit = nodes.HEALTHY._replace(flags=[])
+    root = write_node(tmp_path / "node", nodes.kubeadm_deb, edit, is_running=False)
+    (drop_in,) = root.rglob("10-kubeadm.conf")
+    drop_in.write_text(drop_in.read_text().replace("--config=/var/lib/kubelet/config.yaml", ""))
+
+    (finding,) = check(root)["findings"]
+
+    assert "--config" in finding["advice"]["condition"]
+    assert "without a drain" not in finding["advice"]["explanation"]
+
+
+def test_fix_for_two_lost_policies_is_printed_once(tmp_path: Path) -> None:
+    root = write_node(
+        tmp_path, nodes.kubeadm_deb, nodes.HEALTHY._replace(flags=[]), is_running=False
+    )
+    state = '{"policyName":"static","defaultCpuSet":"0-15"}'
+    write_files(root, {"var/lib/kubelet/cpu_manager_state": state})
+
+    screen = memqos("validate-checkpoint", "--root", root).out
+
+    assert "error[cpu-manager-state]" in screen
+    assert screen.count("kubectl drain") == 1
+
+
 def test_removed_flag_that_only_the_old_process_has_is_no_error(tmp_path: Path) -> None:
     edit = nodes.UPGRADED._replace(flags=FLAGS)
 

@@ -37,6 +37,11 @@ from memqos.kubelet.sources.systemd import Unit
 
 
 KUBEADM_CONFIG: Final = f"{DEFAULT_ROOT_DIR}/config.yaml"
+#: The note about a stopped kubelet that ignores that file.
+NO_CONFIG_FLAG: Final = (
+    f"kubelet's unit has no --config, so kubelet does not read {KUBEADM_CONFIG}. "
+    "If that is a mistake, restore the flag instead of applying any other fix"
+)
 #: Since 1.32, k3s and RKE2 create this directory for kubelet's drop-ins in their data directory.
 RANCHER_DIRECTORY: Final = "agent/etc/kubelet.conf.d"
 RKE2_CONFIG_DIR: Final = f"/var/lib/rancher/rke2/{RANCHER_DIRECTORY}"

@@ -12,7 +12,6 @@ from memqos.reporting.findings import Finding, Location, Note, Report
 from memqos.reporting.rules.kubelet import CONFIG_UNDECODABLE, FLAG_INVALID
 
 
-RELOAD_SYSTEMD = "Then run 'systemctl daemon-reload'."
 # Observed with runc 1.1.5 and systemd 252.
 RELOAD_CAUTION = (
     "With runc 1.1 and the systemd cgroup driver, a reload of systemd will turn off "
@@ -75,7 +74,7 @@ def _flag_error(fault: FlagFault) -> Finding:
     problem, correction = _describe(fault)
     effects = []
     if "/systemd/system/" in fault.file:
-        correction += f" {RELOAD_SYSTEMD}"
+        correction += " Then run 'systemctl daemon-reload'."
         effects.append(RELOAD_CAUTION)
     return Finding(
         rule=FLAG_INVALID,

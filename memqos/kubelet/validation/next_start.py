@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from attrs import evolve
@@ -12,13 +12,17 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import EditedFlag, NextStart
 from memqos.kubelet.sources.command_line import READ_FLAGS, flag_setting
 from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS, flag_form, parse_flag
-from memqos.kubelet.validation.decoding import RELOAD_CAUTION, RELOAD_SYSTEMD
+from memqos.kubelet.sources.next_start import KUBEADM_CONFIG, NO_CONFIG_FLAG
+from memqos.kubelet.validation.decoding import RELOAD_CAUTION
+from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.reporting.advice import Advice, MissingInput, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Location, Note, Report
 from memqos.reporting.rules.memory_manager import FLAG_EDITED
 
 
 _RELOAD = "if you edited the unit or a drop-in, run 'systemctl daemon-reload' before the restart"
+#: The CPU Manager's checkpoint depends on these flags, but does not record them.
+_CPU_FLAGS = ("reserved-cpus", "cpu-manager-policy-options")
 _SECOND_COMMAND = Finding(
     rule=FLAG_EDITED,
     message="kubelet's unit and its drop-ins have more than one ExecStart command, so systemd "
@@ -79,7 +83,7 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
     if start.has_full_command and findings:
         return Report(findings=findings)
     if start.has_full_command:
-        is_advised = any(RELOAD_SYSTEMD in item.advice.explanation for item in checks.findings)
+        is_advised = any(RELOAD_CAUTION in item.advice.side_effects for item in checks.findings)
         return Report(notes=[Note(_RELOAD)] if start.may_need_reload and not is_advised else [])
     problem = "memqos could not read this file, which can set kubelet's flags"
     return Report(
@@ -163,14 +167,19 @@ def explain_failures(report: Report, config: KubeletConfig | None) -> Report:
     return evolve(report, findings=findings)
 
 
-def lost_flags(config: KubeletConfig | None) -> dict[str, str]:
-    """Return each flag that kubelet's next start has lost, and where to find its value."""
-    edits = (edit for edit in _checked_edits(config) if edit.is_deleted)
+def lost_flags(config: KubeletConfig | None, state_files: Collection[str]) -> dict[str, str]:
+    """Return each flag that kubelet's next start has lost, and where to find its value.
+
+    Some differences count only if the fix would replace these `state_files`.
+    """
+    unrecorded = _CPU_FLAGS if CPU_CHECKPOINT in state_files else ()
     flags = {
         f"--{edit.flag}": "as the running kubelet has it"
-        for edit in edits
-        if edit.flag in READ_FLAGS
+        for edit in _checked_edits(config)
+        if edit.flag in (READ_FLAGS if edit.is_deleted else unrecorded)
     }
+    if config and state_files and NO_CONFIG_FLAG in config.notes:
+        flags["--config"] = KUBEADM_CONFIG
     if config and (start := config.source.next_start) and start.replacing_file:
         flags["--config"] = f"as kubelet's unit has it without {start.replacing_file}"
     return flags

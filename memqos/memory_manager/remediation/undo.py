@@ -229,11 +229,11 @@ def guard_advice(advice: Advice, remedy: Remedy, changes: Changes, node: NodeAcc
     may_replace = remedy.state_files or is_rollout or remedy.action is Action.INVESTIGATE
     if not may_replace:
         changes = Changes(config=changes.config)
-    flags = lost_flags(changes.config)
+    flags = lost_flags(changes.config, remedy.state_files)
     if not (flags or changes.recorded):
         return advice
     introduction, follow_up = _describe_undo(
-        changes, node, avoids_drain=remedy.needs_drain or is_rollout
+        changes, flags, node, avoids_drain=remedy.needs_drain or is_rollout
     )
     settings = {**flags, **changes.recorded}
     undo = Undo(
@@ -251,7 +251,9 @@ def guard_advice(advice: Advice, remedy: Remedy, changes: Changes, node: NodeAcc
     )
 
 
-def _describe_undo(changes: Changes, node: NodeAccess, *, avoids_drain: bool) -> tuple[str, str]:
+def _describe_undo(
+    changes: Changes, flags: Mapping[str, str], node: NodeAccess, *, avoids_drain: bool
+) -> tuple[str, str]:
     """Return the clause before the settings, and the sentences after them.
 
     The clause promises a start only if at most the repair of a drift remains.
@@ -260,7 +262,6 @@ def _describe_undo(changes: Changes, node: NodeAccess, *, avoids_drain: bool) ->
     if node.distribution.rollout_resets_checkpoints and changes.is_node and not node.is_draft:
         action = f"undo the edit on the node itself to {action}"
     follow_up = _CHECK_POOLS if changes.resizes_pools else ""
-    flags = lost_flags(changes.config)
     # The second check lacked the lost flags, and the files that they name.
     if remaining is None or flags.keys() & {"--config", "--config-dir"}:
         return action, follow_up or _CHECK_AGAIN

@@ -65,6 +65,7 @@ from memqos.kubelet.sources.fragment import (
 )
 from memqos.kubelet.sources.loader import check_passed_types, parse_fragment
 from memqos.kubelet.sources.next_start import (
+    NO_CONFIG_FLAG,
     RANCHER_DIRECTORY,
     RKE2_CONFIG_DIR,
     Installation,
@@ -94,10 +95,6 @@ KUBELET_CONFIGS = (
     (MICROK8S_FLAG_FILE, ""),
     ("run/k0s/kubelet/config.yaml", ""),
     ("var/lib/k0s/kubelet-config.yaml", ""),  # older k0s
-)
-_NO_CONFIG_FLAG = (
-    f"kubelet's unit has no --config, so kubelet does not read /{KUBELET_CONFIGS[0][0]}. "
-    "If that is a mistake, restore the flag instead of applying any other fix"
 )
 _RANCHER_DROP_INS = "var/lib/rancher/{}/" + RANCHER_DIRECTORY
 #: At each start, k3s and RKE2 copy the paths in these flags to their drop-in directory.
@@ -361,7 +358,7 @@ def _kubelet_sources(host: Host, service: Service) -> _Sources | None:
         if not runs_without_config(service):
             line = line._replace(flags={"config": [kubeadm_file], **line.flags})
         elif not service.replacing_file and "config-dir" not in flags:
-            notes = (_NO_CONFIG_FLAG,)
+            notes = (NO_CONFIG_FLAG,)
     elif not is_complete:
         is_in_use = service.is_enabled and has_flag(line.flags) and "config" not in flags
         default_sources = _default_sources(host, "etc/kubernetes" if is_in_use else "")

@@ -138,8 +138,11 @@ def test_drift_does_not_hide_a_changed_hugepage_pool() -> None:
     assert POOL.format(1) in finding.advice.explanation
 
 
-def test_lost_flag_is_the_undo_of_a_setting_that_no_checkpoint_records() -> None:
-    edit = EditedFlag("cpu-manager-policy-options", (), "kubelet.service", None, is_deleted=True)
+@pytest.mark.parametrize("values", [(), ("strict-cpu-reservation=false",)])
+def test_running_flag_is_the_undo_of_a_setting_that_no_checkpoint_records(
+    values: tuple[str, ...],
+) -> None:
+    edit = EditedFlag("cpu-manager-policy-options", values, "unit", None, is_deleted=not values)
     inputs = static_node(CPU_STATIC, **cpu_state("static", shared="1-3"))
     start = NextStart(has_full_command=True, edits=(edit,))
 
@@ -211,6 +214,14 @@ def test_unit_that_cannot_start_is_fixed_first_and_only_a_drift_gets_steps(
         assert not error.advice.edits
         assert error.advice.condition
         assert error.evidence["action"] != "reset"
+
+
+def test_reservation_does_not_ask_for_a_drain_to_restore_a_lost_policy() -> None:
+    notes = plan_reservation(on_node(static_node(LOST))).report.notes
+
+    (message,) = (note.message for note in notes if "memoryManagerPolicy" in note.message)
+    assert "validate-checkpoint" in message
+    assert "drain" not in message
 
 
 @pytest.mark.parametrize("start", UNIT_MISTAKES)
