@@ -98,7 +98,7 @@ def test_none_removes_a_field_if_it_exists(before: Any) -> None:
     [
         {"containers": [{"name": "app", "resources": {"limits": SIZE}}]},
         {"containers": [{"name": "app", "resources": {"limits": {"memory": "512m"}}}]},
-        {"initContainers": [{"name": "app", "resources": {"requests": SIZE}}]},
+        {"initContainers": [{"name": "app", "resources": {"requests": {"memory": "512m"}}}]},
         {"resources": {"limits": {"memory": "512m"}}},
     ],
 )
