@@ -84,6 +84,8 @@ def print_result(
     if output.format in (*DOCUMENT_FORMATS, *CI_FORMATS):
         write_report(result, output, hints, subjects)
         _note_unchecked(report, hints)
+        if output.format == "github":  # The annotations and the notes share the job's log.
+            printed = skipped_text(report.skipped, hints)
     elif isinstance(text := screen(), Screen):
         printed = report_text(report, output, text, hints)
         write(printed + ("\n" if output.is_stream else ""))

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos.base._util import parse_int
+from memqos.base.qos import ALPHA_FACTOR
 from memqos.base.quantity import format_bytes
 from memqos.base.versions import Feature, kubelet_has
 from memqos.kubelet.config import KubeletConfig
@@ -403,6 +404,8 @@ def _check_protection(plan: Plan, *, has_pods: bool) -> Iterator[Finding]:
         and not plan.config.is_beta
         and (plan.burstable_bytes or not has_pods)
     ):
+        may_be_default = plan.config.kubelet.memory_throttling_factor in (None, ALPHA_FACTOR)
+        ending = "After the upgrade, throttling will be off unless you set memoryThrottlingFactor."
         yield _finding(
             rules.BURSTABLE_PROTECTION_INEFFECTIVE,
             Severity.ERROR if has_pods else Severity.WARNING,
@@ -411,12 +414,7 @@ def _check_protection(plan: Plan, *, has_pods: bool) -> Iterator[Finding]:
             fix(
                 "Upgrade to kubelet 1.37, which sets memory.low of kubepods.",
                 Step(edit=Edit(NODE, {"kubelet": "1.37"})),
-                side_effects=[
-                    (
-                        "After the upgrade, throttling will be off unless you set "
-                        "memoryThrottlingFactor."
-                    )
-                ],
+                side_effects=[ending] if may_be_default else [],
             ),
             "memoryReservationPolicy",
         )

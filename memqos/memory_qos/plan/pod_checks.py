@@ -121,7 +121,10 @@ def use_soft_policy(plan: Plan) -> Advice | None:
     return evolve(
         advice,
         steps=(*advice.steps, Step(RESET_LEFTOVERS, list_resets(is_rollback=False))),
-        alternative=Step("Alternatively, set the memory request below the limit."),
+        alternative=Step(
+            "Alternatively, set the memory request below the limit, which will make a Guaranteed "
+            "pod Burstable and end its pinning."
+        ),
     )
 
 

@@ -298,6 +298,6 @@ def _input_report(reports: Sequence[Report], *, allow_empty: bool) -> Report:
     report = sum(reports, Report())
     has_content = any(item.is_conclusive for item in reports)
     unchecked = () if allow_empty or has_content else report.unchecked[:1]
-    if unchecked or len(reports) > 1:
+    if unchecked or has_content or len(reports) > 1:
         report = evolve(report, notes=(note for note in report.notes if note != NO_WORKLOADS))
     return evolve(report, unchecked=unchecked)

@@ -19,12 +19,7 @@ from memqos.manifests.rendering import Cause, target_kind
 from memqos.manifests.resolve import NODES_COMBINED
 from memqos.manifests.scan_record import ScanRecord
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, Plan, PlanChange, PlannedCgroup
-from memqos.memory_qos.plan.planner import (
-    DEFAULTS_ASSUMED,
-    HIGH_ESTIMATED,
-    depends_on_version,
-    skipped_for_allocatable,
-)
+from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED, HIGH_ESTIMATED, depends_on_version
 from memqos.memory_qos.plan.what_if import what_if_note
 from memqos.memory_qos.updates import When, describe_event
 from memqos.reporting.advice import MissingInput
@@ -268,8 +263,7 @@ def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | 
             node_table,
         )
     if any("memory.high" in cgroup.unknown_files for cgroup in plan.cgroups):
-        needs = next(skipped_for_allocatable(plan)).needs
-        values = sections(values, _unknown_high_note(plan, needs))
+        values = sections(values, _unknown_high_note(plan))
     body = sections(overview, values, _changes(plan, exact=output.is_wide))
     background = sections(screen.background, _preview_hint(plan, output))
     return evolve(screen, assumed="", header=_state(plan), body=body, background=background)
@@ -448,9 +442,9 @@ def _most_relevant(groups: Sequence[list[PlannedCgroup]], plan: Plan) -> list[li
     return [groups[index] for index in sorted(indexes)]
 
 
-def _unknown_high_note(plan: Plan, needs: MissingInput) -> str:
+def _unknown_high_note(plan: Plan) -> str:
     reason = "the node's capacity or a reservation is unknown"
-    if needs is MissingInput.RESERVATIONS and plan.config.kubelet.source.has_kubepods_limit:
+    if plan.node.capacity_bytes and plan.config.kubelet.source.has_kubepods_limit:
         reason = "Talos derives the reservation from the WorkloadResourceConfig"
     return paragraph(
         f"HIGH is not calculated ({UNKNOWN}) for containers without a limit, because {reason}."
