@@ -272,7 +272,7 @@ def _with_kube_reserved_hint(distribution: Distribution, *, is_set: bool) -> Dis
     """Add to the hint for ``reservedMemory`` that its total needs a fixed ``kubeReserved``."""
     action = "Set kubeReserved explicitly, even if it stays the same."
     if not is_set:
-        action = "The total assumes no kubeReserved, so check that the nodes get none."
+        action = "The total assumes no kubeReserved, so add any that the nodes get."
     hint = (
         f"{distribution.hints.get('reservedMemory', '')} {action} Its default depends on the "
         "instance type, and kubelet will not start on a node with another total."

@@ -89,7 +89,7 @@ def test_field_is_judged_by_both_versions(
         ("v1.12.6", {}, "Drain Open Move Leave Set Apply Uncordon", "--profile=sysadmin"),
         ("latest", {}, "Drain Open Move Leave Set Apply Uncordon", "--profile=sysadmin"),
         ("v1.14.1", {}, "Drain Set Apply Open Move Restart Uncordon", "talosctl debug"),
-        ("v1.14.2", {}, "Drain Set Apply Uncordon", "talosctl version"),
+        ("v1.14.2", {}, "Confirm Drain Set Apply Uncordon", "talosctl version"),
         (
             "v1.14.2",
             {"reserved-memory": "0:memory=484Mi"},
@@ -129,7 +129,7 @@ def test_patch_for_a_node_needs_its_machine_configuration(tmp_path: Path, comman
         ("v1.14.2", "Static", "Update Open Transfer Restart"),
         ("v1.12.6", "None", ""),
         ("v1.13.0", "None", "Drain Apply Open Move Restart Uncordon"),
-        ("v1.14.2", "None", "Drain Apply Uncordon"),
+        ("v1.14.2", "None", "Confirm Drain Apply Uncordon"),
     ],
 )
 def test_drifted_node_whose_kubelet_is_down_gets_no_pod(

@@ -21,7 +21,7 @@ class TalosPatchError(InputError):
 
     def __init__(self, problem: str) -> None:
         super().__init__(
-            f"memqos cannot merge a Talos patch that {problem}. Pass the output of "
+            f"cannot merge a Talos patch that {problem}. Pass the output of "
             "'talosctl machineconfig patch' instead"
         )
 

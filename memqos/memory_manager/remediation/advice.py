@@ -640,7 +640,7 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
         too_large = explain_drift(decision.drifts, inputs.kernel_image)
     if cause.reason is Reason.SYSTEM_RESERVED_DIFFERS:
-        explanation = "reservedMemory has changed since the checkpoint was written"
+        explanation = "reservedMemory differs from the value in the checkpoint"
         fields = repair_config(inputs)
         if fields and not _records_other_reservation(_with_fields(inputs, fields)):
             explanation += ". Restore the values that the checkpoint records"

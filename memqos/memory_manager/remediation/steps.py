@@ -37,6 +37,10 @@ _TALOS_UPGRADE = (
     "If 'talosctl version' shows a release before 1.13, upgrade the node with 'talosctl upgrade'. "
     "Older releases cannot change the checkpoint while kubelet is down."
 )
+_TALOS_CONFIRM = (
+    "Confirm with 'talosctl version' that the node runs Talos 1.14.2 or later. An earlier "
+    "release will keep the checkpoint, and kubelet will not start."
+)
 _TALOS_RESTORE = (
     "Restore the policies and the reservations with which kubelet last ran, because "
     "Talos before 1.13 cannot change the checkpoint while kubelet is down. Once kubelet runs, "
@@ -121,6 +125,7 @@ class NodeAccess:
         program: The command that starts memqos.
         arguments: The arguments with which memqos reads the same inputs again.
         repair_tolerance: The tolerance without which memqos-rebaseline.service repairs nothing.
+        needs_service: Whether that service is missing, or may lack that tolerance.
         kubelet_tolerance: The ``memory-drift-tolerance`` to advise instead of that service.
     """
 
@@ -139,6 +144,7 @@ class NodeAccess:
     program: tuple[str, ...] = ("memqos",)
     arguments: tuple[str, ...] = ()
     repair_tolerance: str | None = None
+    needs_service: bool = True
     kubelet_tolerance: str | None = None
 
     @property
@@ -300,13 +306,7 @@ def _drain_effects(node: NodeAccess) -> tuple[str, ...]:
 
 
 def _talos_cautions(remedy: Remedy, talos: TalosNode) -> Iterator[str]:
-    method = talos.method(remedy)
-    if method is Method.AUTOMATIC:
-        yield (
-            "A release before 1.14.2 will keep the checkpoint, and kubelet will not start. First "
-            "confirm the release with 'talosctl version'."
-        )
-    elif method is Method.POD:
+    if talos.method(remedy) is Method.POD:
         yield (
             "kubelet will write the checkpoint again if it restarts, or if a Guaranteed pod "
             "starts or stops, before you apply the change. If the change stops kubelet, or "
@@ -329,8 +329,8 @@ def _talos_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     if method is Method.AUTOMATIC:
         yield from edits
         yield Step(
-            "Apply the machine configuration. Talos 1.14.2 or later then removes the old "
-            "checkpoint and restarts kubelet."
+            "Apply the machine configuration. Talos then removes the old checkpoint and restarts "
+            "kubelet."
         )
     elif method is Method.POD:
         # Talos exempts only kube-system from Pod Security admission.
@@ -469,6 +469,8 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         yield _check_flags_step(node)
     if is_rebaseline:
         yield from _save_piped_input(node)
+    if node.is_talos and node.talos.method(remedy) is Method.AUTOMATIC:
+        yield Step(_TALOS_CONFIRM)
     if remedy.needs_drain:
         drain = Command(("kubectl", "drain", name, *_DRAIN_OPTIONS))
         yield Step(
@@ -486,7 +488,7 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         return
     if node.kubelet_tolerance:
         yield from (Step(_SET_TOLERANCE), _set_tolerance(node.kubelet_tolerance))
-    elif node.distribution.boot_service is not BootService.UNSUPPORTED:
+    elif node.needs_service and node.distribution.boot_service is not BootService.UNSUPPORTED:
         yield _install_unit(node)
 
 

@@ -26,7 +26,7 @@ from memqos.reporting.rules.memory_manager import TALOS_DELETES_CHECKPOINT
 
 _RECORDED_FIELDS = frozenset({"memoryManagerPolicy", "reservedMemory"})
 _UPGRADE_FIRST = (
-    "Upgrade to Talos 1.13 or later before you use the Static policy. With that policy, a reboot "
+    "Upgrade to Talos 1.13 or later if you use the Static policy. With that policy, a reboot "
     "can stop kubelet, and older releases will not be able to repair the checkpoint."
 )
 

@@ -686,18 +686,14 @@ def _advice(
         return _Recommendation(problem, f"{checks}.")
     tolerance = image.tolerance_bytes if image else None
     moved = format_change(drift_bytes)
+    kaslr = (
+        "the kernel loads at a random address on each boot (KASLR), which may explain the "
+        f"change of {moved}"
+    )
     if tolerance is None:
-        text = (
-            "the kernel loads at a random address on each boot (KASLR), which may explain the "
-            f"change of {moved}. memqos will check the change against the kernel's size in "
-            "/proc/iomem before it updates the checkpoint"
-        )
+        text = kaslr
     elif abs(drift_bytes) <= tolerance - KernelImage.GRACE_BYTES + BOOT_NOISE_BYTES:
-        text = (
-            "the kernel loads at a random address on each boot (KASLR), which may explain the "
-            f"change of {moved}. The log cannot confirm this, because it does not show every "
-            "NUMA node"
-        )
+        text = f"{kaslr}. The log cannot confirm this, because it does not show every NUMA node"
     else:
         text = (
             f"the memory of a NUMA node changed by {moved}, which exceeds the size of the kernel "

@@ -297,6 +297,7 @@ def report_validation(
     access = evolve(
         node.access,
         repair_tolerance=repair_tolerance(inputs),
+        needs_service=not inputs.coverage.is_rebaselined or bool(repair_tolerance(inputs)),
         kubelet_tolerance=kubelet_tolerance(inputs),
     )
     node = evolve(node, access=access, changes=find_changes(inputs))

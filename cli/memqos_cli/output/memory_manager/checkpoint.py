@@ -207,11 +207,10 @@ def _comparison(result: ValidationResult) -> str:
 
 
 def _summary(inputs: NodeInputs, result: ValidationResult, *, is_detailed: bool) -> str:
-    validation = inputs.validation
+    loaded = inputs.validation.resolved.loaded if inputs.validation else None
+    has_sizes = result.verdict is not Verdict.EXACT or result.reason is Reason.EQUAL
     lines = []
-    if validation is None:
-        lines.append("Only the kubelet log was checked.")
-    elif (loaded := validation.resolved.loaded) is None:  # It is listed as a skipped check.
+    if loaded is None:  # It is listed as a skipped check.
         if result.starts and inputs.machine_source:
             lines.append(first_start_text(inputs))
     elif result.is_undecodable:
@@ -219,7 +218,7 @@ def _summary(inputs: NodeInputs, result: ValidationResult, *, is_detailed: bool)
             "After you correct the file, run this command again to check the other settings and "
             "the checkpoint."
         )
-    elif is_detailed or result.memory_checks_pass:  # Otherwise, a finding says it.
+    elif has_sizes and (is_detailed or result.memory_checks_pass):  # Otherwise, a finding says it.
         lines.append(_checkpoint_summary(loaded.assignments, result))
     if is_detailed:
         lines += _references(inputs, result)
@@ -262,8 +261,6 @@ def first_start_text(inputs: NodeInputs) -> str:
 
 
 def _checkpoint_summary(assignments: int | None, result: ValidationResult) -> str:
-    if result.verdict is Verdict.EXACT and result.reason is not Reason.EQUAL:
-        return "The Memory Manager checkpoint has no NUMA node sizes to compare."
     text = f"The Memory Manager checkpoint {_OUTCOMES[result.verdict]}."
     if assignments:
         text += f" It records {counted(assignments, 'assignment')} of NUMA memory to pods."

@@ -23,6 +23,7 @@ pytestmark = pytest.mark.usefixtures("as_root", "workstation")
 
 CONFIG = "var/lib/kubelet/config.yaml"
 NO_KERNEL = "00100000-7ffd6fff : System RAM\n"
+KERNEL = "01000000-03bfffff : Kernel code\n03c00000-03dfffff : Kernel bss\n"
 HIDDEN = "00000000-00000000 : Kernel code\n"
 UNKNOWN_KERNEL = "unknown-kernel-size-leads-to-a-repair"
 
@@ -84,6 +85,19 @@ def test_other_unexplained_drift_gets_no_repair(
     lose_memory(tmp_path, lost_kib)
 
     assert first_fix(validate(tmp_path))["action"] == "look"
+
+
+@pytest.mark.parametrize(("iomem", "is_advised"), [(NO_KERNEL, True), (KERNEL, False)])
+def test_enabled_service_is_advised_only_for_a_tolerance(
+    iomem: str, is_advised: bool, tmp_path: Path
+) -> None:
+    unpack(UNKNOWN_KERNEL, tmp_path, iomem)
+    enable_service(tmp_path)
+
+    steps = str(first_fix(validate(tmp_path))["steps"])
+
+    assert "--write" in steps
+    assert ("--print-unit" in steps) is is_advised
 
 
 def test_boot_service_gets_a_tolerance_without_a_kernel_size(tmp_path: Path) -> None:
