@@ -29,10 +29,6 @@ CLEARS_OOM_GROUP = CommonCaution(
     "To restore the setting, write 1 to that file in the scope's cgroup afterward, or restart "
     "the container."
 )
-INPUT_MAY_BE_WRONG = CommonCaution(
-    "If kubelet uses a different configuration than the one that memqos checked, you might clear "
-    "a value that is still needed. Check that first."
-)
 
 _UNIFIED_HIERARCHY = Edit(KERNEL_COMMAND_LINE, {"systemd.unified_cgroup_hierarchy": 1})
 # Source: the release notes of Talos 1.10.

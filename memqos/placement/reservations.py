@@ -55,7 +55,8 @@ def place_reservation(advice: Advice, change: Reservation, site: Site) -> Advice
         entries = {**current_reservation(site.config, setting), "memory": "SIZE"}
         example = f", as in '{setting}: {json.dumps(entries)}'" if len(entries) > 1 else ""
         place += f" Include the node's current values for the other resources{example}."
-    if distribution == TALOS and setting == "systemReserved":
+    own = current_reservation(site.config, setting)  # A pid entry can be one of Talos' defaults.
+    if distribution == TALOS and setting == "systemReserved" and (not own or "pid" in own):
         effects.append(_TALOS_CAUTION)
     if distribution.rollout_caution:
         effects.append(distribution.rollout_caution)

@@ -100,7 +100,7 @@ HINTS: Final = {
     "SIZE on that node.",
     MissingInput.PODS: "Pass the output of 'kubectl get pods -A -o json --field-selector "
     "spec.nodeName=NODE' with -f.",
-    MissingInput.PRESSURE: "Boot the kernel with psi=1, so that it provides memory.pressure.",
+    MissingInput.PRESSURE: "Needs memory.pressure, which some kernels provide only with psi=1.",
     MissingInput.REMOTE_IOMEM: "Pass a copy of /proc/iomem with --iomem.",
     MissingInput.QUERIES: "Pass --prometheus and --query.",
     MissingInput.POD_PLACEMENT: "Pass --replicas to assume that all replicas of all workloads "

@@ -238,10 +238,7 @@ def reboot_advice(node: NodeAccess) -> Advice:
             "has started before you reboot the next node."
         )
         return Advice(AdviceType.WORKAROUND, summary)
-    summary = (
-        "Let memqos-rebaseline.service update the sizes in the checkpoint before each start of "
-        "kubelet."
-    )
+    summary = "Prevent this failure with memqos-rebaseline.service."
     return Advice(AdviceType.FIX, summary, (_install_unit(node),))
 
 

@@ -585,10 +585,8 @@ def _hugepage_remedy(node: AuditedNode) -> str:
     upgrade = "use kubelet 1.37 or later with the HugepageAwareEviction feature gate."
     if node.has_config and not may_be_static(node.plan.config.kubelet):
         return f"Shrink the hugepage pool, or {upgrade}"
-    return (
-        f"Move pods to other nodes, or {upgrade} With the Memory Manager's Static policy, "
-        "kubelet will not start if the hugepage pool differs from its checkpoint."
-    )
+    # With the Static policy, kubelet does not start if the pool differs from its checkpoint.
+    return f"Move pods to other nodes, or {upgrade}"
 
 
 def _free_memory(memory: NodeMemory, node: AuditedNode) -> Advice:
@@ -620,8 +618,8 @@ def _shrink_daemons(memory: NodeMemory, node: AuditedNode) -> Advice | None:
     return evolve(
         leak,
         explanation=f"Check the system daemons first, because they use {format_bytes(excess)} "
-        f"more than is reserved for them. {leak.explanation} If they need that memory, move pods "
-        "to other nodes.",
+        f"more than is reserved for them. {leak.explanation} If the daemons need that memory, "
+        "move pods to other nodes.",
     )
 
 

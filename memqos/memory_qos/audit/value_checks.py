@@ -11,7 +11,7 @@ from memqos.base.wording import counted
 from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
 from memqos.manifests.pod import pod_request, to_bytes
-from memqos.memory_qos.advice import INPUT_MAY_BE_WRONG, list_resets, with_reset
+from memqos.memory_qos.advice import list_resets, with_reset
 from memqos.memory_qos.audit.event_checks import raise_memory_high
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.model import (
@@ -328,15 +328,13 @@ def check_leftovers(node: AuditedNode) -> Advice:
 def reset_advice(stale: Finding, node: AuditedNode) -> Advice:
     """Advise resetting the value of a finding whose rule is in `rules.STALE`."""
     cgroup, event = node.by_path[stale.path or ""], When(stale.evidence["cleared_by"])
-    alternative = f"Otherwise, it will be cleared {describe_event(event, node.runtime(cgroup))}."
+    later = f"If you do not, it will be cleared {describe_event(event, node.runtime(cgroup))}."
     if event is When.NEVER:
-        alternative = "kubelet will not clear it."
+        later = "kubelet will not clear it."
     file = stale.evidence["file"]
-    action = "You can clear" if stale.rule is rules.STALE_PROTECTION_NEUTRAL else "Clear"
+    action = "you can clear" if stale.rule is rules.STALE_PROTECTION_NEUTRAL else "clear"
     owner = cgroup.kind if cgroup.kind in ("pod", "container") else "cgroup"
-    advice = fix(
-        f"{action} the {owner}'s {file} now. {alternative}", side_effects=[INPUT_MAY_BE_WRONG]
-    )
+    advice = fix(f"If kubelet uses this configuration, {action} the {owner}'s {file} now. {later}")
     return with_reset(advice, cgroup.path, file)
 
 

@@ -113,5 +113,7 @@ def _deleted_pods(findings: Sequence[Finding]) -> Finding:
         summary=f"pods that are no longer on this node had {kills}",
         message=f"Pods that are no longer on this node had {kills}. The kernel killed "
         f"{format_names(set(victims))}.",
-        advice=fix("If you have not fixed these workloads, pass -v to see the advice for each."),
+        advice=fix(
+            "If you have not fixed the cause, pass -v to see the advice for each workload."
+        ),
     )

@@ -90,8 +90,8 @@ def _begin_with(remedy: Advice, advice: Advice) -> Advice:
 
 def _include_running_pods(advice: Advice) -> Advice:
     remedy = (
-        "Also match the requests of the running pods named above to their normal usage, or "
-        "kubelet may evict them next."
+        "Also match the requests of the running pods named above to their normal usage, so that "
+        "the scheduler counts that memory."
     )
     return evolve(advice, explanation=f"{advice.explanation} {remedy}", raises_request=True)
 

@@ -98,7 +98,7 @@ def _rollback_screen(
             fix = (
                 "Change nothing yet. After the rollback, run this command again with -v to list "
                 "the commands that clear the old values. If Memory QoS is meant to stay on, omit "
-                "--rollback and pass the pods with -f."
+                "--rollback."
             )
         body = sections(body, labeled("Fix", fix, width=0))
     return evolve(

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from memqos.memory_qos.advice import CLEARS_OOM_GROUP, INPUT_MAY_BE_WRONG
+from memqos.memory_qos.advice import CLEARS_OOM_GROUP
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
@@ -144,8 +144,8 @@ def test_only_the_reset_of_a_scope_has_the_caution_about_oom_group() -> None:
     advice = [item["advice"] for item in findings if item["advice"]["command"]]
 
     assert {(".scope" in item["command"], *item["sideEffects"]) for item in advice} == {
-        (True, INPUT_MAY_BE_WRONG, CLEARS_OOM_GROUP),
-        (False, INPUT_MAY_BE_WRONG),
+        (True, CLEARS_OOM_GROUP),
+        (False,),
     }
 
 
@@ -201,7 +201,7 @@ def test_each_remedy_of_min_equals_max_is_followed_by_its_own_steps(
     assert sorted(order, key=advice.index) == order
 
 
-def test_verbose_audit_has_the_resets_of_a_rollback_with_their_caution() -> None:
+def test_verbose_audit_has_the_resets_of_a_rollback_after_their_condition() -> None:
     def resets(*options: str) -> set[str]:
         findings = memqos("audit-cgroups", ROLLED_BACK, *options, "-o", "json").json["findings"]
         stale = [item for item in findings if item["code"].startswith("stale-")]
@@ -212,7 +212,7 @@ def test_verbose_audit_has_the_resets_of_a_rollback_with_their_caution() -> None
     assert resets() == set()
     assert resets("-v") == resets("--rollback") != set()
     assert all(command in text for command in resets("-v"))
-    assert text.count(INPUT_MAY_BE_WRONG) == 1
+    assert text.count("Fix: If kubelet uses this configuration, ") == len(resets("-v"))
 
 
 def test_verbose_audit_has_no_write_for_the_value_of_an_earlier_factor() -> None:
