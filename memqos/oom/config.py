@@ -480,7 +480,8 @@ def _undecodable_intervals(
             problem = "Talos 1.12 does not accept the number 0 without a unit."
         else:
             continue
-        return [_invalid("sampleInterval", f"{problem} Remove the field to use the default.")]
+        advice = fix("Remove sampleInterval to use the default.")
+        return [evolve(_invalid("sampleInterval", problem), advice=advice)]
     return []
 
 

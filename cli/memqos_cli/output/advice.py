@@ -70,7 +70,7 @@ HINTS: Final = {
     MissingInput.HIGHER_SIZE_LIMIT: "Increase --max-size.",
     MissingInput.IOMEM: "Run as root, or pass the node's /proc/iomem with --iomem.",
     MissingInput.KERNEL_LOG: "Pass the node's kernel log, which dmesg or 'journalctl -k' prints "
-    "when run as root.",
+    "when run as root, or 'talosctl dmesg' on Talos.",
     MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log, which has these details unless "
     "kills were very frequent or vm.oom_dump_tasks is 0.",
     MissingInput.KUBELET_COMMAND: "Needs a systemd unit whose files show the whole command.",

@@ -11,7 +11,7 @@ from attrs import evolve
 from click.exceptions import Exit
 
 from memqos.base.wording import counted, join_words
-from memqos.reporting.advice import MissingInput
+from memqos.reporting.advice import AdviceType, MissingInput
 from memqos.reporting.findings import (
     AmendedResult,
     Finding,
@@ -231,7 +231,8 @@ def _verbose_hint(
     formatter: FindingFormatter,
 ) -> list[str]:
     additions = []
-    if not all(map(formatter.shows_fix, visible)):
+    unfixed = [item for item in visible if not formatter.shows_fix(item)]
+    if any(item.advice.type is not AdviceType.NO_ACTION for item in unfixed):
         additions.append("the other fixes")
     elif screen.has_details or any(
         item.symptoms or formatter.advice(item) != item.advice for item in visible

@@ -92,7 +92,8 @@ def select_host_victim(
             is_table=root is None and host.is_rounded,
         )
     except InputError as error:
-        raise error.locate(source=root or host.display(CGROUP_MOUNT)) from None
+        source = root or (host.root if host.is_rounded else host.display(CGROUP_MOUNT))
+        raise error.locate(source=source) from None
 
 
 def read_oom_tree(host: Root = "/", *, root: str | None = None) -> CgroupTree:

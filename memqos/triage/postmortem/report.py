@@ -356,7 +356,7 @@ def _page_size_note(incident: Incident) -> Note | None:
             "the largest processes are not shown, because the kernel's process list is "
             "incomplete or the page size is not 4Ki"
         )
-    return Note("memqos assumes a page size of 4Ki, because the log does not show it")
+    return Note("the log does not show the page size, so memqos assumes 4Ki")
 
 
 def group_events(events: Iterable[KillExplanation], source: str) -> KillGroup:

@@ -128,7 +128,8 @@ def _screen_without_events(analysis: OOMAnalysis, subject: str) -> Screen:
     if analysis.node_findings:
         return Screen(caveat=nothing[0])
     if PRESSURE_WITHOUT_EVICTION in analysis.report.unchecked:
-        return Screen(headline="memqos cannot tell whether a pod was OOM-killed or evicted.")
+        headline = "memqos cannot tell whether a pod was OOM-killed or evicted."
+        return Screen(headline=headline, reason=PRESSURE_WITHOUT_EVICTION)
     if analysis.exits:
         exits = counted(len(analysis.exits), "container exit")
         return Screen(

@@ -195,7 +195,8 @@ def _limit_below_runtime(incident: Incident) -> Finding | None:
 def _nothing_killable(incident: Incident) -> Finding | None:
     if incident.event.outcome is not KillOutcome.NO_VICTIM:
         return None
-    advice, largest = _undetermined(incident).advice, _suspect(incident)
+    advice = (_unaccounted(incident) or _undetermined(incident)).advice
+    largest = _suspect(incident)
     # Stopping a small process, such as sshd, frees nothing and can lock the operator out.
     share = incident.memory.share(_private_bytes(incident, largest)) if largest else 0
     if largest and incident.memory.total_bytes and share > POSSIBLE_SHARE:

@@ -105,14 +105,6 @@ COLLECT_STATISTICS = fix(
 COLLECT_LOG = run(
     "Print the node's kernel log:", "journalctl", "-k", "--no-pager", needs_root=True
 )
-CONFIRM_WITH_LOG = evolve(
-    COLLECT_LOG,
-    description="To confirm the cause, pass the node's kernel log to memqos. Print it with "
-    "talosctl dmesg on Talos, or with this command on other nodes:",
-    on_talos=evolve(
-        COLLECT_LOG, description="To confirm the cause, pass the node's kernel log to memqos:"
-    ),
-)
 
 
 def kill_single_process(incident: Incident) -> Advice:
@@ -558,5 +550,5 @@ def _limit_setting(cgroup: str) -> str:
     if name.endswith(".slice"):
         return "kubeReserved or systemReserved if kubelet enforces them, or else MemoryMax="
     if name.endswith((".service", ".scope")):
-        return "MemoryMax= in its systemd unit"
+        return "MemoryMax= for its systemd unit"
     return "memory.max of its cgroup"

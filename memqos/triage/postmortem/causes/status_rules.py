@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from attrs import evolve
-
 from memqos.base.duration import describe_duration
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
@@ -54,11 +52,7 @@ def diagnose_termination(incident: Incident) -> Finding | None:
     if limit:  # The pod may have been resized since the kill.
         size = format_bytes(limit) if limit >= 1024 else counted(limit, "byte")
         evidence += f" The current limit is {size}."
-    finding = diagnosis(rule, evidence, advice, certain=False)
-    return evolve(
-        finding,
-        advice=evolve(finding.advice, steps=(*finding.advice.steps, remedies.CONFIRM_WITH_LOG)),
-    )
+    return diagnosis(rule, evidence, advice, certain=False)
 
 
 def _failed_start(incident: Incident) -> tuple[Rule, Advice | None, str]:

@@ -231,12 +231,12 @@ def _fit_victim(incident: Incident, action: TalosAction, compare_peaks: Step) ->
 
 
 def _caveat(action: TalosAction) -> str:
-    """Name the workloads to check first, because Talos' record may not count their memory."""
+    """Name the workloads to check, because Talos' record may not count their memory."""
     omitted = "Docker-in-Docker containers"
     if not action.usage_bytes[OOMClass.GUARANTEED]:
         omitted += " and, before Talos 1.14, Guaranteed pods"
     return (
-        "If the node has far more RAM than Talos recorded, first check the workloads that Talos "
+        "If the node has far more RAM than Talos recorded, check the workloads that Talos "
         f"might not have counted ({omitted})."
     )
 
