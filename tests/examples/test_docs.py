@@ -33,6 +33,7 @@ OTHER_OPTIONS = {
     *("--root-dir", "--config-dir", "--no-pager", "--no-reload", "--collector", "--version"),
     *("--as", "--context", "--field-selector", "--image", "--concurrency", "--timeout"),
     *("--container-runtime", "--fail-swap-on", "--pod-infra-container-image"),
+    *("--reserved-cpus", "--cpu-manager-policy-options"),
     "--skip-invalid-kustomization-paths",
 }
 #: Blocks that this module, test_library.py and test_expressions.py find by their language.
