@@ -144,7 +144,11 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
     monkeypatch.chdir(directory)
     complete = check(arguments)
     assert complete.code == 1
-    if directory.name in ("node-flags-dropped", "talos-patch-appends-lists"):
+    if directory.name in (
+        "node-flags-dropped",
+        "preview-ignores-the-cpus-of-the-node",
+        "talos-patch-appends-lists",
+    ):
         return  # Without the proposed file, the command checks the node's own configuration.
     for index, option in enumerate(arguments[:-1]):
         # Without --root, a command reads this machine. --diff asks a different question.
