@@ -76,8 +76,9 @@ def test_webhook_warns_about_a_bad_pod_and_not_about_a_good_one(
         tiny["spec"] |= placement
         sound["spec"] |= placement
 
-        (warning,) = apply(tiny, "--dry-run=server").splitlines()
-        assert warning.startswith("Warning: limit-too-small: A memory limit of 512Ki")
+        limit, request = apply(tiny, "--dry-run=server").splitlines()
+        assert limit.startswith("Warning: limit-too-small: A memory limit of 512Ki")
+        assert request.startswith("Warning: request-below-page: A memory request of 256Ki")
         assert apply(sound, "--dry-run=server") == ""
 
 
