@@ -76,8 +76,6 @@ class Distribution:
         ignores_unknown_gates: Whether kubelet only warns about a gate that it does not know.
         boot_service: How the node can get memqos-rebaseline.service.
         cgroup_driver: The driver to assume if kubelet's configuration names none.
-        has_systemd: Whether daemons have units, and the logs of earlier boots are in a journal.
-        has_oom_handler: Whether the Talos OOM handler can kill pods without the kernel.
     """
 
     key: str
@@ -102,8 +100,6 @@ class Distribution:
     ignores_unknown_gates: bool = False
     boot_service: BootService = BootService.INSTALLED
     cgroup_driver: str = "systemd"
-    has_systemd: bool = True
-    has_oom_handler: bool = False
 
     @property
     def generates_config(self) -> bool:
@@ -182,8 +178,6 @@ TALOS: Final = Distribution(
     reset_guide="read memqos' guide docs/any-node.md before you apply the change",
     boot_service=BootService.UNSUPPORTED,
     cgroup_driver="cgroupfs",
-    has_systemd=False,
-    has_oom_handler=True,
 )
 BOTTLEROCKET: Final = Distribution(
     key="bottlerocket",

@@ -30,7 +30,7 @@ def place_advice(advice: Advice, site: Site) -> Advice:
     """Like `place`, for advice that belongs to no finding."""
     is_talos = site.distribution == TALOS
     if is_talos:
-        advice = talos.without_shell(advice, site.node)
+        advice = talos.without_shell(advice.on_talos or advice, site.node)
     if isinstance(advice.setting, Reservation):
         advice = place_reservation(advice, advice.setting, site)
     elif advice.setting:

@@ -286,6 +286,7 @@ class Advice:
             the steps or apply the edits while it is set.
         undo: The start of `explanation`, if that offers to restore earlier settings instead.
         rejected_edit: The edit that `steps` lack, because a LimitRange does not allow it.
+        on_talos: The advice to give instead on Talos, which has no systemd.
     """
 
     type: AdviceType
@@ -299,6 +300,7 @@ class Advice:
     condition: str | None = None
     undo: Undo | None = field(default=None, repr=False)
     rejected_edit: Edit | None = field(default=None, repr=False)
+    on_talos: Advice | None = field(default=None, eq=False, repr=False)
 
     @property
     def commands(self) -> tuple[Command, ...]:

@@ -6,11 +6,13 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator
 
+from attrs import evolve
+
 from memqos.base._util import parse_int
-from memqos.base.distributions import Distribution
 from memqos.base.wording import format_names
-from memqos.formats.talos import talosctl
 from memqos.formats.timestamps import parse_timestamp
+from memqos.placement.logs import missing_log
+from memqos.placement.site import Site
 from memqos.reporting.findings import Finding, Location, Note
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.causes.status_rules import describe_termination
@@ -50,27 +52,19 @@ def describe_exit(event: OOMEvent, source: str) -> Finding:
     )
 
 
-def unchecked_exits(log: ParsedLog, distribution: Distribution) -> Iterator[Note]:
-    """Name the next source for each node with exits that an OOM kill could still explain.
-
-    On Talos, only the action records rule out the OOM handler, whose messages can be dropped.
-    """
-    pods: dict[str, set[str]] = defaultdict(set)
+def unchecked_exits(log: ParsedLog, site: Site) -> Iterator[Note]:
+    """Name the next source for each node with exits that an OOM kill could still explain."""
+    pods: dict[tuple[str, str], set[str]] = defaultdict(set)
     for event in log.exits:
-        if distribution.has_oom_handler or not _is_covered(event, log):
-            pods[event.node].add(event.pod or "")
-    for node, names in pods.items():
-        actions = " ".join(talosctl(node, "get", "oomactions", "-o", "yaml"))
-        if distribution.has_oom_handler:
-            source = f"To rule out the Talos OOM handler, pass the output of '{actions}'"
-        else:
-            source = (
-                "It has no kernel log that is known to cover that time. Pass the output of "
-                f"'journalctl _TRANSPORT=kernel -o short-iso' on {node or 'the node'}"
-            )
-            source += "" if log.kernel_starts else f" or, on Talos, '{actions}'"
+        if request := missing_log(
+            evolve(site, node=event.node),
+            is_covered=_is_covered(event, log),
+            has_kernel_log=bool(log.kernel_starts),
+        ):
+            pods[event.node, request].add(event.pod or "")
+    for (_, request), names in pods.items():
         yield Note(
-            f"memqos cannot tell why {format_names(names, 3)} exited with code 137. {source}"
+            f"memqos cannot tell why {format_names(names, 3)} exited with code 137. {request}"
         )
 
 

@@ -14,6 +14,7 @@ from memqos.base.wording import counted, join_words
 from memqos.cgroup.paths import find_pod
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, limits_declared, workload_of
+from memqos.placement.logs import previous_boot
 from memqos.placement.site import Site, site_of
 from memqos.placement.steps import place
 from memqos.reporting.advice import Advice, MissingInput, SkippedCheck
@@ -79,7 +80,6 @@ LISTED_CONSUMERS = 10
 PRESSURE_WITHOUT_EVICTION = Note(
     "kubelet reported memory pressure, but the input does not show an eviction that followed it"
 )
-_PREVIOUS_BOOT = Note("to check the previous boot, pass the output of 'journalctl -k -b -1'")
 #: The noun for each kind of event, in the order of the output, and the words that follow it.
 _KINDS = {"OOM kill": "", "eviction": "", "rejected pod": "", "OOM event": " without a victim"}
 _SHORT_ID_LENGTH = 12
@@ -223,10 +223,10 @@ def explain_text(
     )
     if analysis.report.failures():
         return analysis
-    distribution = _site(log.distribution, node).distribution
-    gaps = Report(unchecked=unchecked_exits(log, distribution))
-    if log.starts_at_boot and gaps.is_conclusive and distribution.has_systemd:
-        gaps = Report(notes=[_PREVIOUS_BOOT])
+    site = _site(log.distribution, node)
+    gaps = Report(unchecked=unchecked_exits(log, site))
+    if log.starts_at_boot and gaps.is_conclusive:
+        gaps = Report(notes=previous_boot(site))
     return evolve(analysis, report=analysis.report + gaps)
 
 

@@ -235,8 +235,8 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     """Return advice for a process that used up the memory but was not the victim."""
     # Any pod can use these names, but only a few pods have a negative oom_score_adj.
     is_node_service = NODE_SERVICE.fullmatch(name) and (oom_score_adj or 0) <= 0
-    has_units = incident.event.distribution.has_systemd
-    if incident.cause is KillCause.OTHER_LIMIT and (is_node_service or not has_units):
+    is_reserved = _talos_reservation(incident.event.limited_cgroup or "")
+    if incident.cause is KillCause.OTHER_LIMIT and (is_node_service or is_reserved):
         return resize(incident)
     if is_node_service and incident.cause is KillCause.NODE:
         return _node_service_advice(name)
@@ -244,10 +244,11 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     in_pod = "resources.limits.memory for a pod"
     if incident.cause is KillCause.POD_LIMIT:  # The process is in the victim's pod.
         return edit_memory(reached_limit(incident).target, f"{start} {in_pod}.")
-    if not has_units or incident.cause is KillCause.PODS_LIMIT:
-        return edit_memory(None, f"{start} {in_pod}.", for_any_pod=True)
+    advice = edit_memory(None, f"{start} {in_pod}.", for_any_pod=True)
+    if incident.cause is KillCause.PODS_LIMIT:
+        return advice
     explanation = f"{start} MemoryMax= for a systemd unit, or {in_pod}."
-    return limit_daemon(edit_memory(None, explanation, for_any_pod=True))
+    return limit_daemon(evolve(advice, explanation=explanation, on_talos=advice))
 
 
 def shrink_shared_memory(incident: Incident, name: str) -> Advice:
@@ -448,14 +449,11 @@ def _fit_service_to_node(incident: Incident) -> Advice:
     for name in (event.victim.name if event.victim else "", event.cgroup.rpartition("/")[2]):
         if NODE_SERVICE.fullmatch(name):
             return _node_service_advice(name)
-    if not event.distribution.has_systemd:
-        reservation = _talos_reservation(event.cgroup) or "systemReserved"
-        explanation = f"Reduce the memory usage of {subject}, add memory, or raise {reservation}."
-        return fix(explanation, setting=Reservation(reservation))
-    advice = fix(
-        f"Reduce the memory usage of {subject}, or cap it with {_limit_setting(subject)}."
-    )
-    return _with_unit_cautions(advice, subject)
+    start = f"Reduce the memory usage of {subject}"
+    name = _talos_reservation(event.cgroup) or "systemReserved"
+    on_talos = fix(f"{start}, add memory, or raise {name}.", setting=Reservation(name))
+    advice = fix(f"{start}, or cap it with {_limit_setting(subject)}.")
+    return evolve(_with_unit_cautions(advice, subject), on_talos=on_talos)
 
 
 def _raise_other_limit(incident: Incident) -> Advice:
