@@ -145,6 +145,8 @@ class NextStart:
         missing_file: A required environment file that does not exist, or an empty string.
         unread_file: A file that could not be read, or an empty string.
         rejected_file: A file with a second ``ExecStart``, or an empty string.
+        masking_file: The file that masks the unit, or an empty string.
+        clearing_file: The file that leaves the unit without a command, or an empty string.
         malformed_file: A file with a syntax error, or an empty string.
         replacing_file: A drop-in that takes ``--config`` from a stopped kubelet, or an empty
             string.
@@ -157,6 +159,8 @@ class NextStart:
     missing_file: str = ""
     unread_file: str = ""
     rejected_file: str = ""
+    masking_file: str = ""
+    clearing_file: str = ""
     malformed_file: str = ""
     replacing_file: str = ""
     computes_flags: bool = False
@@ -164,7 +168,8 @@ class NextStart:
     @property
     def is_uncertain(self) -> bool:
         """Whether the next start has a visible change that is not checked."""
-        files = (self.missing_file, self.rejected_file, self.malformed_file, self.replacing_file)
+        refused = (self.rejected_file, self.masking_file, self.clearing_file)
+        files = (*refused, self.missing_file, self.malformed_file, self.replacing_file)
         return any(files) or (bool(self.edits) and not self.has_full_command)
 
 

@@ -170,6 +170,64 @@ def test_masked_unit_is_not_enabled(tmp_path: Path) -> None:
     assert verdict(root) == ("OK", [])
 
 
+VENDOR_UNIT = "usr/lib/systemd/system/kubelet.service"
+#: Units that ``systemctl start`` refuses, and the file to correct. None is a link to /dev/null.
+REFUSED = {
+    "masked": (KUBEADM, UNIT, None),
+    "masked until a reboot": (KUBEADM, "run/systemd/system/kubelet.service", None),
+    "empty file": (KUBEADM, UNIT, ""),
+    "empty packaged file": (KUBEADM, VENDOR_UNIT, ""),
+    "empty ExecStart": (KUBEADM, f"{UNIT}.d/20-local.conf", service("ExecStart=")),
+    "no ExecStart": ({CONFIG: KUBEADM[CONFIG]}, UNIT, service("Restart=always")),
+}
+
+
+def refused_node(root: Path, name: str) -> Path:
+    """Write a node whose unit is refused, and return the file that causes it."""
+    files, path, text = REFUSED[name]
+    file = stopped_node(root, files) / path
+    file.parent.mkdir(parents=True, exist_ok=True)
+    if text is None:
+        file.symlink_to("/dev/null")
+    else:
+        file.write_text(text)
+    return file
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+@pytest.mark.parametrize("name", REFUSED)
+def test_refused_unit_is_named(tmp_path: Path, name: str, is_running: bool) -> None:
+    file = refused_node(tmp_path, name)
+    if is_running:
+        add_process(tmp_path, 900, *nodes.kubeadm_deb(FLAGS, SETTINGS).argv)
+
+    report = memqos("validate-checkpoint", "--root", tmp_path, "-ojson").json
+
+    warnings = [item for item in report["findings"] if item["code"] == "flag-edited"]
+    assert [item["location"]["file"] for item in warnings] == [str(file)]
+
+
+@pytest.mark.parametrize("name", REFUSED)
+def test_refused_unit_comes_before_a_drain(tmp_path: Path, name: str) -> None:
+    file = refused_node(tmp_path / "node", name)
+    (tmp_path / "node/etc/default").mkdir(exist_ok=True)
+    (tmp_path / "node/etc/default/kubelet").write_text("")  # The policy is now None.
+    memqos("snapshot", "--root", tmp_path / "node", tmp_path / "copy.tar.gz")
+
+    for root in ("node", "copy.tar.gz"):
+        report = memqos("validate-checkpoint", "--root", tmp_path / root, "-ojson").json
+        advice = report["findings"][0]["advice"]
+
+        assert str(file.relative_to(tmp_path / "node")) in advice["explanation"]
+        assert (advice["condition"], advice["steps"]) == ("kubelet's unit has been corrected.", [])
+
+
+def test_drift_is_repaired_although_the_unit_is_masked(tmp_path: Path) -> None:
+    refused_node(tmp_path, "masked")
+
+    assert is_repaired(tmp_path)
+
+
 @pytest.mark.parametrize(("program", "status"), [("kubelite", "OK"), ("microshift", "UNKNOWN")])
 def test_enabled_leftover_does_not_displace_a_process_without_flags(
     tmp_path: Path, program: str, status: str

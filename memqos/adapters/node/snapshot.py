@@ -319,6 +319,8 @@ def _add_next_start(host: Host, snapshot: Snapshot) -> None:
                 "missingFile": _node_path(host, start.missing_file),
                 "unreadFile": _node_path(host, start.unread_file),
                 "rejectedFile": _node_path(host, start.rejected_file),
+                "maskingFile": _node_path(host, start.masking_file),
+                "clearingFile": _node_path(host, start.clearing_file),
                 "malformedFile": _node_path(host, start.malformed_file),
                 "replacingFile": _node_path(host, start.replacing_file),
             }

@@ -295,6 +295,8 @@ def decode_next_start(value: object) -> NextStart:
         missing_file=fields.string(item.get("missingFile", ""), "$.missingFile"),
         unread_file=fields.string(item.get("unreadFile", ""), "$.unreadFile"),
         rejected_file=fields.string(item.get("rejectedFile", ""), "$.rejectedFile"),
+        masking_file=fields.string(item.get("maskingFile", ""), "$.maskingFile"),
+        clearing_file=fields.string(item.get("clearingFile", ""), "$.clearingFile"),
         computes_flags=fields.boolean(item.get("computesFlags", False), "$.computesFlags"),
         malformed_file=fields.string(item.get("malformedFile", ""), "$.malformedFile"),
         replacing_file=fields.string(item.get("replacingFile", ""), "$.replacingFile"),

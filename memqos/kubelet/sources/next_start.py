@@ -65,6 +65,7 @@ class Service(NamedTuple):
         sees_files: Whether every file that the command depends on was read.
         missing_file: A required environment file that does not exist, or an empty string.
         replacing_file: The result of `find_replacing_file`.
+        masking_file: The file that masks it, or an empty string. `texts` has what that hides.
     """
 
     name: str
@@ -75,6 +76,7 @@ class Service(NamedTuple):
     sees_files: bool = False
     missing_file: str = ""
     replacing_file: str = ""
+    masking_file: str = ""
 
     @property
     def flags(self) -> Flags:
@@ -187,10 +189,13 @@ def compare(installation: Installation) -> NextStart | None:
     # MicroK8s and MicroShift show no flags, and are read as if they were stopped.
     is_stopped = not program or (running is None and launcher != "k3s")
     flags, unit, file = command.flags, service.unit, find_setting("ExecStart", service.texts)
+    main = next((name for name in service.texts if name.endswith(".service")), "")
     start = NextStart(
         has_full_command=is_stopped or _has_full_command(installation),
         missing_file=service.missing_file,
         rejected_file=file if unit and unit.repeats_command else "",
+        masking_file=service.masking_file,
+        clearing_file="" if unit and unit.words else file or main,
     )
     if is_stopped:
         start = evolve(start, replacing_file=service.replacing_file)

@@ -34,6 +34,27 @@ _SECOND_COMMAND = Finding(
         side_effects=[RELOAD_CAUTION],
     ),
 )
+_MASKED = Finding(
+    rule=FLAG_EDITED,
+    message="This file is empty or a link to /dev/null, which masks kubelet's unit, so systemd "
+    "will refuse to start kubelet.",
+    summary="kubelet's unit is masked",
+    advice=fix(
+        "If kubelet should run, remove the file if it is a link, or else restore its content. "
+        "Then run 'systemctl daemon-reload'.",
+        side_effects=[RELOAD_CAUTION],
+    ),
+)
+_NO_COMMAND = Finding(
+    rule=FLAG_EDITED,
+    message="This file leaves kubelet's unit without an ExecStart command, so systemd will refuse "
+    "to start kubelet once it has loaded the file.",
+    summary="kubelet's unit has no ExecStart command",
+    advice=fix(
+        "Restore the ExecStart line with kubelet's command, and run 'systemctl daemon-reload'.",
+        side_effects=[RELOAD_CAUTION],
+    ),
+)
 _MISSING_FILE = Finding(
     rule=FLAG_EDITED,
     message="kubelet's unit requires this environment file, which does not exist, so a restart "
@@ -95,6 +116,8 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
 
 def _unit_mistakes(start: NextStart) -> list[Finding]:
     mistakes = (
+        (_MASKED, start.masking_file),
+        (_NO_COMMAND, start.clearing_file),
         (_SECOND_COMMAND, start.rejected_file),
         (_MISSING_FILE, start.missing_file),
         (_MALFORMED_FILE, start.malformed_file),

@@ -143,7 +143,8 @@ def find_process_service(host: Host, process: Process) -> tuple[str, Service]:
     name = unit_name(process.cgroup) or ""
     owner = read_service(host, name, is_running=True)
     launcher = find_launcher(process.argv[0], _split_argv(process.argv), owner.unit)
-    if (owner.unit or owner.error) and launcher in f"{name} {owner.unit and owner.unit.text}":
+    is_visible = owner.texts or owner.error or owner.masking_file
+    if is_visible and launcher in f"{name} {owner.unit and owner.unit.text}":
         return launcher, owner
     _, usual = find_service(host, launcher, is_running=True)
     if (usual.unit or usual.error) and may_start(usual, process.cgroup, owner):
@@ -201,10 +202,12 @@ def _has_checkpoint(host: Host, root_dir: str) -> bool:
     return host.has_file(f"{root_dir}/memory_manager_state".lstrip("/"))
 
 
-def _is_enabled(host: Host, name: str) -> bool:
-    is_masked = host.link_target(f"{UNIT_DIRECTORIES[-1]}/{name}.service") == "/dev/null"
-    links = (f"{path}/multi-user.target.wants/{name}.service" for path in UNIT_DIRECTORIES)
-    return not is_masked and any(map(host.link_target, links))
+def is_masked(host: Host, path: str) -> bool:
+    """Return whether a unit's file is empty or a link to /dev/null; see systemd.unit(5)."""
+    try:
+        return not host.read(path)
+    except HostIOError:
+        return host.link_target(path) == "/dev/null"
 
 
 def rancher_flags(distribution: str, arguments: Iterable[str]) -> Flags:
@@ -236,7 +239,12 @@ def read_service(host: Host, name: str, *, is_running: bool = False) -> Service:
         service = _read_service(host, name, is_running=is_running)
     except MemqosError as error:
         service = Service(name, {}, error=error)
-    return service._replace(is_enabled=_is_enabled(host, name))
+    paths = (f"{directory}/{name}.service" for directory in reversed(UNIT_DIRECTORIES))
+    file = next(filter(host.has_file, paths), None)
+    if file and is_masked(host, file):
+        return service._replace(masking_file=host.display(file))
+    links = (f"{path}/multi-user.target.wants/{name}.service" for path in UNIT_DIRECTORIES)
+    return service._replace(is_enabled=any(map(host.link_target, links)))
 
 
 def _read_service(host: Host, name: str, *, is_running: bool) -> Service:

@@ -32,6 +32,8 @@ SUM = f"{TOTAL}: 1Gi in total"
 UNIT_MISTAKES = [
     NextStart(missing_file="/etc/broken"),
     NextStart(rejected_file="/etc/broken"),
+    NextStart(masking_file="/etc/broken"),
+    NextStart(clearing_file="/etc/broken"),
     NextStart(malformed_file="/etc/broken"),
 ]
 
