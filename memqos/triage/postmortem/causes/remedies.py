@@ -248,7 +248,7 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     if incident.cause is KillCause.PODS_LIMIT:
         return advice
     explanation = f"{start} MemoryMax= for a systemd unit, or {in_pod}."
-    return limit_daemon(evolve(advice, explanation=explanation, on_talos=advice))
+    return evolve(limit_daemon(edit_memory(None, explanation, for_any_pod=True)), on_talos=advice)
 
 
 def shrink_shared_memory(incident: Incident, name: str) -> Advice:
