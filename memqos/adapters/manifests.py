@@ -37,13 +37,12 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.objects import detach_item, is_manifest
 from memqos.manifests.reader import DEFAULT_OPTIONS, Entry, ReadOptions, Role, read_manifests
 from memqos.manifests.rendering import Cause, RenderError, is_template_error
-from memqos.manifests.scan_record import Omissions
+from memqos.manifests.scan_record import EXCLUDE_HINT, Omissions
 
 
 #: The largest input. In a JSON list that the user named, the limit applies to each item.
 MAX_STREAM_BYTES = 256 * 1024 * 1024
 EXTENSIONS = (".yaml", ".yml", ".json")
-_EXCLUDE_HINT = "to skip the file, list it under exclude in .memqos.yaml"
 
 
 def load_manifests(
@@ -164,7 +163,7 @@ def found_entries(
     content = _read_found(path)
     has_manifests = False
     others = []
-    hint = _EXCLUDE_HINT if role is Role.DESIRED_STATE else FORMAT_HINT
+    hint = EXCLUDE_HINT if role is Role.DESIRED_STATE else FORMAT_HINT
     try:
         for document in iterate_documents(BytesIO(content), path, hint=hint):
             if options.strict or is_manifest(document.data):

@@ -46,7 +46,7 @@ class Cause(StrEnum):
 
 _REASONS = {
     Cause.REMOTE: "they need a remote base or file",
-    Cause.HELM_CHARTS: "they use helmCharts, which needs a download",
+    Cause.HELM_CHARTS: "Kustomize needs a download for helmCharts",
     Cause.OUTSIDE_FILE: "Kustomize refused a file in another directory",
     Cause.DEPENDENCY: "a chart dependency is missing",
     Cause.HELM: "a required value is missing or Helm reported another error",
@@ -148,11 +148,10 @@ def not_rendered(name: str, file: str, error: RenderError, *, verbose: bool) -> 
     return Finding(
         rule=NOT_RENDERED,
         message=f"These manifests were not rendered because {_REASONS[error.cause]}, so their "
-        "pods were not checked. memqos still checks the requests and limits in values files and "
-        "plain YAML, but not in templates.",
+        "pods were not checked.",
         summary=f"a {target_kind(file)} {NOT_RENDERED.predicate}",
         predicate=NOT_RENDERED.predicate,
-        advice=_advice(error, _directory(file)),
+        advice=_advice(error, _directory(file), verbose=verbose),
         pod=name,
         location=error.location or Location(file),
         evidence={
@@ -189,14 +188,15 @@ def describe_failure(error: MemqosError, file: str, *, verbose: bool) -> str:
     )
 
 
-def _advice(error: RenderError, directory: str) -> Advice:
+def _advice(error: RenderError, directory: str, *, verbose: bool) -> Advice:
     cause = error.cause
+    problem = "the error" if verbose else "the error that -v shows"
     if cause is Cause.TEMPLATE:
         return fix(f"To check the pods, render the template, and {PIPE_TO_PLAN}.")
     if cause is Cause.HELM:
         return fix(
             f"{_diagnosis(error)}. Correct the chart, or list it with its values files under "
-            "charts in .memqos.yaml. To see the error, pass -v or run the command below.",
+            f"charts in .memqos.yaml. The command below reproduces {problem}.",
             Step(command=_command(error, directory)),
         )
     if cause is Cause.DEPENDENCY:
@@ -205,7 +205,7 @@ def _advice(error: RenderError, directory: str) -> Advice:
             *(Step(command=item) for item in _downloads(error.repositories or {directory: ()})),
         )
     if cause is Cause.KUSTOMIZE:
-        explanation = "Correct the error that -v shows, or add the options that the build needs."
+        explanation = f"Correct {problem}, or add the options that the build needs."
     else:
         explanation = "If you trust the kustomization, render it with the command below."
     return fix(f"{explanation} Then {PIPE_TO_PLAN}.", Step(command=_command(error, directory)))
@@ -215,8 +215,6 @@ def _diagnosis(error: RenderError, *, verbose: bool = False) -> str:
     """Describe an error in memqos' own words, or with `verbose`, in those of the tool."""
     if verbose or not error.tool_message:
         return str(error)
-    if error.cause is Cause.HELM_CHARTS:
-        return "Kustomize needs a download for helmCharts"
     if error.cause is not Cause.HELM:
         return _REASONS[error.cause]
     places = ", called from ".join(f"{item.file}:{item.line}" for item in error.templates)

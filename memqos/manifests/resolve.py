@@ -310,8 +310,8 @@ def _input_notes(manifests: ManifestSet) -> Iterator[Note]:
         yield Note(message, MissingInput.RENDERED_RELEASES, is_essential=True)
     for kinds, count in _format_counts(unknown_kinds):
         yield Note(
-            f"skipped objects of unknown kinds: {kinds}. If they create pods, pass the output of "
-            "'kubectl get pods -o yaml' or 'oc process'",
+            f"skipped objects of unknown kinds: {kinds}",
+            MissingInput.GENERATED_PODS,
             is_essential=not manifests.definitions,
             skipped=(count, "unknown object kind"),
         )

@@ -39,6 +39,7 @@ class SkipReason(Enum):
     DISABLED_TEMPLATE = auto()
 
 
+EXCLUDE_HINT = "to skip the file, list it under exclude in .memqos.yaml"
 # What was skipped on purpose, as an adjective and a noun. Brief output counts these by the noun.
 _SKIPPED = {
     SkipReason.EXCLUDED: ("excluded", "path"),
@@ -182,6 +183,8 @@ def file_failure(file: str, error: MemqosError) -> Failure:
     """Interpret an error in a file that the search found, or in one of its documents."""
     if isinstance(error, RenderError) or is_template_error(error):
         return _template_failure(file, str(error))
+    if isinstance(error, InputError) and (error.path or "").endswith((".spec", ".metadata.name")):
+        return Failure(MemqosError(f"{error}; {EXCLUDE_HINT}"))  # such as a test's assertion
     return Failure(error)
 
 

@@ -82,7 +82,8 @@ HINTS: Final = {
     "pipe the result into '-f -', or pass --allow-empty.",
     MissingInput.NODE_CAPACITY: "Pass --capacity or --node-file.",
     MissingInput.NODE_NAME: "Select a node with --node.",
-    MissingInput.GENERATED_PODS: "If these objects create pods, pass the pods with -f.",
+    MissingInput.GENERATED_PODS: "If these objects create pods, pass the output of "
+    "'kubectl get pods -o yaml' or 'oc process' with -f.",
     MissingInput.RENDERED_RELEASES: "Unless the input already has their pods, follow the recipe "
     "in the memqos guide docs/ci.md#check-what-flux-deploys.",
     MissingInput.RENDERED_MANIFESTS: "Render and check each environment's manifests separately.",

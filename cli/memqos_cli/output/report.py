@@ -167,6 +167,8 @@ def report_text(
         footer += _verbose_hint(findings, visible, screen, formatter)
     unchecked = [item for item in report.unchecked if item != screen.reason]
     explained = {item.needs for item in unchecked}
+    if all(item.needs is not MissingInput.GENERATED_PODS for item in report.notes):
+        explained.add(MissingInput.GENERATED_PODS)  # Only HelmReleases, which have their own line.
     skipped = [item for item in report.skipped if item.needs not in explained]
     return sections(
         _heading(report, output.fail_on, screen, hints),

@@ -258,8 +258,7 @@ def uncertain_refusal(
     own = [failure for failure in failures if (failure.code, failure.setting) not in shared]
     messages = " ".join(sentence(failure.message) for failure in own or failures)
     return Note(
-        f"the kubelet version is unknown. The following problem stops kubelet "
-        f"1.{DEFAULT_KUBELET}, "
+        f"the kubelet version is unknown. The following stops kubelet 1.{DEFAULT_KUBELET}, "
         f"but not 1.{other_version}. {messages.removesuffix('.')}",
         MissingInput.KUBELET_VERSION,
     )

@@ -179,7 +179,7 @@ class _Merger:
         self._sources: dict[object, list[_Problem]] = defaultdict(list)
         self._stated: dict[int, Finding] = {}  # by id(), because a finding is not hashable
         self._first_users: dict[object, str] = {}  # by cause
-        self._possible_lines: dict[int, set[str]] = defaultdict(set)  # by index
+        self._possible_lines: dict[int, set[Location]] = defaultdict(set)  # by index
         for problem in sources:
             if not problem.needs_plan:
                 self._sources[problem.key].append(problem)
@@ -242,13 +242,11 @@ class _Merger:
     def findings(self) -> Iterator[Finding]:
         """Yield all findings. Of those with the same cause, the first describes the problem."""
         for index, finding in enumerate(self._planned):
-            lines = self._possible_lines.get(index)
-            yield _with_possible_lines(finding, lines) if lines else finding
+            yield _with_possible_lines(finding, self._possible_lines[index])
         yield from self._stated.values()
 
     def _add_possible_lines(self, index: int, sources: Iterable[_Problem]) -> None:
-        places = filter(None, (item.finding.location for item in sources))
-        self._possible_lines[index].update(f"{item.file}:{item.line}" for item in places)
+        self._possible_lines[index].update(filter(None, (it.finding.location for it in sources)))
 
     def _claim(self, source: _Problem, rendered: ResourcesBlock) -> Finding:
         """Return the finding of a source, with a separate cause for each workload that uses it."""
@@ -313,11 +311,13 @@ def _overrides(
     return []
 
 
-def _with_possible_lines(finding: Finding, lines: Collection[str]) -> Finding:
+def _with_possible_lines(finding: Finding, places: set[Location]) -> Finding:
     advice = finding.advice
-    if advice.edits and advice.edits[0].target == KUBELET_CONFIGURATION:
+    edits_kubelet = advice.edits and advice.edits[0].target == KUBELET_CONFIGURATION
+    if edits_kubelet or places <= {finding.location}:
         return finding
-    explanation = f"{advice.explanation} The current value may come from {format_names(lines)}."
+    lines = format_names({f"{item.file}:{item.line}" for item in places})
+    explanation = f"{advice.explanation} The current value may come from {lines}."
     return evolve(finding, advice=evolve(advice, explanation=explanation))
 
 
@@ -381,10 +381,8 @@ def _label_owners(amounts: Sequence[ResourcesBlock]) -> tuple[ResourcesBlock, ..
 
 def _check(stated: ResourcesBlock, plan: Plan) -> Iterator[_Problem]:
     if stated.error:
-        message = (
-            "memqos did not check the requests and limits in this string, because it cannot "
-            f"parse the YAML. {sentence(stated.error.message)}"
-        )
+        reason = sentence(stated.error.message)
+        message = f"memqos did not check the requests and limits in this string. {reason}"
         finding = _finding(stated, stated.field, stated.error.line, INVALID_EMBEDDED_YAML, message)
         yield _Problem(stated, finding)
         return

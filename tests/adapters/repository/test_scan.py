@@ -83,8 +83,11 @@ def test_one_run_lists_every_unparsable_file_and_missing_tool() -> None:
     assert "helm is not on PATH" in unchecked(result)[1]
 
 
-def test_unparsable_file_can_be_excluded_only_if_the_search_found_it() -> None:
-    write_files({"a.yaml": "kind: Pod\nspec: [", "b.yaml": deployment()})
+@pytest.mark.parametrize(
+    "text", ["kind: Pod\nspec: [", "apiVersion: v1\nkind: Pod\nstatus: {phase: Running}"]
+)
+def test_unreadable_file_can_be_excluded_only_if_the_search_found_it(text: str) -> None:
+    write_files({"a.yaml": text, "b.yaml": deployment()})
 
     assert "under exclude" in unchecked(plan())[0]
     assert "exclude" not in memqos("plan-cgroups", "a.yaml").err

@@ -85,11 +85,11 @@ def test_deeply_nested_custom_resource_does_not_exhaust_the_stack() -> None:
 
 
 @pytest.mark.parametrize("version", ["v1", "template.openshift.io/v1"])
-def test_openshift_template_is_skipped_with_a_hint(version: str) -> None:
+def test_openshift_template_is_skipped_with_a_note(version: str) -> None:
     manifests = read({"kind": "Template", "apiVersion": version, "objects": [POD]})
 
     assert paths(manifests) == []
-    assert any("'oc process'" in note for note in notes(manifests))
+    assert any("unknown kinds: Template" in note for note in notes(manifests))
 
 
 def test_custom_resource_yields_one_workload_per_pod_template() -> None:

@@ -34,7 +34,8 @@ def describe_finding(
     """
     message = finding.message if wide else short_text(finding.message)
     if f"{finding.evidence.get('field', '')}.".startswith(f"{finding.container}."):
-        return f"{finding.pod}, field {finding.container}", message
+        is_file = finding.location and finding.location.file == finding.pod
+        return ("" if is_file else f"{finding.pod}, ") + f"field {finding.container}", message
     if finding.path is None:
         pod = finding.pod or NODE_SUBJECT
         if finding.location:  # It already tells apart workloads that are named after their files.

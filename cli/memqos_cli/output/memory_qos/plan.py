@@ -27,6 +27,7 @@ from memqos.reporting.findings import Finding, Note, Severity, Status
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_RENDERED
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED, THROTTLED_WITHOUT_SWAP
 from memqos_cli.output.advice import HINTS
+from memqos_cli.output.findings import main_problem
 from memqos_cli.output.memory_qos.change import (
     affected_text,
     largest_min_text,
@@ -87,7 +88,16 @@ def plan_screen(
     if plan.what_if:
         screen = _what_if_screen(screen, plan, has_config=has_config)
     if shortfall := scan_record.shortfall:
-        screen = _with_shortfall(screen, plan, output, shortfall)
+        problem = main_problem(plan.report, output.fail_on)
+        leads = not scan_record.is_conclusive or (problem and problem.rule is NOT_RENDERED)
+        grouped = group_unrendered(plan.report.findings, output.fail_on)
+        screen = evolve(
+            screen,
+            caveat="" if leads and len(scan_record.failures) == 1 else sentence(shortfall.message),
+            findings=None if output.verbose else grouped,
+            always_shown={*screen.always_shown, NOT_RENDERED.code},  # Each cause has an entry.
+            shown_notes=(*screen.shown_notes, shortfall),
+        )
     screen = _cluster_screen(screen, plan)
     if plan.report.status(output.fail_on) is Status.UNKNOWN:
         screen = evolve(screen, headline=_unknown_headline(plan, scan_record), subject="")
@@ -212,18 +222,6 @@ def change_notice(plan: Plan, shortfall: Note | None) -> str:
     headline = " ".join(map(sentence, clauses))
     summary = _summary_text(plan, workloads_by_pod(plan.pods))
     return sections(headline, summary, not_previewed_text(plan)).rstrip()
-
-
-def _with_shortfall(screen: Screen, plan: Plan, output: Output, shortfall: Note) -> Screen:
-    return evolve(
-        screen,
-        caveat=sentence(shortfall.message),
-        findings=None
-        if output.verbose
-        else group_unrendered(plan.report.findings, output.fail_on),
-        always_shown={*screen.always_shown, NOT_RENDERED.code},  # Each cause has its own entry.
-        shown_notes=(*screen.shown_notes, shortfall),
-    )
 
 
 def _values_screen(plan: Plan, output: Output, *, has_config: bool) -> Screen | str:

@@ -135,7 +135,7 @@ def test_fix_for_a_json_patch_names_its_value() -> None:
     text = memqos("plan-cgroups", ".").out
 
     assert '[0].value: "512Mi"' in text
-    assert "a.yaml, field [0].value" in text
+    assert "a.yaml:1: error[limit-below-page] field [0].value" in text
 
 
 @pytest.mark.parametrize("text", [TYPO, "resources:\n  limits:\n    memory: {{ size }}Mi\n"])
@@ -394,7 +394,7 @@ def test_untraced_workload_leads_to_the_values_with_its_amount(code: str, amount
         for item in plan("--kubelet-config=../kubelet.yaml").json["findings"]
         if item["code"] == code and "Deployment/" in item["pod"]
     }
-    assert advised == {"helper": ["1"], "direct": [], "scope": ["1", "2"], "tie": ["1", "2"]}
+    assert advised == {"helper": [], "direct": [], "scope": ["1", "2"], "tie": ["1", "2"]}
 
 
 @pytest.mark.tools

@@ -857,8 +857,8 @@ def test_unknown_kinds_are_noted_or_rejected(write: Any) -> None:
     assert result.code == 0
     assert result.err == (
         "memqos: skipped objects of unknown kinds: "
-        "Prometheus.monitoring.coreos.com (2), StatefulSet.apps.kruise.io (1). If they create "
-        "pods, pass the output of 'kubectl get pods -o yaml' or 'oc process'\n"
+        "Prometheus.monitoring.coreos.com (2), StatefulSet.apps.kruise.io (1). If these objects "
+        "create pods, pass the output of 'kubectl get pods -o yaml' or 'oc process' with -f.\n"
     )
     assert (strict.code, strict.json["status"]) == (3, "UNKNOWN")
     assert strict.err.startswith("memqos: -: document 3: line 6: $.kind: unknown kind")
