@@ -30,10 +30,7 @@ ANY_NODE = NodeFacts()
 #: The note about manifests that define no workload at all.
 NO_WORKLOADS = Note("there are no pods or workloads in the manifests")
 #: The note about totals that no real node has.
-NODES_COMBINED = Note(
-    "the pods run on several nodes, but the values of kubepods are calculated as if they were all "
-    "on the same node"
-)
+NODES_COMBINED = Note("the values of kubepods are calculated as if all pods were on one node")
 #: The fix for a CPU or memory request that is above its limit.
 REQUEST_WITHIN_LIMIT = fix(
     "Lower the request or raise the limit, so that the request does not exceed the limit."

@@ -192,7 +192,8 @@ def place_edits(advice: Advice, site: Site) -> Advice:
         offer moves from its edit to the explanation.
     """
     fields, config, distribution = edited_fields(advice), site.config, site.distribution
-    if distribution.sized_reservation == "kubeReserved":
+    is_stated = config and "memory" in config.kube_reserved and not site.is_generated
+    if distribution.sized_reservation == "kubeReserved" and not is_stated:
         is_set = "kubeReserved" in fields or config is None or bool(config.kube_reserved)
         distribution = _with_kube_reserved_hint(distribution, is_set=is_set)
     is_elsewhere = fields.keys() & {*distribution.other_places, *distribution.unavailable}

@@ -165,11 +165,14 @@ def report_text(
         footer.append("The check fails because of --fail-on.")
     if not output.verbose:
         footer += _verbose_hint(findings, visible, screen, formatter)
-    unchecked = [item for item in report.unchecked if item != screen.reason]
+    shown = {screen.reason, *screen.shown_notes}
+    unchecked = [item for item in report.unchecked if item not in shown]
     explained = {item.needs for item in unchecked}
     if all(item.needs is not MissingInput.GENERATED_PODS for item in report.notes):
         explained.add(MissingInput.GENERATED_PODS)  # Only HelmReleases, which have their own line.
     skipped = [item for item in report.skipped if item.needs not in explained]
+    if screen.reason:  # It already says why kubelet's startup is unknown, and what to pass.
+        skipped = [item for item in skipped if item.check != "kubelet-startup"]
     return sections(
         _heading(report, output.fail_on, screen, hints),
         _unchecked_text(evolve(report, unchecked=unchecked), hints),

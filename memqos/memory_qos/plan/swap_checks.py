@@ -67,8 +67,8 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     )
 
 
-def after_usage_check(finding: Finding) -> Finding:
-    """Stop advising the check against real usage, for a plan that has had it."""
+def drop_hint(finding: Finding) -> Finding:
+    """Stop advising the check against real usage, for a plan that runs it or reports a skip."""
     if finding.rule is not rules.THROTTLED_WITHOUT_SWAP:
         return finding
     explanation = (

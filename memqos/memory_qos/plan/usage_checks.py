@@ -18,7 +18,7 @@ from memqos.manifests.pod import ContainerRole, Pod, pod_request, to_bytes
 from memqos.memory_qos.advice import configure
 from memqos.memory_qos.model import ContainerUsage, Plan, PlannedCgroup, UsagePreview
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
-from memqos.memory_qos.plan.swap_checks import after_usage_check
+from memqos.memory_qos.plan.swap_checks import drop_hint
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.protection import CgroupMemory, protect
 from memqos.reporting.advice import Advice, MissingInput, SkippedCheck, fix, no_action
@@ -81,6 +81,7 @@ def preview_usage(plan: Plan, usage: NodeUsage | None, *, current: Plan | None =
     """
     if not plan.has_values or plan.node.cgroup_version != 2:
         return plan
+    plan = evolve(plan, report=evolve(plan.report, findings=map(drop_hint, plan.report.findings)))
     if usage is None or not plan.pods:
         skipped = [_NO_USAGE] if plan.config.throttles else []
         return evolve(plan, report=plan.report + Report(skipped=skipped))
@@ -123,7 +124,6 @@ def preview_usage(plan: Plan, usage: NodeUsage | None, *, current: Plan | None =
     report = plan.report + report + Report(findings=findings, notes=notes)
     if any(finding.rule == rules.WOULD_STALL for finding in report.findings):
         report = evolve(report, findings=map(postpone_restarts, report.findings))
-    report = evolve(report, findings=map(after_usage_check, report.findings))
     return evolve(plan, usage=preview, report=report)
 
 
@@ -133,8 +133,7 @@ def postpone_restarts(finding: Finding) -> Finding:
         return finding
     advice = fix(
         "First fix the containers that would stall [would-stall], and preview the change again. "
-        "Do not drain the node or recreate its pods with this configuration, because the new "
-        "containers would stall."
+        "Do not drain the node or recreate its pods with this configuration."
     )
     return evolve(finding, advice=advice)
 
@@ -142,8 +141,7 @@ def postpone_restarts(finding: Finding) -> Finding:
 def raise_factor(factor: float) -> Advice:
     """Build the fix that gives the measured containers headroom below memory.high."""
     return configure(
-        f"Raise memoryThrottlingFactor to {factor}, which is the lowest value that leaves "
-        f"{HEADROOM:.0%} headroom below memory.high for every container whose limit allows it.",
+        f"Raise memoryThrottlingFactor to {factor} to leave headroom below memory.high.",
         "Running containers will keep their old memory.high until they restart.",
         memoryThrottlingFactor=factor,
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from functools import partial
-from itertools import groupby
+from itertools import groupby, product
 from operator import attrgetter
 
 from attrs import evolve
@@ -84,7 +84,13 @@ def plan_screen(
     screen = _values_screen(plan, output, has_config=has_config)
     if isinstance(screen, str):
         return screen
-    screen = evolve(screen, has_baseline=has_baseline)
+    repeats = (  # Each target that renders an invalid object has its own note about the error.
+        item
+        for item, finding in product(plan.report.unchecked, plan.report.failures())
+        if finding.location and item.message.startswith(f"{finding.location.file}, ")
+        if sentence(item.message).endswith(finding.message)
+    )
+    screen = evolve(screen, has_baseline=has_baseline, shown_notes=(*screen.shown_notes, *repeats))
     if plan.what_if:
         screen = _what_if_screen(screen, plan, has_config=has_config)
     if shortfall := scan_record.shortfall:
@@ -111,6 +117,7 @@ def plan_screen(
 def _cluster_screen(screen: Screen, plan: Plan) -> Screen:
     """For the pods of several nodes, say which node the plan is for, and lead with the risks."""
     nodes = {pod.node for pod in plan.pods if pod.node}
+    caveat = ""
     if nodes and plan.node.is_assumed:
         caveat = (
             f"This plan uses the size and version of the largest node, {plan.node.name}, for the "
@@ -125,8 +132,6 @@ def _cluster_screen(screen: Screen, plan: Plan) -> Screen:
             f"memqos assumed that every node has {size} of memory. If your nodes differ in size, "
             f"do not set a capacity, or run 'kubectl memqos status{option}'."
         )
-    else:
-        caveat = ""
     risks = (
         (item, screen.workloads[item.pod], 1)
         for item in plan.report.findings
@@ -344,12 +349,8 @@ def _subject(plan: Plan, *, has_config: bool) -> str:
     return "the kubelet configuration"
 
 
-def _pod_count(plan: Plan) -> int:
-    return sum(cgroup.pod is not None and cgroup.container is None for cgroup in plan.cgroups)
-
-
 def _scope(plan: Plan) -> str:
-    pods = _pod_count(plan)
+    pods = sum(cgroup.pod is not None and cgroup.container is None for cgroup in plan.cgroups)
     parts = [counted(pods, "pod")] if pods else []
     if blocks := plan.mapping_count:
         parts.append(counted(blocks, "other 'resources' block" if pods else "'resources' block"))

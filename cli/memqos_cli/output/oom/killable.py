@@ -25,7 +25,7 @@ def killable_screen(result: KillablePods, output: Output, *, talos: str, assumed
     omitted = omitted_rows_text(len(result.pods), rows)
     return Screen(
         headline=total if status is Status.OK else _problem_headline(result, status),
-        caveat="" if status is Status.OK else total,
+        caveat="" if status is Status.OK or len(result.pods) == 1 else total,
         assumed=assumed,
         body=_table(rows, is_wide=output.is_wide) + omitted + _explain_ties(result.pods),
         describe=_describe,

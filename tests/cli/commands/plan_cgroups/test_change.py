@@ -126,11 +126,11 @@ def test_annotations_start_with_the_summary_and_end_with_unrendered_targets() ->
     assert [line for line in warnings if "not-rendered" in line] == warnings[-1:]
 
 
-def test_stall_advice_leads_with_real_usage() -> None:
+def test_stall_warning_asks_once_for_real_usage() -> None:
     (finding,) = findings(preview("-o", "json"), "throttled-without-swap")
 
     assert finding["evidence"]["containers"] == 12
-    assert "--root" in finding["advice"]["explanation"].partition(". ")[0]
+    assert preview().out.count("--root") == 1
 
 
 @pytest.mark.tools
