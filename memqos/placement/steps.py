@@ -29,14 +29,14 @@ def place_finding(finding: Finding, site: Site) -> Advice:
 def place_advice(advice: Advice, site: Site) -> Advice:
     """Like `place`, for advice that belongs to no finding."""
     is_talos = site.distribution == TALOS
+    if advice.alternative and advice.alternative.settings:
+        advice = evolve(advice, alternative=place_alternative(advice.alternative, site))
     if is_talos:
         advice = talos.without_shell(advice.on_talos or advice, site.node)
     if isinstance(advice.setting, Reservation):
         advice = place_reservation(advice, advice.setting, site)
     elif advice.setting:
         advice = place_setting(advice, advice.setting, site)
-    if advice.alternative and advice.alternative.settings:
-        advice = evolve(advice, alternative=place_alternative(advice.alternative, site))
     if not edited_fields(advice):
         return advice
     advice = place_edits(advice, site)

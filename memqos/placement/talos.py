@@ -18,23 +18,23 @@ _COMMANDS = {
     "ipcs": ("read", "/proc/sysvipc/shm"),
     "numastat": ("read", "/proc/zoneinfo"),
 }
-_NO_SHELL = (
-    "Talos has no shell, and talosctl cannot write files. You will need a privileged container "
-    f"that mounts the node's {MOUNT}."
+_CONTAINER = Step(
+    f"Talos has no shell, so start a privileged container that mounts the node's {MOUNT}."
 )
 
 
 def without_shell(advice: Advice, node: str) -> Advice:
     """Replace the steps that need a shell or systemd on the node."""
     steps: list[Step] = []
-    effects = advice.side_effects
     for step in advice.steps:
         replacement = _replace(step.on_talos or step, node)
+        needs_container = step.command and step.command.needs_root and not replacement.command
+        if needs_container and _CONTAINER not in steps:
+            steps.append(_CONTAINER)
         if not (step.on_talos and replacement in steps):
             steps.append(replacement)
-        if step.command and step.command.needs_root and not replacement.command:
-            effects = (*advice.side_effects, _NO_SHELL)
-    return evolve(advice, steps=tuple(steps), side_effects=effects)
+    alternative = advice.alternative and _replace(advice.alternative, node)
+    return evolve(advice, steps=tuple(steps), alternative=alternative)
 
 
 def _replace(step: Step, node: str) -> Step:
@@ -42,7 +42,10 @@ def _replace(step: Step, node: str) -> Step:
     if command and (arguments := _COMMANDS.get(command.argv[0])):
         return evolve(step, command=Command(talosctl(node, *arguments), pipe_to=command.pipe_to))
     if command and command.needs_root:
-        return Step(f"Run '{command}' in a privileged container.")
+        return Step(f"Run '{command}' in that container.")
+    if command and command.argv[:2] == ("memqos", "audit-cgroups"):
+        plugin = Command(("kubectl", *command.argv, "--node", "NODE", "--image", "IMAGE"))
+        return Step(step.description.replace(" on the node", ""), plugin)
     return step
 
 

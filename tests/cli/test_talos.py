@@ -359,3 +359,15 @@ def test_release_of_the_node_decides_whether_talos_adds_reserved_memory(
 
     codes = {finding["code"] for finding in result["findings"]}
     assert ("reserved-memory-invalid" in codes) == is_rejected
+
+
+@pytest.mark.parametrize("minor", [35, 38])
+def test_leftovers_are_listed_with_the_kubectl_plugin(tmp_path: Path, minor: int) -> None:
+    policy = {"memoryReservationPolicy": "TieredReservation"} if minor > 35 else {}
+    config = {"featureGates": {"MemoryQoS": True}, **policy}
+    file = machine(tmp_path, "v1.14.2", minor, extraConfig=config)
+
+    text = memqos("plan-cgroups", ROOT / "examples/ci/pods.yaml", "--kubelet-config", file).out
+
+    assert "kubectl memqos audit-cgroups" in text
+    assert "this on the node" not in " ".join(text.split())

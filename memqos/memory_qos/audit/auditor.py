@@ -667,11 +667,11 @@ def _skipped_checks(
         yield SkippedCheck("pod-values", MissingInput.PODS)
     elif node.has_config and any(item.kind == "pod" and not item.pod for item in node.cgroups):
         yield SkippedCheck("unlisted-pod-values", MissingInput.CURRENT_PODS)
-    if node.plan.config.protects and has_departed_pod(node.pods.values(), node.cgroups):
-        yield SkippedCheck("protection-totals", MissingInput.CURRENT_PODS)
     if node.is_resizing:
         yield SkippedCheck("protection-totals", MissingInput.FINISHED_RESIZE)
         yield SkippedCheck("resizing-pod-values", MissingInput.FINISHED_RESIZE)
+    elif node.plan.config.protects and has_departed_pod(node.pods.values(), node.cgroups):
+        yield SkippedCheck("protection-totals", MissingInput.CURRENT_PODS)
     yield from skipped_for_allocatable(node.plan)
     has_high = any(cgroup.sizes["memory.high"] < MAX for cgroup in node.cgroups)
     if (node.plan.config.throttles or has_high) and node.plan.node.kernel_version is None:
@@ -731,12 +731,14 @@ def _rollback_findings(
         is_value = finding.rule in rules.STALE
         if finding.cause != LEFTOVERS or not (is_value or finding.severity > Severity.INFO):
             continue
-        message = finding.message
+        message, path = finding.message, finding.path or "/"
         if is_preview:
             message = f"This problem would remain after a rollback: {message}"
         if not is_value:
             action = "After the rollback, clear" if is_preview else "Clear"
             advice = fix(f"{action} the old memory.min of the containers, or restart them.")
+            children = node.children.get(path, ())  # Their values cause it, not the pod's own.
+            path = next((item.path for item in children if item.sizes["memory.min"]), path)
         elif is_preview:
             advice = fix(
                 "Change nothing yet. After the rollback, audit the node again to list the "
@@ -749,7 +751,7 @@ def _rollback_findings(
             severity=Severity.ERROR if finding.rule in rules.ACTIVE_STALE else finding.severity,
             message=message,
             advice=advice,
-            cause=(finding.path or "/", finding.evidence["file"]),
+            cause=(path, finding.evidence["file"]),
         )
 
 

@@ -434,7 +434,7 @@ def stop_throttling(
         unit = " (MemoryHigh= for a systemd unit)" if is_systemd_cgroup(path) else ""
         advice = fix(f"Reduce memory usage, or raise memory.high{unit}.")
         return change_unit(advice, "MemoryHigh=SIZE", path)
-    effect = "Without throttling, the container will be able to reach its limit and be OOM-killed."
+    effect = "Without throttling, the container will be able to grow until it is OOM-killed."
     if is_leftover:
         advice = fix("Clear memory.high, which kubelet does not set.", side_effects=[effect])
         return with_reset(advice, path, "memory.high") if in_kubepods else advice

@@ -243,15 +243,13 @@ def _lowers_high(change: PlanChange) -> bool:
 
 def _stale_protection(change: PlanChange, new: Plan) -> Finding:
     command = list_resets(is_rollback=not new.config.is_on)
+    step = Step("Run this on the node to list the commands that clear them:", command)
     size = format_bytes(parse_int(change.before or "0"))
     return Finding(
         rule=rules.STALE_PROTECTION,
         message=f"The cgroup {change.path} will keep its {change.file} of {size}, because "
         "kubelet does not reset it.",
-        advice=fix(
-            f"After the change, run '{command}' on the node to list the commands that clear the "
-            "old values."
-        ),
+        advice=fix("Clear the old values after the change.", step),
     )
 
 

@@ -266,7 +266,9 @@ def _kill_findings(
             main, has_named_pods = _with_pods_above_request(main, kill), True
         for finding in (_with_cause_from_cgroups(main, kill, audit), *others):
             dated = _with_age(_without_outdated_advice(finding, kill, audit), age, group)
-            yield change.apply(dated) if change else dated
+            dated = change.apply(dated) if change else dated
+            # The main finding says when the event happened, and what has changed since.
+            yield evolve(dated, message=finding.message) if finding in others else dated
     recent = [group.example for age, group, _ in ages if _is_recent(age)]
     for finding in analysis.node_findings:  # These have no time of their own.
         yield finding if recent else as_warning(finding)

@@ -23,11 +23,7 @@ from memqos.triage.postmortem.causes.recurrence import Series, find_series, seri
 from memqos.triage.postmortem.culprits import Culprit, find_culprits, stands_out
 from memqos.triage.postmortem.events import KillCause
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
-from memqos.triage.postmortem.report import (
-    OOMAnalysis,
-    container_name,
-    group_events,
-)
+from memqos.triage.postmortem.report import UNLISTED, OOMAnalysis, container_name, group_events
 from memqos.triage.postmortem.summaries import name_victim
 
 
@@ -57,12 +53,13 @@ class Change(NamedTuple):
 
     def apply(self, finding: Finding) -> Finding:
         """Return a finding about the kill, as it applies now."""
+        message = finding.message.replace(UNLISTED, "") if self is _POD_GONE else finding.message
         return evolve(
             finding,
             severity=min(finding.severity, self.severity),
             summary=self.summary,
             predicate=self.predicate,
-            message=f"{finding.message} {self.sentence}",
+            message=f"{message} {self.sentence}",
             advice=self.advice or finding.advice,
             evidence={**finding.evidence, "change": self.name},
         )

@@ -48,14 +48,11 @@ def _describe(replicas: Sequence[Pod], reason: str, source: str) -> Finding:
             "also cause this error."
         )
     argv = "memqos", "reserve-memory", "--pod-size", _pod_size(pod)
-    check = "To see whether the pod's memory request fits now,"
     on_talos = Step(
-        f"{check} collect the node's files as memqos' guide docs/any-node.md describes, and run:",
+        "Collect the node's files as memqos' guide docs/any-node.md describes, and run:",
         Command((*argv, "--root", "DIR")),
     )
-    step = Step(
-        f"{check} run this on the node:", Command(argv, needs_root=True), on_talos=on_talos
-    )
+    step = Step("Run this on the node:", Command(argv, needs_root=True), on_talos=on_talos)
     return Finding(
         rule=NUMA_REJECTION,
         pod=pod.path,
@@ -63,7 +60,9 @@ def _describe(replicas: Sequence[Pod], reason: str, source: str) -> Finding:
         summary=f"workload {workload} was rejected with {reason}",
         message=f"kubelet rejected {counted(len(replicas), 'pod')} of workload {workload} with "
         f"{reason}. {cause}",
-        advice=fix(NUMA_REJECTION.fix, step),
+        advice=fix(
+            "See whether the pod's memory request fits now.", step, Step(NUMA_REJECTION.fix)
+        ),
         evidence={"workload": workload, "count": len(replicas), "reason": reason},
     )
 

@@ -80,6 +80,7 @@ LISTED_CONSUMERS = 10
 PRESSURE_WITHOUT_EVICTION = Note(
     "kubelet reported memory pressure, but the input does not show an eviction that followed it"
 )
+UNLISTED = " The pod is not in the pod list."
 #: The noun for each kind of event, in the order of the output, and the words that follow it.
 _KINDS = {"OOM kill": "", "eviction": "", "rejected pod": "", "OOM event": " without a victim"}
 _SHORT_ID_LENGTH = 12
@@ -476,7 +477,7 @@ def _site(logged: Distribution, node: KnownNode, name: str = "") -> Site:
 
 
 def _explain(incident: Incident, report: Report) -> KillExplanation:
-    unlisted = " The pod is not in the pod list." if incident.is_unlisted else ""
+    unlisted = UNLISTED if incident.is_unlisted else ""
     return KillExplanation(
         **asdict(incident, recurse=False),
         workload=_workload(incident),

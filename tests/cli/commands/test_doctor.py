@@ -583,7 +583,8 @@ def test_advice_for_talos_needs_no_shell(node: Path) -> None:
     steps = {item["code"]: item["advice"]["steps"] for item in run(node).json["findings"]}
     (stale,) = memqos("audit-cgroups", node, "--rollback", "-o", "json").json["findings"]
 
-    (reset,) = stale["advice"]["steps"]
+    start, reset = stale["advice"]["steps"]
+    assert "privileged container" in start["description"]
     assert reset["command"] is None
     assert f"/{KILLED_POD}/memory.high" in reset["description"]
     assert [step["command"] for step in steps["oom-kill"]] == [
