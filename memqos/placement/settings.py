@@ -32,6 +32,8 @@ _RANCHER_FILE = re.compile(r"(?<![^/ ])50-rancher\.yaml$")
 _RANCHER_PLACE = (
     "kubelet-arg of the cluster's configuration in Rancher, which rewrites 50-rancher.yaml"
 )
+_K0S_FILE = re.compile(r"run/k0s/kubelet/config\.yaml$|var/lib/k0s/kubelet-config\.yaml$")
+_K0S_PLACE = "the node's worker profile, from which k0s generates kubelet's file at each start"
 _FLAGS = "kubelet's flags"
 _RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHard")
 _UNDO_EDIT = "If a person or a script changed this on the node, undo that change."
@@ -175,7 +177,8 @@ def place_mistake(finding: Finding, site: Site) -> Advice:
     if finding.rule is FLAG_INVALID and _RANCHER_FILE.search(file):
         explanation = f"{advice.explanation} The flag comes from {_RANCHER_PLACE}."
         return evolve(advice, explanation=explanation)
-    if finding.rule not in DECODING_ERRORS or not site.is_generated:
+    is_fixed_flag = finding.rule is FLAG_INVALID and not distribution.accepts_flags
+    if finding.rule not in DECODING_ERRORS or not site.is_generated or is_fixed_flag:
         return advice
     caution = (
         f"If {distribution.name} generated this mistake, it will return unless you correct "
@@ -206,7 +209,7 @@ def place_edits(advice: Advice, site: Site) -> Advice:
         if values.get("reservedMemory"):
             values = {**_sized_reservation(site), **values}
         if place := _place_of_removed_gates(values, site):
-            steps.append(Step(f"Remove each rejected gate from {place}."))
+            steps.append(Step(f"Remove {site.rejected_gates or 'rejected gates'} from {place}."))
             values = {name: value for name, value in values.items() if name != "featureGates"}
         if not is_elsewhere and (in_files := list(_file_steps(values, site, distribution))):
             steps += in_files
@@ -216,9 +219,11 @@ def place_edits(advice: Advice, site: Site) -> Advice:
         else:
             steps += [evolve(step, edit=edit) for edit in _file_and_flag_edits(values, config)]
     effects = list(advice.side_effects)
-    if distribution == UPSTREAM and config and fields.keys() & config.source.main_file_fields:
+    targets = {step.edit.target for step in steps if step.edit}
+    is_in_main_file = config and fields.keys() & config.source.main_file_fields
+    if distribution == UPSTREAM and is_in_main_file and _K0S_PLACE not in targets:
         effects.append(INSTALLER_CAUTION)
-    if any(step.edit and step.edit.target == _RANCHER_PLACE for step in steps):
+    if _RANCHER_PLACE in targets:
         effects.append("Each node that gets the change from Rancher will need the same steps.")
     if distribution.rollout_caution and any(map(distribution.can_change, fields)):
         effects.append(distribution.rollout_caution)
@@ -260,6 +265,8 @@ def _file_steps(
     for edit, file in _locate_edits(fields, content, files.main):
         if _RANCHER_FILE.search(edit.target):
             yield Step(introduce_edit(_RANCHER_PLACE), edit=evolve(edit, target=_RANCHER_PLACE))
+        elif _K0S_FILE.search(edit.target):
+            yield Step(introduce_edit(_K0S_PLACE), edit=evolve(edit, target=_K0S_PLACE))
         elif edit.target == _FLAGS and distribution.accepts_flags:
             yield from _platform_steps(edit, distribution)
         elif file and files.copy_root and file.startswith(files.copy_root):

@@ -35,12 +35,14 @@ class Site:
         distribution: The node's distribution.
         files: The files that edits should name, or None to name the KubeletConfiguration.
         node: The node's name or address for ``talosctl``. It may be empty or hostile.
+        rejected_gates: The feature gates that the findings reject, as a list in words.
     """
 
     config: KubeletConfig | None = None
     distribution: Distribution = UPSTREAM
     files: ConfigFiles | None = None
     node: str = ""
+    rejected_gates: str = ""
 
     @property
     def is_generated(self) -> bool:

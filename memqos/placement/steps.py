@@ -5,12 +5,14 @@ from __future__ import annotations
 from attrs import evolve
 
 from memqos.base.distributions import TALOS
+from memqos.base.wording import join_words
 from memqos.placement import talos
 from memqos.placement.reservations import place_reservation
 from memqos.placement.settings import place_alternative, place_edits, place_mistake, place_setting
 from memqos.placement.site import Site
 from memqos.reporting.advice import Advice, Reservation, edited_fields
 from memqos.reporting.findings import Finding, Report
+from memqos.reporting.rules.kubelet import GATE_INVALID
 
 
 def place(report: Report, site: Site) -> Report:
@@ -18,6 +20,9 @@ def place(report: Report, site: Site) -> Report:
 
     This is the last step of every check, because `edited_fields` cannot see a placed edit.
     """
+    paths = (item.setting or "" for item in report.findings if item.rule is GATE_INVALID)
+    gates = [path.partition(".")[2] for path in paths if "." in path]
+    site = evolve(site, rejected_gates=join_words(gates))
     return report.with_advice(lambda finding: place_finding(finding, site))
 
 

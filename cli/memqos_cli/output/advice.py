@@ -192,9 +192,10 @@ def explanation_text(advice: Advice, indent: int, prefix: str = "", hanging: int
     lines = (
         _paragraph(f"{prefix}{before}{undo.introduction}:", indent, hanging),
         *(_paragraph(value, inner + 2) for value in undo.values),
-        *(_paragraph(text, inner, hanging=0) for text in (undo.follow_up, after.lstrip()) if text),
+        _paragraph(undo.follow_up, inner, hanging=0),
+        _paragraph(after.lstrip(), indent, hanging),  # The other choice is not part of this one.
     )
-    return "\n".join(lines)
+    return "\n".join(filter(str.strip, lines))
 
 
 def steps_text(advice: Advice, indent: int) -> str:

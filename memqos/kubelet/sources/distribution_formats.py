@@ -34,6 +34,7 @@ from memqos.kubelet.sources.flags import (
 from memqos.kubelet.sources.fragment import (
     API_VERSION,
     KIND,
+    NO_THRESHOLD_NOTE,
     TALOS_CONFLICT,
     ConfigFragment,
     reserialize,
@@ -44,10 +45,6 @@ from memqos.kubelet.sources.unread import settings_in_data
 
 #: EKS calculates kubeReserved from the instance type, and merges evictionHard with its own.
 EKS_RESERVATIONS: Final = ("kubeReserved", "evictionHard")
-_NO_THRESHOLD_NOTE: Final = (
-    "k3s and RKE2 have no eviction threshold for memory by default, so memqos assumes none unless "
-    "you set one"
-)
 #: Source: ``validateUserKubeletConfig`` in the Machine Config Operator.
 _OPENSHIFT_GATES_NOTE: Final = (
     "OpenShift will not apply a KubeletConfig that has featureGates. Move them to "
@@ -200,7 +197,7 @@ def parse_rancher_arguments(arguments: object) -> ConfigFragment:
             "evictionHard": {"imagefs.available": "5%", "nodefs.available": "5%"},
             "failSwapOn": False,
         },
-        notes=(_NO_THRESHOLD_NOTE,),
+        notes=(NO_THRESHOLD_NOTE,),
         referenced_files=files,
         root_dir=root_dir_flag(values),
         # A list with reserved-memory is taken to hold the other reservations too.

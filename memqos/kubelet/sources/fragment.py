@@ -35,6 +35,7 @@ SETTINGS_HINT: Final = (
     "reservations that your provisioning tool adds. If kubelet is running, you can instead "
     f"pass the output of {CONFIGZ_COMMAND}"
 )
+NO_THRESHOLD_NOTE: Final = "k3s and RKE2 have no eviction threshold for memory by default"
 TALOS_CONFLICT: Final = (
     "Talos rejects a KubeletConfig document together with machine.kubelet. Keep only one of them"
 )
@@ -206,6 +207,8 @@ class ConfigFragment(SourceFacts):
             for file in self.referenced_files
         )
         notes = dict.fromkeys([*self._talos_notes(), *self.notes, *missing])
+        if lookup(document, "evictionHard", "memory.available"):
+            notes.pop(NO_THRESHOLD_NOTE, None)
         if self.talos_settings is not None and validate is FieldValidation.WARN:
             validate = FieldValidation.IGNORE  # `talos_errors` reports unknown fields.
         try:

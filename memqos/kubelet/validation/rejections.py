@@ -229,13 +229,14 @@ def _name_flags(error: Finding, source: ConfigSource) -> Finding:
     flags = {name: flag for name in names if (flag := flag_name(name))}
     if not flags:
         return error
-    text = sentence(error.advice.explanation.partition(_FORM)[0])
+    text, message = sentence(error.advice.explanation.partition(_FORM)[0]), error.message
     for name, flag in flags.items():
         text = text.replace(name, f"--{flag}")
+        message = message.replace(f"{name} is invalid", f"--{flag} is invalid")
         if at := source.flag_locations.get(name):
             text += f" The flag is in {at.file}."
         text += f" Use a form such as {flag_form(flag)}."
-    return evolve(error, advice=evolve(error.advice, explanation=text))
+    return evolve(error, message=message, advice=evolve(error.advice, explanation=text))
 
 
 def _is_expected_elsewhere(path: str, source: ConfigSource) -> bool:

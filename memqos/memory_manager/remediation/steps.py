@@ -119,7 +119,7 @@ class NodeAccess:
         recheck_helps: Whether running again as root on the node could provide more data.
         shows_flags: Whether memqos saw kubelet's flags, which override its configuration file.
         is_draft: Whether the node has other policies or reservations than those that were checked.
-        edits_copy: Whether edits go to supplied files that kubelet may not read.
+        edits_copy: Whether edits rely on supplied files or options that kubelet may not have.
         distribution: The node's distribution.
         talos: What decides the steps if that is Talos.
         program: The command that starts memqos.

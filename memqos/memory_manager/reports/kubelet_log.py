@@ -335,11 +335,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         drifts=tuple(drifts[node] for node in sorted(drifts)),
         skipped=(SkippedCheck("node-state", MissingInput.NUMA_TOPOLOGY),),
     )
-    if decision.drifts and (image is None or image.size_bytes is None):
-        skipped = (*decision.skipped, SkippedCheck("drift-cause", MissingInput.IOMEM))
-        decision = evolve(decision, skipped=skipped)
-    changes = (drift.drift_bytes for drift in decision.drifts)
-    drift_bytes = max(changes, key=abs, default=_drift_without_node(cause))
+    drift_bytes = decision.largest_drift_bytes or _drift_without_node(cause)
     node = host or "the affected node"
     advice = _advice(cause, drift_bytes, image, node)
     if is_crash_kernel_loss(decision.drifts, image):
@@ -685,20 +681,12 @@ def _advice(
         problem, checks = too_large
         return _Recommendation(problem, f"{checks}.")
     tolerance = image.tolerance_bytes if image else None
-    moved = format_change(drift_bytes)
-    kaslr = (
-        "the kernel loads at a random address on each boot (KASLR), which may explain the "
-        f"change of {moved}"
-    )
-    if tolerance is None:
-        text = kaslr
-    elif abs(drift_bytes) <= tolerance - KernelImage.GRACE_BYTES + BOOT_NOISE_BYTES:
-        text = f"{kaslr}. The log cannot confirm this, because it does not show every NUMA node"
-    else:
-        text = (
-            f"the memory of a NUMA node changed by {moved}, which exceeds the size of the kernel "
-            "image. The cause is unknown"
-        )
+    change = f"the change of {format_change(drift_bytes)}"
+    text = f"the kernel loads at a random address on each boot (KASLR), which may explain {change}"
+    if abs(drift_bytes) <= BOOT_NOISE_BYTES:
+        text = f"{change} is normal variation between boots"
+    elif tolerance and abs(drift_bytes) > tolerance - KernelImage.GRACE_BYTES + BOOT_NOISE_BYTES:
+        text = f"{change} exceeds the size of the kernel image, and its cause is unknown"
     return _Recommendation(text, _UPDATE_SIZES)
 
 

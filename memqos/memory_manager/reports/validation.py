@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from enum import Enum, auto
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -64,6 +64,7 @@ from memqos.memory_manager.startup.prediction import (
 from memqos.memory_manager.startup.validate import (
     RESERVATION_FITS,
     ValidationInput,
+    is_draft,
     seen_state_files,
 )
 from memqos.placement.site import Site, site_of
@@ -323,9 +324,7 @@ def report_validation(
         for failed, explained in failures
         for finding in _memory_findings(failed, explained, node)
     }
-    findings = list(distinct.values())
-    if any(finding.rule is GATE_INVALID for finding in findings):
-        findings = list(_with_gate_repairs(findings, inputs))
+    findings = [_with_gate_repair(finding, inputs, access) for finding in distinct.values()]
     findings += _other_findings(inputs, result, node)
     if inputs.config is not None:
         is_node = inputs.coverage.is_node or inputs.checkpoint is not None
@@ -357,17 +356,14 @@ def report_validation(
     )
 
 
-def _with_gate_repairs(findings: Iterable[Finding], inputs: ValidationInput) -> Iterator[Finding]:
-    """Add the entry to correct to each finding about the feature gates."""
+def _with_gate_repair(finding: Finding, inputs: ValidationInput, node: NodeAccess) -> Finding:
+    """Add the entry to correct to a finding about the feature gates, unless its step names it."""
+    if finding.rule is not GATE_INVALID or "featureGates" in node.distribution.other_places:
+        return finding
     gates = effective_gates(inputs.resolved.config, inputs.minor_version)
     whole, parts = describe_gate_repairs(gates, inputs.minor_version)
-    for finding in findings:
-        if finding.rule is GATE_INVALID:
-            repair = parts.get(finding.setting or "", whole)
-            diagnosis = f"{finding.evidence['diagnosis']} {repair}."
-            yield evolve(finding, evidence={**finding.evidence, "diagnosis": diagnosis})
-        else:
-            yield finding
+    diagnosis = f"{finding.evidence['diagnosis']} {parts.get(finding.setting or '', whole)}."
+    return evolve(finding, evidence={**finding.evidence, "diagnosis": diagnosis})
 
 
 def _other_findings(
@@ -412,8 +408,10 @@ def _cover_unseen_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:
         return remedy
     if remedy.action is Action.RESET and remedy.needs_drain and inputs.checkpoint is not None:
         return with_unseen_cpu_state(inputs, remedy)
-    notes = state_notes(evolve(inputs, config=inputs.config.with_fields(remedy.fields)))
-    return evolve(remedy, precautions=tuple(sentence(note.message) for note in notes))
+    if inputs.coverage.is_node and not is_draft(inputs):
+        return remedy
+    cautions = state_caution(inputs.config.with_fields(remedy.fields), seen_state_files(inputs))
+    return evolve(remedy, precautions=tuple(map(sentence, cautions)))
 
 
 def _threshold_risk(

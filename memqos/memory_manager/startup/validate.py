@@ -62,6 +62,7 @@ from memqos.memory_manager.policy.config import (
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
 from memqos.memory_manager.policy.static_policy import check_memory_manager
+from memqos.memory_manager.startup.drift_cause import BOOT_NOISE_BYTES
 from memqos.memory_manager.startup.other_managers import (
     FIRST_FORMAT,
     check_cgroup_version,
@@ -430,21 +431,18 @@ def evaluate(
 
 def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterator[SkippedCheck]:
     if inputs.config is None and not unsupported_config(inputs.kubelet_version):
-        yield SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
+        gap = inputs.coverage.config_gap
+        yield SkippedCheck("kubelet-startup", (gap and gap.needs) or MissingInput.KUBELET_CONFIG)
     if inputs.checkpoint is None:
         yield SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT)
-    is_relative = inputs.config is not None and inputs.config.has_relative_threshold
-    if (
-        is_relative
-        and inputs.resolved.settings.policy_name == "Static"
-        and not inputs.coverage.machine_known
-    ):
-        yield SkippedCheck("reserved-memory-total", MissingInput.NUMA_TOPOLOGY)
     if not inputs.coverage.machine_known:
+        is_relative = inputs.config is not None and inputs.config.has_relative_threshold
+        if is_relative and inputs.resolved.settings.policy_name == "Static":
+            yield SkippedCheck("reserved-memory-total", MissingInput.NUMA_TOPOLOGY)
         for check in (RESERVATION_FITS, NUMA_NODE_LIMIT.code):
             yield SkippedCheck(check, MissingInput.NUMA_TOPOLOGY)
     image_bytes = inputs.kernel_image.size_bytes if inputs.kernel_image else None
-    if image_bytes is None and any(drift.drift_bytes for drift in result.drifts):
+    if image_bytes is None and abs(result.largest_drift_bytes) > BOOT_NOISE_BYTES:
         yield SkippedCheck("drift-cause", MissingInput.IOMEM)
 
 

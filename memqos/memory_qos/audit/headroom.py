@@ -560,12 +560,12 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
         "any pod."
     )
     remedies = []
-    if hugepages >= significant:
-        message += f" kubelet counts {format_bytes(hugepages)} of hugepages as available."
-        remedies.append(_hugepage_remedy(node))
     if watermarks >= significant:
         message += f" The kernel's watermarks hold back at least {format_bytes(watermarks)}."
         remedies.append("Check vm.min_free_kbytes and vm.watermark_scale_factor.")
+    if hugepages >= significant:  # This comes last, because the place of the gate follows it.
+        message += f" kubelet counts {format_bytes(hugepages)} of hugepages as available."
+        remedies.append(_hugepage_remedy(node))
     advice = fix(" ".join(remedies) or "Look for kernel memory, such as slab, in /proc/meminfo.")
     if available - real < _spare(memory):  # The two figures differ a little on every node.
         advice = _free_memory(memory, node)

@@ -35,7 +35,7 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
 
     `program` is the command that starts memqos, if that is not the script that pip installs.
     """
-    path = inputs.checkpoint_file
+    path, names = inputs.checkpoint_file, inputs.names
     config = inputs.validation.config if inputs.validation else None
     access = NodeAccess(
         name=inputs.node_name,
@@ -44,7 +44,7 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         distribution=inputs.site.distribution,
         shows_flags=config is not None and config.source.shows_flags,
         is_draft=inputs.validation is not None and is_draft(inputs.validation),
-        edits_copy=includes_copy(inputs.names.config_files, inputs.host),
+        edits_copy=includes_copy(names.config_files, inputs.host) or bool(names.flags),
         talos=TalosNode(read_talos_version(inputs.host, config), inputs.validation),
     )
     if path is None:  # the commands are for another machine

@@ -29,7 +29,7 @@ def test_note_about_the_default_does_not_deny_a_threshold_that_is_set() -> None:
     config = read({"kubelet-arg": ["eviction-hard=memory.available<300Mi"]})
 
     assert config.memory_available == "300Mi"
-    assert all(note.endswith("unless you set one") for note in config.notes)
+    assert not config.notes
 
 
 def test_refusal_has_the_line_of_a_setting_with_underscores() -> None:

@@ -75,7 +75,7 @@ def test_drift_is_parsed_from_the_json_tables_of_kubelet_1_28() -> None:
     assert [astuple(drift) for drift in decision.drifts] == [(1, -4096, 8589934592)]
 
 
-@pytest.mark.parametrize(("now", "is_drift"), [(2073051136, True), (2075144192, False)])
+@pytest.mark.parametrize(("now", "is_drift"), [(2111602688, True), (2075144192, False)])
 def test_drift_without_a_resource_is_attributed_to_kaslr_unless_hugepage_aligned(
     now: int, is_drift: bool
 ) -> None:
@@ -130,7 +130,8 @@ def test_each_known_error_maps_to_its_reason_and_advises_only_a_check(line: str)
 @pytest.mark.parametrize(
     ("now", "is_repairable", "words"),
     [
-        (8 << 30, True, "may explain"),
+        ((8 << 30) + 4096, True, "normal variation"),
+        ((8 << 30) + (37 << 20), True, "may explain"),
         ((8 << 30) + (100 << 20), True, "cause is unknown"),
         ((8 << 30) - (109 << 20), False, "too large to come from the kernel"),
     ],

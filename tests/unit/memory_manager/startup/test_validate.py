@@ -479,6 +479,7 @@ def test_null_machine_state_is_initialized() -> None:
 KEP_GATE = {"featureGates": {"MemoryManagerDriftTolerance": True}}
 KEP_OPTION = {"memoryManagerPolicyOptions": {DRIFT_TOLERANCE: "auto"}}
 PERCENTAGE = {"evictionHard": {"memory.available": "5%"}}
+SHRUNK = Machine((NUMANode(0, 8 * GI - (37 << 20), ()), NUMANode(1, 8 * GI, ())), 16 * GI)
 DRIFTED = Machine((NUMANode(0, 8 * GI - 4096, ()), NUMANode(1, 8 * GI, ())), 16 * GI)
 FIRST_CPU_FORMAT = b'{"policyName":"static","defaultCpuSet":"0","entries":{"id":"1"}}'
 
@@ -573,7 +574,8 @@ def test_misspelled_cpu_policy_does_not_make_its_state_file_an_error() -> None:
         ({"checkpoint": None}, {"memory-manager-state"}),
         ({"kernel_image": None}, set()),
         ({"machine": DRIFTED}, set()),
-        ({"kernel_image": None, "machine": DRIFTED}, {"drift-cause"}),
+        ({"kernel_image": None, "machine": DRIFTED}, set()),  # too small for a kernel image
+        ({"kernel_image": None, "machine": SHRUNK}, {"drift-cause"}),
     ],
 )
 def test_check_is_skipped_only_if_the_missing_input_would_help(
