@@ -460,6 +460,7 @@ def _as_unknown_name(problem: Finding, error: CompileError, rules: TalosRules) -
         message=f"Talos {DEFAULT_TALOS} has no variable or function named "
         f"'{error.undeclared}' for this expression{hint}. Talos {rules.version} is newer than any "
         "release that memqos knows, so it may accept the name.",
+        advice=fix("Check the spelling of the name, or upgrade memqos."),
     )
 
 

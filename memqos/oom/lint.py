@@ -291,10 +291,9 @@ def _test_candidates() -> Iterator[Candidate]:
             yield Candidate(f"{parent}/pod{EXAMPLE_UID}", oom_class, current, peak, limit)
 
 
-_KILLS_AT_RANDOM = _ranking_warning(
-    rules.KILLS_AT_RANDOM,
-    "The ranking gives no cgroup a score above 0. When the trigger fires, this Talos version "
-    "still kills a random cgroup, possibly kubelet or etcd.",
+_KILLS_AT_RANDOM = (
+    "This Talos version does not spare a cgroup that scores 0. When the trigger fires, it kills a "
+    "random cgroup, possibly kubelet or etcd."
 )
 
 
@@ -304,7 +303,7 @@ def _lint_ranking(config: OOMConfig) -> Iterator[Finding]:
     if ranking.constant is not None:
         message = f"The ranking gives every cgroup a score of {ranking.constant!r}"
         if ranking.constant <= 0 and always_kills:
-            yield _KILLS_AT_RANDOM
+            yield _ranking_warning(rules.KILLS_AT_RANDOM, _KILLS_AT_RANDOM)
         elif ranking.constant <= 0:
             message += ", so nothing is ever killed"
         yield _ranking_warning(rules.RANKING_CONSTANT, f"{message}.")
@@ -329,9 +328,9 @@ def _lint_ranking(config: OOMConfig) -> Iterator[Finding]:
                 "may never kill anything."
             )
         if always_kills:
-            yield _KILLS_AT_RANDOM
-        else:
-            yield _ranking_warning(rules.KILLS_NOTHING, message)
+            message = f"The ranking gives no cgroup a score above 0. {_KILLS_AT_RANDOM}"
+        rule = rules.KILLS_AT_RANDOM if always_kills else rules.KILLS_NOTHING
+        yield _ranking_warning(rule, message)
     yield from _lint_scores(scores)
 
 

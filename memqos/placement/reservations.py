@@ -30,11 +30,15 @@ def place_reservation(advice: Advice, change: Reservation, site: Site) -> Advice
     setting, value, distribution = change.name, change.value, site.distribution
     place, steps = where_to_set(setting, site), list(advice.steps)
     effects = [*advice.side_effects, _effect(change)]
+    text = advice.explanation
     if may_be_static(site.config) and value is None:
-        effects.append(
-            f"{STATIC_CAUTION} Instead of changing only the reservation, follow the steps that "
-            f"'memqos reserve-memory --{flag_name(setting)} memory=SIZE' prints for this node."
+        start = text.rfind(". ", 0, text.rfind("Reserved")) + 1  # The sentence with the change.
+        text = (
+            f"{text[:start]} If the Memory Manager's policy is Static, change a reservation only "
+            f"by following the steps that 'memqos reserve-memory --{flag_name(setting)} "
+            f"memory=SIZE' prints for this node. {text[start:].lstrip()}"
         )
+        effects.append(STATIC_CAUTION)
     elif may_be_static(site.config):  # An edit of this setting alone would stop kubelet.
         is_talos = distribution == TALOS
         where = (
@@ -62,7 +66,7 @@ def place_reservation(advice: Advice, change: Reservation, site: Site) -> Advice
         effects.append(distribution.rollout_caution)
     return evolve(
         advice,
-        explanation=f"{advice.explanation} {place}".rstrip(),
+        explanation=f"{text} {place}".strip(),
         steps=tuple(steps),
         side_effects=tuple(effects),
         setting=None,

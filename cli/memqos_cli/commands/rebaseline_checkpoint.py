@@ -26,11 +26,10 @@ from memqos_cli.installation import (
 )
 from memqos_cli.options.common import passed_parameters, textfile_option, verbosity_options
 from memqos_cli.options.kubelet import (
-    CheckpointCommand,
     CheckpointOptions,
     checkpoint_options,
 )
-from memqos_cli.options.report import answer_options
+from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.rebaseline import (
     rebaseline_screen,
@@ -44,7 +43,7 @@ from memqos_cli.output.terminal import note, write
 _UNIT_PARAMETERS = ("print_unit", "checkpoint", "root", "drift_tolerance")
 
 
-@click.command(cls=CheckpointCommand, kind="CheckpointRebaseline", reads_settings=False)
+@click.command(cls=ReportCommand, kind="CheckpointRebaseline", reads_settings=False)
 @checkpoint_options
 @verbosity_options
 @textfile_option

@@ -17,11 +17,10 @@ from memqos.reporting.rules.memory_manager import CHECKPOINT, REBOOT
 from memqos_cli.installation import standalone_program
 from memqos_cli.options.common import verbosity_options
 from memqos_cli.options.kubelet import (
-    CheckpointCommand,
     CheckpointOptions,
     checkpoint_options,
 )
-from memqos_cli.options.report import report_options
+from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.memory_manager.checkpoint import (
     contents_screen,
     validation_screen,
@@ -32,7 +31,7 @@ from memqos_cli.output.model import CI_FORMATS, Output, Screen
 from memqos_cli.output.report import finish
 
 
-@click.command(cls=CheckpointCommand, kind="CheckpointValidation", reads_settings=False)
+@click.command(cls=ReportCommand, kind="CheckpointValidation", reads_settings=False)
 @checkpoint_options
 @verbosity_options
 @report_options((CHECKPOINT, REBOOT, REJECTED), "wide", "prometheus", *CI_FORMATS)

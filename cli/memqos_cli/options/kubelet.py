@@ -22,8 +22,6 @@ from memqos.adapters.node.memory import IOMEM
 from memqos.base.wording import did_you_mean, sentence
 from memqos.errors import InputError
 from memqos.kubelet.sources.flags import parse_flag
-from memqos.memory_manager.reasons import UnknownReason
-from memqos.memory_manager.startup.prediction import UnknownVerdictError
 from memqos_cli.options.common import (
     INPUT_PATH,
     combine,
@@ -36,24 +34,10 @@ from memqos_cli.options.common import (
     root_option,
     verbosity_options,
 )
-from memqos_cli.options.report import ReportCommand
 from memqos_cli.output.terminal import note
 
 
 _POLICIES = ("None", "Static", "BestEffort")
-
-
-class CheckpointCommand(ReportCommand):
-    """A command that compares a checkpoint with the drift tolerance."""
-
-    def invoke(self, ctx: click.Context) -> Any:
-        """Run the command. If the tolerance cannot be derived, name the option that sets one."""
-        try:
-            return super().invoke(ctx)
-        except UnknownVerdictError as error:
-            if error.reason is UnknownReason.KERNEL_IMAGE:
-                note("to set the drift tolerance yourself, pass --drift-tolerance")
-            raise
 
 
 def _is_snapshot(path: str) -> bool:

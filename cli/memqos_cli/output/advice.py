@@ -273,7 +273,11 @@ def note_texts(
 
 def error_text(error: MemqosError) -> str:
     """Format an error. If an input is missing, name the option that supplies it."""
-    return note_text(describe_error(error))
+    iomem = (
+        "Run as root on the node, pass the output of 'sudo cat /proc/iomem' with --iomem, or set "
+        "the drift tolerance with --drift-tolerance."
+    )
+    return note_text(describe_error(error), HINTS | {MissingInput.IOMEM: iomem})
 
 
 def _paragraph(text: str, indent: int, hanging: int = 2) -> str:

@@ -9,6 +9,7 @@ from time import time as now
 from attrs import Factory, evolve, frozen
 
 from memqos.errors import HostIOError
+from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Finding, Note, Report, Severity
 
 
@@ -114,6 +115,7 @@ class Screen:
         has_summary: Whether to print the summary line. The answer to a question has none.
         risks: The findings whose workloads are listed above the body; see `risks_text`.
         shown_notes: The notes that these parts already show.
+        requested: The missing inputs that a fix or an unchecked input already asks for.
     """
 
     headline: str | Sequence[str] | None = None
@@ -136,6 +138,7 @@ class Screen:
     has_summary: bool = True
     risks: Sequence[tuple[Finding, str, int]] = ()
     shown_notes: Collection[Note] = ()
+    requested: Collection[MissingInput] = ()
 
     @property
     def headlines(self) -> Sequence[str]:

@@ -167,7 +167,7 @@ def report_text(
         footer += _verbose_hint(findings, visible, screen, formatter)
     shown = {screen.reason, *screen.shown_notes}
     unchecked = [item for item in report.unchecked if item not in shown]
-    explained = {item.needs for item in unchecked}
+    explained = {item.needs for item in unchecked}.union(screen.requested)
     if all(item.needs is not MissingInput.GENERATED_PODS for item in report.notes):
         explained.add(MissingInput.GENERATED_PODS)  # Only HelmReleases, which have their own line.
     skipped = [item for item in report.skipped if item.needs not in explained]

@@ -11,6 +11,7 @@ from attrs import evolve
 from memqos.base.arguments import require_booleans, require_type
 from memqos.base.quantity import is_hugepages
 from memqos.base.versions import DEFAULT_KUBELET, OLDER_KUBELETS, OTHER_KUBELETS
+from memqos.core.iomem import why_size_is_unknown
 from memqos.kubelet.config import KubeletConfig, require_settings, unknown_reservations
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
 from memqos.kubelet.validation.choices import require_known_policy
@@ -292,5 +293,5 @@ def _require_kernel_image(inputs: ValidationInput, result: ValidationResult) -> 
         "memory-drift-tolerance is auto and a NUMA node has drifted, so the result depends on "
         "the kernel image size. That size is unknown"
     )
-    message += f" because {image.warning}" if image else " without /proc/iomem"
+    message += f" because {why_size_is_unknown(image)}" if image else " without /proc/iomem"
     raise UnknownVerdictError(UnknownReason.KERNEL_IMAGE, MissingInput.IOMEM, message)

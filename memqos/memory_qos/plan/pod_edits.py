@@ -15,6 +15,7 @@ from memqos.reporting.advice import Advice, Edit, Step, fix
 from memqos.reporting.findings import Finding
 
 
+IN_TEMPLATE = "If a pod has a controller, change its resources in the pod template."
 _MIB = 1 << 20
 _LISTS = {
     ContainerRole.APP: "containers",
@@ -78,7 +79,7 @@ def edit_memory(
     definition = _definition(pod) if isinstance(pod, Pod) else ""
     where = definition and f" Change the pod's resources in {definition}."
     if for_any_pod:
-        where = " If a pod has a controller, change its resources in the pod template."
+        where = f" {IN_TEMPLATE}"
     in_words = evolve(advice, explanation=explanation + where)
     if pod is None or not sizes:
         return in_words

@@ -30,8 +30,7 @@ UNSUPPORTED_EXPRESSION = LINT.add(
     cause="The expression uses a CEL feature for which memqos cannot guarantee the same result as "
     "Talos, or the OOMConfig has a name or field that a Talos release newer than memqos may have "
     "added.",
-    fix="Rewrite the marked part of the expression, or run `talosctl validate` to check the "
-    "configuration.",
+    fix="Rewrite the marked part of the expression, so that memqos can evaluate it.",
     example='`cgroupRankingExpression: "type(class) == int ? 1.0 : 0.0"`',
     correction='`cgroupRankingExpression: "class == Besteffort ? 1.0 : 0.0"`',
     source="memqos",

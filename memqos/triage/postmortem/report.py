@@ -264,7 +264,7 @@ def explain_log(
     incidents = add_peaks(_mark_blamed(_add_replacements(incidents, pod_index.values())))
     incidents = _mark_repeated(incidents)
     reports = list(map(_diagnose, incidents))
-    keyed = _with_group_keys(list(map(_explain, incidents, reports)))
+    keyed = _with_group_keys(_with_distinct_names(list(map(_explain, incidents, reports))))
     explanations = tuple(explanation for _, explanation in keyed)
     by_key: dict[Hashable, list[KillExplanation]] = defaultdict(list)
     for key, explanation in keyed:
@@ -500,6 +500,15 @@ def _workload(incident: Incident) -> str:
         return f"pod {incident.pod[:_SHORT_UID_LENGTH]}"
     unnamed = "unknown process" if event.outcome is KillOutcome.KILLED else "<none>"
     return event.cgroup or event.limited_cgroup or ",".join(event.programs) or unnamed
+
+
+def _with_distinct_names(kills: list[KillExplanation]) -> list[KillExplanation]:
+    """Name a pod by its whole UID if the start of that UID would also name another pod."""
+    uids = {kill.pod for kill in kills if kill.pod}
+    counts = Counter(f"pod {uid[:_SHORT_UID_LENGTH]}" for uid in uids)
+    return [
+        evolve(it, workload=f"pod {it.pod}") if counts[it.workload] > 1 else it for it in kills
+    ]
 
 
 def _with_group_keys(kills: Sequence[KillExplanation]) -> list[tuple[Hashable, KillExplanation]]:

@@ -207,11 +207,20 @@ def test_advice_for_a_talos_log_starts_with_a_step_that_needs_no_records() -> No
     assert text.index("--preset=memory | memqos select-victim -") < text.index("oomactions")
 
 
+def test_pods_whose_uids_start_alike_get_different_names() -> None:
+    uids = [UID, f"{UID[:-1]}3"]
+    log = "\n".join(TALOS_PREFIX + talos_kill_line(f"/kubepods/pod{uid}") for uid in uids)
+
+    result = memqos("explain-oom", "-", "-o", "json", stdin=log.encode()).json
+
+    assert [group["workload"] for group in result["groups"]] == [f"pod {uid}" for uid in uids]
+
+
 def test_group_of_processes_is_listed_with_its_largest_member() -> None:
     text = memqos("explain-oom", REAL_LOGS / "shared-mapping.log").out
 
     # Each of the eight has an RSS of 17244 pages.
-    assert "database 67.4Mi (the largest of 8 with this name)" in " ".join(text.split())
+    assert "database 67.4Mi (the largest of 8 like it)" in " ".join(text.split())
 
 
 @pytest.mark.parametrize(

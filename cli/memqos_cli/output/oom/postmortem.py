@@ -17,6 +17,7 @@ from memqos.reporting.findings import Finding
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.causes.accounting import Consumer, MemoryKind
 from memqos.triage.postmortem.causes.incident import is_certain, uncertainty_label
+from memqos.triage.postmortem.causes.remedies import COLLECT_LOG
 from memqos.triage.postmortem.events import KillCause, KillOutcome, TalosAction
 from memqos.triage.postmortem.exits import MONTHS
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
@@ -48,6 +49,7 @@ from memqos_cli.output.terminal import table
 LOG_HINTS = HINTS | {
     MissingInput.NODE_NAME: "Pass only the pods of the node that wrote the log with -f.",
 }
+_LOGS = (MissingInput.KERNEL_LOG, MissingInput.KERNEL_REPORT)
 _DETAILED_GROUPS = 5
 _LISTED_NAMES = 3
 _LISTED_BURSTS = 10
@@ -117,7 +119,13 @@ def analysis_screen(analysis: OOMAnalysis, log: str, output: Output, *, subject:
         findings=(*further, *analysis.node_findings, *analysis.exits),
         always_shown={finding.code for finding in further},
         background=bursts,
+        requested=_LOGS if all(map(_asks_for_log, groups)) else (),
     )
+
+
+def _asks_for_log(group: KillGroup) -> bool:
+    steps = group.example.diagnoses[0].advice.steps
+    return any(step.description == COLLECT_LOG.description for step in steps)
 
 
 def _screen_without_events(analysis: OOMAnalysis, subject: str) -> Screen:
@@ -136,6 +144,7 @@ def _screen_without_events(analysis: OOMAnalysis, subject: str) -> Screen:
             headline=f"memqos found {exits} with code 137, but no OOM kill.",
             body=_exit_table(analysis.exits),
             findings=(),
+            requested=_LOGS if analysis.report.unchecked else (),
         )
     return Screen(headline=nothing)
 
@@ -325,9 +334,9 @@ def _cause_key(group: KillGroup) -> Hashable:
 
 def _difference(group: KillGroup, shown: Finding) -> str:
     """Name a group, with the sentences of its cause that differ in more than a measurement."""
-    known = _NUMBER.sub("", shown.message)
+    known = _NUMBER.sub("", shown.message).lower()
     sentences = re.split(r"(?<=\.) (?=[A-Z])", group.example.diagnoses[0].message)
-    own = " ".join(text for text in sentences if _NUMBER.sub("", text) not in known)
+    own = " ".join(text for text in sentences if _NUMBER.sub("", text).lower() not in known)
     return f"{_heading(group)}: {own}" if own else _heading(group)
 
 
@@ -433,9 +442,7 @@ def _consumer_text(consumer: Consumer) -> str:
     text = f"{consumer.name} {format_bytes(consumer.rss_bytes)}"
     if consumer.swap_bytes:
         text += f" plus {format_bytes(consumer.swap_bytes)} in swap"
-    return (
-        f"{text} (the largest of {consumer.count} with this name)" if consumer.count > 1 else text
-    )
+    return f"{text} (the largest of {consumer.count} like it)" if consumer.count > 1 else text
 
 
 def _paragraph(text: str, indent: int = 2) -> str:

@@ -52,9 +52,7 @@ def diagnose_kernel_kill(incident: Incident) -> tuple[Finding, ...]:
     if finding := diagnose_termination(incident) or _limit_below_runtime(incident):
         return (finding,)
     if incident.cause is KillCause.SYSRQ:
-        evidence = (
-            "The kernel's report has order=-1, which means that no memory allocation failed."
-        )
+        evidence = "The kernel's report has order=-1, so no memory allocation failed."
         return (diagnosis(rules.SYSRQ, evidence),)
     causes = [finding for check in CAUSE_RULES if (finding := check(incident))]
     causes.sort(key=is_certain, reverse=True)
@@ -401,10 +399,8 @@ def _victim_filled_limit(incident: Incident) -> Finding | None:
     sizes = victim.anon_bytes or 0, victim.shmem_bytes or 0
     if not share(max(sizes)) <= CERTAIN_SHARE < share(sum(sizes)):
         return None
-    holder, detail = (
-        f"Process {victim.name}",
-        "This is the sum of its anonymous and shared memory.",
-    )
+    holder = f"Process {victim.name}"
+    detail = "This is the sum of its anonymous and shared memory."
     advice = remedies.resize(incident)
     return _by_share(incident, rules.PROCESS_MEMORY, sum(sizes), holder, advice, detail)
 
@@ -496,8 +492,8 @@ def _jvm_heap(incident: Incident) -> Finding | None:
         return None
     return diagnosis(
         rules.JVM_HEAP,
-        "The JVM's maximum heap may exceed the available memory. Older JDKs do not "
-        "detect the limit on cgroup v2 and size the heap from the node's memory.",
+        "The JVM's maximum heap (-Xmx or -XX:MaxRAMPercentage) may be too large. Older JDKs do "
+        "not detect the limit on cgroup v2 and size the heap from the node's memory.",
         remedies.JVM_HEAP,
         certain=False,
     )

@@ -102,8 +102,9 @@ COLLECT_STATISTICS = fix(
     "Collect /proc/meminfo and the cgroup's memory.stat while usage is high. "
     "Check for locked memory, or a memory.min that prevents reclaim."
 )
-COLLECT_LOG = run(
-    "Print the node's kernel log:", "journalctl", "-k", "--no-pager", needs_root=True
+COLLECT_LOG = Step(
+    "Print the node's kernel log, which has the details unless kills were very frequent:",
+    Command(("journalctl", "-k", "--no-pager"), needs_root=True),
 )
 
 
@@ -162,9 +163,9 @@ def recreate_pod(incident: Incident) -> Advice:
     """Return advice for a container that leftover shared memory keeps from starting."""
     return _with_fallback(
         incident,
-        "If the container still cannot start, recreate the pod to free its shared memory. If the "
-        "new pod fills up too, make the program remove its old files and shared memory segments. "
-        "If it needs them",
+        "Unless the container has since started, recreate the pod to free its shared memory. If "
+        "the new pod fills up too, make the program remove its old files and shared memory "
+        "segments. If it needs them",
         "Recreating the pod will delete the files in its emptyDir volumes.",
     )
 
@@ -206,9 +207,9 @@ def reduce_overcommitment(incident: Incident) -> Advice:
     if incident.cause is not KillCause.PODS_LIMIT:
         advice = edit_memory(
             None,
-            "Set resources.requests.memory of the node's pods to their real usage, and reserve "
-            "memory for the host with systemReserved. If the processes are not in pods, run fewer "
-            "or smaller ones, or add memory to the node.",
+            "If the processes are not in pods, run fewer or smaller ones, or add memory to the "
+            "node. For pods, set resources.requests.memory to their real usage, and reserve "
+            "memory for the host with systemReserved.",
             for_any_pod=True,
             raises_request=True,
         )

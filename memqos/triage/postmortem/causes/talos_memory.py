@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from attrs import evolve
 
 from memqos.base.quantity import format_bytes
 from memqos.core.expression import OOMClass
 from memqos.core.victim import to_oom_class
 from memqos.formats.talos import talosctl
-from memqos.memory_qos.plan.pod_edits import edit_memory
+from memqos.memory_qos.plan.pod_edits import IN_TEMPLATE, edit_memory
 from memqos.oom.killable import component_limit, control_plane_limit
 from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
 from memqos.reporting.advice import Advice, Step, fix
@@ -54,7 +52,7 @@ _MAX_GROWTH = 1.1
 # The thresholds of the default trigger before Talos 1.14, for the node and for Talos' services.
 _NODE_CLAUSE_PERCENT = 75.0
 _SERVICES_CLAUSE_PERCENT = 5.0
-_RAISE_LIMIT = "If a pod is waiting for memory at its own limit, raise that limit."
+_RAISE_LIMIT = f"If a pod is waiting for memory at its own limit, raise that limit. {IN_TEMPLATE}"
 _UPGRADE_FIRST = (
     f"First upgrade Talos if it is a 1.12 release before {FIXED_1_12} or a 1.13 release before "
     f"{FIXED_1_13}, because those do not protect the memory of the Podruntime services."
@@ -81,7 +79,7 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
             "trigger can fire even if the node has free RAM."
         )
         upgrade = f"Upgrade to Talos {FIXED_1_12}."
-        return evidence, _resize_pods(
+        return evidence, fix(
             f"{upgrade} {_RAISE_LIMIT} If the node's memory is full, reduce its load.",
             stalls,
             peaks,
@@ -106,20 +104,19 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
         evidence += f" {size}"
     upgrade = f"{_UPGRADE_FIRST} " if suggests_unprotected_runtime(incident) else ""
     if _only_pods_stalled(action):
-        return (f"{evidence} Talos' own services hardly waited for memory."), _resize_pods(
+        return (f"{evidence} Talos' own services hardly waited for memory."), fix(
             f"{upgrade}{_RAISE_LIMIT} {_caveat(action)} Otherwise, {remedy}.", stalls, peaks
         )
-    explanation = f"{_caveat(action)} Otherwise, {remedy}. You can also add RAM to the node."
+    remedy += f". {IN_TEMPLATE}" if action.largest_class < OOMClass.PODRUNTIME else "."
+    explanation = f"{_caveat(action)} Otherwise, {remedy} You can also add RAM to the node."
     if upgrade:
         evidence += (
             " The Podruntime services waited for memory more than the node as a whole "
             f"({action.node_stall_percent:g}% of the time)."
         )
-        explanation = f"{upgrade}If the kills continue, {remedy}. {_caveat(action)}"
-    if action.largest_class in (OOMClass.PODRUNTIME, OOMClass.SYSTEM):
-        return evidence, fix(explanation, peaks)
-    raises_request = action.largest_class is not OOMClass.GUARANTEED
-    return evidence, evolve(_resize_pods(explanation, peaks), raises_request=raises_request)
+        explanation = f"{upgrade}If the kills continue, {remedy} {_caveat(action)}"
+    raises_request = action.largest_class < OOMClass.GUARANTEED
+    return evidence, evolve(fix(explanation, peaks), raises_request=raises_request)
 
 
 def suggests_unprotected_runtime(incident: Incident) -> bool:
@@ -133,12 +130,6 @@ def suggests_unprotected_runtime(incident: Incident) -> bool:
 
 def _victim_held_most(incident: Incident, action: TalosAction) -> bool:
     return min(_victim_sizes(incident, action), default=0) > sum(action.usage_bytes.values()) / 2
-
-
-def _resize_pods(explanation: str, *steps: Step, side_effects: Sequence[str] = ()) -> Advice:
-    """Advise new requests or limits for the pods that the steps will identify."""
-    advice = edit_memory(None, explanation, for_any_pod=True, side_effects=side_effects)
-    return evolve(advice, steps=steps)
 
 
 def describe_small_victim(incident: Incident) -> str:
@@ -192,7 +183,7 @@ def _node_pressure(action: TalosAction, find_stalls: Step) -> tuple[str, Advice]
         f"fires when this node-wide pressure is above {_NODE_CLAUSE_PERCENT:g}%. One pod at its "
         "own limit can cause that, so the killed pod might not be at fault."
     )
-    return evidence, _resize_pods(
+    return evidence, fix(
         f"{_RAISE_LIMIT} To keep Talos from killing other pods in this situation, upgrade to "
         "Talos 1.14, or set a triggerExpression without the clause 'memory_full_avg10 > "
         f"{_NODE_CLAUSE_PERCENT}' in the OOMConfig. If you set the trigger, also set "

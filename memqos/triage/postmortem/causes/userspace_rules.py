@@ -224,8 +224,9 @@ def _fit_runaway(container: EvictedContainer, incident: Incident) -> Advice:
         )
         if usage < limit and may_fill(incident, limit):
             explanation += f", and {lower_limit(incident, limit)}"
-        explanation += ". If the usage keeps growing, look for a memory leak."
-        return raise_request(reached_limit(incident), explanation, None)
+        advice = raise_request(reached_limit(incident), f"{explanation}.", None)
+        text = f"{advice.explanation} If the usage keeps growing, look for a memory leak."
+        return evolve(advice, explanation=text)
     side_effects = ["The kernel will kill the container if it reaches the limit."]
     if not recorded_bytes(container.request):
         side_effects.append(
@@ -269,8 +270,8 @@ def _diagnose_talos_event(incident: Incident) -> Report:
     elif incident.manifest is None and (field := component_limit(event.programs)):
         # A hosted control plane runs the same programs in ordinary pods.
         evidence += (
-            " If the victim is a static pod that Talos manages, its memory limit is set with "
-            f"{field}."
+            " If the victim is a static pod that Talos manages, the pod's memory limit is set "
+            f"with {field}."
         )
     finding = diagnosis(rules.TALOS_PRESSURE, evidence, _relieve_pressure(event))
     return Report(
@@ -283,11 +284,8 @@ def _with_memory(finding: Finding, incident: Incident) -> Finding:
     """Add where the memory was according to an action record, and base the advice on that."""
     if incident.event.action is None:
         return finding
-    unknown = (
-        ("memqos could not read the memory usage from Talos' record of this event."),
-        finding.advice,
-    )
-    evidence, advice = locate_memory(incident) or unknown
+    unknown = "memqos could not read the memory usage from Talos' record of this event."
+    evidence, advice = locate_memory(incident) or (unknown, finding.advice)
     if not incident.event.was_empty and (trigger := describe_trigger(incident.event.action)):
         evidence = f"{trigger} {evidence}"
     return evolve(finding, message=f"{evidence} {finding.message}", advice=advice)

@@ -129,7 +129,7 @@ def test_checkpoint_that_is_not_tolerated_is_left_unchanged(
 def test_auto_tolerance_without_kernel_addresses_exits_3(command: str, root: Path) -> None:
     (root / "proc/iomem").write_text("00000000-00000000 : Kernel code\n")
     result = memqos(command, "--root", root, "--drift-tolerance", "auto")
-    assert (result.code, result.out, result.err.count("\n")) == (3, "", 2)
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
     assert "CAP_SYS_ADMIN" in result.err
 
 

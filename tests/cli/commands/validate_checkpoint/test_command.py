@@ -100,7 +100,7 @@ def test_missing_iomem_exits_3_if_the_verdict_depends_on_it(name: str, tmp_path:
 
     result = memqos(*inputs(case, tmp_path), "--kubelet-config", tmp_path / "kubelet.json")
 
-    assert (result.code, result.out, result.err.count("\n")) == (3, "", 2)
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
     assert "/proc/iomem" in result.err
     assert "--drift-tolerance" in result.err
 
@@ -111,7 +111,7 @@ def test_textfile_reports_unknown_when_iomem_is_hidden(tmp_path: Path) -> None:
 
     result = memqos(COMMAND, "--root", root, "--iomem", tmp_path / "iomem", "--textfile", file)
 
-    assert (result.code, result.out, result.err.count("\n")) == (3, "", 2)
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
     metrics = samples(file.read_text())
     assert "memqos_kubelet_starts" not in metrics
     assert set(metrics["memqos_checkpoint_decision"]) == {
