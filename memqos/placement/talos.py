@@ -18,9 +18,7 @@ _COMMANDS = {
     "ipcs": ("read", "/proc/sysvipc/shm"),
     "numastat": ("read", "/proc/zoneinfo"),
 }
-_CONTAINER = Step(
-    f"Talos has no shell, so start a privileged container that mounts the node's {MOUNT}."
-)
+_CONTAINER = Step(f"Talos has no shell, so mount the node's {MOUNT} in a privileged container.")
 
 
 def without_shell(advice: Advice, node: str) -> Advice:
