@@ -73,6 +73,7 @@ class NodeMemory:
     Attributes:
         capacity_bytes: MemTotal.
         available_bytes: kubelet's ``memory.available`` signal.
+        hugepage_bytes: The hugepages that this signal counts as available, or 0.
         eviction_threshold_bytes: The higher of the hard and soft thresholds, or 0 without one.
         allocatable_available_bytes: kubelet's ``allocatableMemory.available`` signal, which is the
             limit of kubepods minus its working set. Also None if kubelet does not evict on it.
@@ -88,6 +89,7 @@ class NodeMemory:
 
     capacity_bytes: int | None = None
     available_bytes: int | None = None
+    hugepage_bytes: int = 0
     eviction_threshold_bytes: int | None = None
     allocatable_available_bytes: int | None = None
     allocatable_threshold_bytes: int | None = None
@@ -167,6 +169,7 @@ def check_headroom(node: AuditedNode, names: CgroupNames) -> tuple[NodeMemory, R
     memory = NodeMemory(
         capacity_bytes=capacity,
         available_bytes=available,
+        hugepage_bytes=0 if _counts_hugepages(node) else node.plan.node.hugepage_bytes or 0,
         eviction_threshold_bytes=threshold,
         allocatable_available_bytes=allocatable.available if allocatable else None,
         allocatable_threshold_bytes=allocatable.threshold if allocatable else None,
@@ -552,12 +555,11 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
         return
     # MemAvailable excludes the free memory below the watermarks (si_mem_available).
     watermarks = (meminfo_bytes(node.tree.meminfo, "MemFree") or 0) - real
-    hugepages = 0 if _counts_hugepages(node) else node.plan.node.hugepage_bytes or 0
+    hugepages = memory.hugepage_bytes
     significant = (available - real) * _EXPLAINS_PERCENT / 100
     message = (
-        f"The kernel's MemAvailable is {format_bytes(real)}, but kubelet's memory.available is "
-        f"{format_bytes(available)}, so the kernel can OOM-kill processes before kubelet evicts "
-        "any pod."
+        f"The kernel's MemAvailable is only {format_bytes(real)}, so the kernel can OOM-kill "
+        f"processes before kubelet acts. kubelet's memory.available is {format_bytes(available)}."
     )
     remedies = []
     if watermarks >= significant:
@@ -617,9 +619,8 @@ def _shrink_daemons(memory: NodeMemory, node: AuditedNode) -> Advice | None:
     leak = _stop_leak(_largest_daemons(daemons, node)[0], memory, node)
     return evolve(
         leak,
-        explanation=f"Check the system daemons first, because they use {format_bytes(excess)} "
-        f"more than is reserved for them. {leak.explanation} If the daemons need that memory, "
-        "move pods to other nodes.",
+        explanation=f"The system daemons use {format_bytes(excess)} more than is reserved for "
+        f"them. {leak.explanation} If the daemons need that memory, move pods to other nodes.",
     )
 
 

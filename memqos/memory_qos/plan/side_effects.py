@@ -49,7 +49,7 @@ def with_side_effects(
 def guaranteed_losses(kubelet: KubeletConfig) -> Iterator[str]:
     """Describe the CPU and NUMA pinning that a pod loses when it is no longer Guaranteed."""
     if kubelet.memory_manager_policy == "Static":
-        yield "The pod will lose its NUMA memory pinning (memoryManagerPolicy: Static)."
+        yield "The pod will then lose NUMA memory pinning (memoryManagerPolicy: Static)."
     if kubelet.cpu_manager_policy == "static":
         yield "The pod will lose any exclusive, pinned CPUs (cpuManagerPolicy: static)."
 

@@ -8,8 +8,8 @@ from memqos.reporting.rules.oom import LIMIT_MOVES_KILL
 
 OUTSIDE_POD = "The shortage was outside the pod, because its cgroup counts no OOM at its limits."
 MEMORY_MAX_CAUTION = CommonCaution(
-    "If MemoryMax= is below the daemon's current usage, the kernel will probably kill the "
-    "daemon at once. Check the usage first with 'systemctl status UNIT'."
+    "If MemoryMax= is below the daemon's current usage, which 'systemctl status UNIT' shows, the "
+    "kernel will probably kill the daemon at once."
 )
 
 CAUSES = RuleGroup(

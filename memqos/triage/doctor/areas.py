@@ -264,14 +264,13 @@ def _describe_healthy(memory: NodeMemory, report: Report) -> Iterator[str]:
     """Yield the sentences for an audit without problems, including the available memory."""
     yield "No problems were found." if report.is_conclusive else _INCOMPLETE
     node, pods = memory.available_bytes, memory.allocatable_available_bytes
-    if node is not None and pods is not None and pods <= node:
-        yield (
-            f"The node now has {format_bytes(node)} available, of which pods can use "
-            f"{format_bytes(pods)}."
-        )
-        return
     if node is not None:
-        yield f"The node now has {format_bytes(node)} available."
+        node = max(0, node - memory.hugepage_bytes)
+        total = f"The node now has {format_bytes(node)} available"
+        if pods is not None and pods <= node:
+            yield f"{total}, of which pods can use {format_bytes(pods)}."
+            return
+        yield f"{total}."
     if pods is not None:
         yield f"Total pod usage is {format_bytes(pods)} below the kubepods cgroup's limit."
 

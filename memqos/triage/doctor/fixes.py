@@ -186,7 +186,7 @@ def _overruled_fixes(
                 "Apply the fix for this workload's OOM kill at the same limit."
             )
         elif winner := next((item for item in rivals if _contradicts(finding, item)), None):
-            outlook = "Then run memqos doctor again."
+            outlook = "Then run memqos again."
             if finding.rule == rules.MIN_EQUALS_MAX and _sets_request_to_limit(winner):
                 outlook = "This warning will remain until you set the request below the new limit."
             overruled[id(finding)] = evolve(

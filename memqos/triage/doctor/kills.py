@@ -33,7 +33,7 @@ if TYPE_CHECKING:  # A healthy node needs few of these.
     from memqos.cgroup.tree import CgroupTree
     from memqos.manifests.pod import Pod
     from memqos.memory_qos.audit.auditor import Audit
-    from memqos.triage.postmortem.changes import CurrentNode
+    from memqos.triage.postmortem.changes import Change, CurrentNode
     from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
     from memqos.triage.postmortem.parsing.parser import ParsedLog
     from memqos.triage.postmortem.parsing.pod_statuses import PodObjects
@@ -262,10 +262,10 @@ def _kill_findings(
         )
         if kill.is_node_shortage and _is_recent(age):
             main = evolve(main, evidence={**main.evidence, "recent_node_shortage": True})
-        if kill.is_node_shortage and kill.event.eviction and not (change or has_named_pods):
-            main, has_named_pods = _with_pods_above_request(main, kill), True
         for finding in (_with_cause_from_cgroups(main, kill, audit), *others):
-            dated = _with_age(_without_outdated_advice(finding, kill, audit), age, group)
+            dated = _with_age(_without_outdated_advice(finding, kill, audit), age, group, change)
+            if kill.is_node_shortage and kill.event.eviction and not (change or has_named_pods):
+                dated, has_named_pods = _with_pods_above_request(dated, kill), True
             dated = change.apply(dated) if change else dated
             # The main finding says when the event happened, and what has changed since.
             yield evolve(dated, message=finding.message) if finding in others else dated
@@ -336,7 +336,7 @@ def _without_outdated_advice(
         return finding
     advice = fix(
         "Keep the pod's memory request, because the node does not currently set memory.min for "
-        "such a pod. If a new pod is killed too, run memqos doctor while it exists."
+        "such a pod. If a new pod is killed too, run memqos again while it exists."
     )
     return evolve(finding, advice=advice)
 
@@ -375,12 +375,13 @@ def _age(when: str, now: float | None, uptime: float | None) -> float | None:
     return reference - moment
 
 
-def _with_age(finding: Finding, age: float | None, group: KillGroup) -> Finding:
+def _with_age(
+    finding: Finding, age: float | None, group: KillGroup, change: Change | None
+) -> Finding:
     count = group.count
-    pods = f" in {len(group.pods)} pods" if finding.pod and len(group.pods) > 1 else ""
-    subject = (
-        "This happened" if count == 1 else f"This happened {count} times{pods}, most recently"
-    )
+    is_counted = change and change.name == "recurring"  # Its sentence counts the pods.
+    pods = f" in {len(group.pods)} pods" if len(group.pods) > 1 and not is_counted else ""
+    repeats = "" if count == 1 else f" {count} times{pods}, most recently"
     if age is None:
         when = "at an unknown time"
     elif age <= RECENT_SECONDS:
@@ -391,6 +392,6 @@ def _with_age(finding: Finding, age: float | None, group: KillGroup) -> Finding:
         when = f"{counted(int(age // 3600), 'hour')} ago"
     return evolve(
         finding if _is_recent(age) else as_warning(finding),
-        message=f"{finding.message} {subject} {when}.",
+        message=f"{finding.message} This happened{repeats} {when}.",
         evidence={**finding.evidence, "age_seconds": age and round(age)},
     )

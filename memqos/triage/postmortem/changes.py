@@ -68,7 +68,7 @@ class Change(NamedTuple):
 _POD_GONE = Change(
     "pod-gone",
     Severity.WARNING,
-    "a pod was OOM-killed and is no longer on this node",
+    "at least one OOM-killed pod is no longer on this node",
     "was OOM-killed and is no longer on this node",
     "The pod is no longer on this node, but that does not prove that the cause was fixed.",
 )

@@ -272,9 +272,10 @@ def free_numa_nodes(incident: Incident) -> Advice:
     elif CONTAINER_ID.search(incident.event.cpuset or ""):  # kubelet owns a container's cpuset.
         remedy = (
             f" for {incident.pinned}. Pinned pods that share a NUMA node can fill it, and so can "
-            "workloads that are not pinned. Limit the largest of them, or run them on another "
-            "node. 'memqos doctor' reports any incorrect pinning"
+            "workloads that are not pinned. Limit the largest of them, or run them on another node"
         )
+        if incident.node.capacity_bytes is None:  # Otherwise, doctor has just read the node.
+            remedy += ". 'memqos doctor' reports any incorrect pinning"
     else:
         remedy = f", or widen the cpuset of {incident.pinned}"
     return fix(
@@ -345,10 +346,8 @@ def reduce_dirty_pages(incident: Incident) -> Advice:
 
 def raise_limit_unless(incident: Incident, condition: str) -> Advice:
     """Return advice for a kill whose likely cause, the clause `condition`, does not hold now."""
-    return only_if(
-        f"If {condition} at the time of the kill, that cause no longer applies. Otherwise",
-        resize(incident),
-    )
+    unless = f"If {condition} at the time of the kill, keep the limit. Otherwise"
+    return only_if(unless, resize(incident))
 
 
 def reached_limit(incident: Incident) -> ReachedLimit:
