@@ -202,7 +202,7 @@ def _has_checkpoint(host: Host, root_dir: str) -> bool:
     return host.has_file(f"{root_dir}/memory_manager_state".lstrip("/"))
 
 
-def is_masked(host: Host, path: str) -> bool:
+def _is_masked(host: Host, path: str) -> bool:
     """Return whether a unit's file is empty or a link to /dev/null; see systemd.unit(5)."""
     try:
         return not host.read(path)
@@ -241,7 +241,7 @@ def read_service(host: Host, name: str, *, is_running: bool = False) -> Service:
         service = Service(name, {}, error=error)
     paths = (f"{directory}/{name}.service" for directory in reversed(UNIT_DIRECTORIES))
     file = next(filter(host.has_file, paths), None)
-    if file and is_masked(host, file):
+    if file and _is_masked(host, file):
         return service._replace(masking_file=host.display(file))
     links = (f"{path}/multi-user.target.wants/{name}.service" for path in UNIT_DIRECTORIES)
     return service._replace(is_enabled=any(map(host.link_target, links)))

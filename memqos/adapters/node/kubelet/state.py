@@ -14,13 +14,12 @@ from memqos.adapters.node.kubelet.flags import (
     DISTRIBUTION_UNITS,
     UNIT_DIRECTORIES,
     find_root_dir,
-    is_masked,
     read_unit_programs,
 )
 from memqos.adapters.node.kubelet.processes import find_kubelet
 from memqos.adapters.node.records import AGE_RECORD, RUNNING_RECORD
 from memqos.base._util import parse_int
-from memqos.errors import MemqosError
+from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.process import Process, start_time
 from memqos.kubelet.sources.systemd import pre_start_commands
 
@@ -126,11 +125,19 @@ def _starts_unit(host: Host, entry: str) -> bool:
     unit = _find_unit_file(host, _UNIT)
     if not host.is_link(dependency):
         # A snapshot has no unit files. It records an enabled unit with the empty REBASELINED file.
-        return not host.is_local and unit is None and is_masked(host, dependency)
-    return unit is not None and not is_masked(host, unit) and not is_masked(host, dependency)
+        return not host.is_local and unit is None and _is_blank(host, dependency)
+    return unit is not None and not _is_blank(host, unit) and not _is_blank(host, dependency)
 
 
 def _find_unit_file(host: Host, name: str) -> str | None:
     """Return the path at which systemd will find a file after a reboot, which empties /run."""
     directories = (item for item in reversed(UNIT_DIRECTORIES) if not item.startswith("run/"))
     return next(filter(host.has_file, (f"{item}/{name}" for item in directories)), None)
+
+
+def _is_blank(host: Host, path: str) -> bool:
+    """Return whether systemd reads nothing from a path, as from a mask or a dangling link."""
+    try:
+        return not host.read(path)
+    except HostIOError as error:
+        return error.errno != errno.EACCES  # systemd can read what this user cannot.

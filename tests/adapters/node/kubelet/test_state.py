@@ -171,6 +171,13 @@ def test_marker_of_a_snapshot_counts_only_if_it_is_empty(
     assert is_rebaselined(Host("/copy")) is is_enabled
 
 
+@pytest.mark.parametrize("target", ["/opt/removed.service", "/etc/systemd"])
+def test_link_to_no_unit_file_is_not_enabled(tmp_path: Path, target: str) -> None:
+    install(tmp_path, {LOCAL: LINK, f"etc/systemd/system/{UNIT}": Path(target)})
+
+    assert not is_rebaselined(Host(tmp_path))
+
+
 def test_unit_that_only_root_can_read_is_not_masked(fs: FakeFilesystem) -> None:
     fs.create_file(f"/etc/systemd/system/{UNIT}", contents=SERVICE, st_mode=0o100600)
     fs.create_symlink(f"/{LOCAL}", LINK)
