@@ -171,6 +171,19 @@ def test_masked_unit_is_not_enabled(tmp_path: Path) -> None:
 
 
 VENDOR_UNIT = "usr/lib/systemd/system/kubelet.service"
+ONLY_CONFIG = {CONFIG: config_flag_in("")[CONFIG]}
+
+
+@pytest.mark.parametrize(
+    "files", [MICROK8S, ONLY_CONFIG, ONLY_CONFIG | {VENDOR_UNIT: KUBEADM[VENDOR_UNIT]}]
+)
+def test_masked_unit_that_is_not_used_is_a_leftover(tmp_path: Path, files: dict[str, str]) -> None:
+    root = stopped_node(tmp_path, files, "docker")
+    (root / UNIT).symlink_to("/dev/null")
+
+    assert verdict(root) == ("OK", [])
+
+
 #: Units that ``systemctl start`` refuses, and the file to correct. None is a link to /dev/null.
 REFUSED = {
     "masked": (KUBEADM, UNIT, None),

@@ -241,10 +241,18 @@ def read_service(host: Host, name: str, *, is_running: bool = False) -> Service:
         service = Service(name, {}, error=error)
     paths = (f"{directory}/{name}.service" for directory in reversed(UNIT_DIRECTORIES))
     file = next(filter(host.has_file, paths), None)
-    if file and _is_masked(host, file):
-        return service._replace(masking_file=host.display(file))
+    if not file or not _is_masked(host, file):
+        return service._replace(is_enabled=_is_wanted(host, name))
+    is_used = _is_wanted(host, name) or (service.unit and has_flag(service.flags))
+    if host.is_link(file) and not is_used:
+        return service  # It was masked on purpose, and something else starts kubelet.
+    return service._replace(masking_file=host.display(file))
+
+
+def _is_wanted(host: Host, name: str) -> bool:
+    """Return whether a unit has the link from ``systemctl enable``, which masking keeps."""
     links = (f"{path}/multi-user.target.wants/{name}.service" for path in UNIT_DIRECTORIES)
-    return service._replace(is_enabled=any(map(host.link_target, links)))
+    return any(map(host.link_target, links))
 
 
 def _read_service(host: Host, name: str, *, is_running: bool) -> Service:
