@@ -148,8 +148,8 @@ class NextStart:
         masking_file: The file that masks the unit, or an empty string.
         clearing_file: The file that leaves the unit without a command, or an empty string.
         malformed_file: A file with a syntax error, or an empty string.
-        replacing_file: A drop-in that takes ``--config`` from a stopped kubelet, or an empty
-            string.
+        replacing_file: A drop-in that takes ``--config`` from a stopped kubelet, the unit
+            itself if kubeadm's drop-in is gone, or an empty string.
         computes_flags: Whether a shell's command substitution can give a stopped kubelet any flag.
     """
 

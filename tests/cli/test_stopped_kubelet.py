@@ -20,6 +20,7 @@ OLD_K3S = {"etc/systemd/system/k3s.service": service("ExecStart=/bin/k3s server"
 K0S_UNIT = "etc/systemd/system/k0sworker.service"
 OLD_K0S = {K0S_UNIT: service('ExecStart=/bin/k0s worker "--debug')}
 BAD_K3S = {**OLD_K3S, "etc/rancher/k3s/config.yaml": "kubelet-arg: [root-dir=/a, memory-swap=1]"}
+NO_DROP_IN = {path: text for path, text in KUBEADM.items() if "10-kubeadm" not in path}
 ONLY_FLAGS = " ".join(["ExecStart=/usr/bin/kubelet", KUBELET[1], *ALL_FLAGS])
 
 
@@ -88,6 +89,7 @@ HEALTHY = {
         nodes.k3s(FLAGS, SETTINGS).files | {UNIT: service(START)},
         "kubelet",
     ),
+    "copy without /etc/systemd": (NO_DROP_IN, "none"),
     "--config-dir instead of --config": (
         kubeadm_with("Environment=KUBELET_CONFIG_ARGS=--config-dir=/etc/kubelet.d")
         | {"etc/kubelet.d/10-node.conf": SETTINGS},
@@ -116,6 +118,7 @@ def test_healthy_node_passes_and_is_repaired(tmp_path: Path, name: str) -> None:
         (kubeadm_with("EnvironmentFile=/etc/proxy/env"), "flag-edited"),
         (kubeadm_with("Environment=GOMAXPROCS=4", name="10-kubeadm"), "flag-edited"),
         (kubeadm_with("ExecStart=", ONLY_FLAGS), "flag-edited"),
+        (NO_DROP_IN, "flag-edited"),
         (kubeadm_with("ExecStart=", f"{START} \\ ", " ".join(FLAGS)), "flag-invalid"),
         (
             kubeadm_with(
@@ -133,6 +136,15 @@ def test_mistake_in_the_unit_is_reported_and_blocks_no_repair(
 
     assert verdict(root)[1] == verdict(snapshot)[1] == [code]
     assert is_repaired(root)
+
+
+def test_deleted_drop_in_is_restored_before_a_drain(tmp_path: Path) -> None:
+    root = stopped_node(tmp_path, NO_DROP_IN | {"etc/default/kubelet": ""})
+
+    advice = memqos("validate-checkpoint", "--root", root, "-ojson").json["findings"][0]["advice"]
+
+    assert "--config" in advice["condition"]
+    assert "10-kubeadm.conf" in advice["explanation"]
 
 
 def test_package_without_flags_does_not_hide_the_checkpoint_of_k0s(tmp_path: Path) -> None:

@@ -64,7 +64,7 @@ class Service(NamedTuple):
         is_enabled: Whether systemd starts it at boot.
         sees_files: Whether every file that the command depends on was read.
         missing_file: A required environment file that does not exist, or an empty string.
-        replacing_file: The result of `find_replacing_file`.
+        replacing_file: See `NextStart.replacing_file`.
         masking_file: The file that masks it, or an empty string. `texts` has what that hides.
     """
 

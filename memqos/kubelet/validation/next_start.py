@@ -78,6 +78,16 @@ _LOST_CONFIG = Finding(
         side_effects=[RELOAD_CAUTION],
     ),
 )
+_LOST_DROP_IN = evolve(
+    _LOST_CONFIG,
+    message="This unit starts kubelet without flags, so kubelet will not read its configuration "
+    "file.",
+    advice=fix(
+        "Restore kubeadm's drop-in, 10-kubeadm.conf, and run 'systemctl daemon-reload' before "
+        "you start kubelet.",
+        side_effects=[RELOAD_CAUTION],
+    ),
+)
 
 
 def new_value(edit: EditedFlag) -> object:
@@ -100,7 +110,8 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
     has_undo = any(finding.advice.undo for finding in checks.findings)
     findings = _unit_mistakes(start)
     if start.replacing_file and not has_undo:  # An undo names the `lost_flags`.
-        findings.append(evolve(_LOST_CONFIG, location=Location(start.replacing_file)))
+        lost = _LOST_CONFIG if start.replacing_file.endswith(".conf") else _LOST_DROP_IN
+        findings.append(evolve(lost, location=Location(start.replacing_file)))
     if start.has_full_command and findings:
         return Report(findings=findings)
     if start.has_full_command:
@@ -204,7 +215,11 @@ def lost_flags(config: KubeletConfig | None, state_files: Collection[str]) -> di
     if config and state_files and NO_CONFIG_FLAG in config.notes:
         flags["--config"] = KUBEADM_CONFIG
     if config and (start := config.source.next_start) and start.replacing_file:
-        flags["--config"] = f"as kubelet's unit has it without {start.replacing_file}"
+        flags["--config"] = (
+            f"as kubelet's unit has it without {start.replacing_file}"
+            if start.replacing_file.endswith(".conf")
+            else "with the rest of kubeadm's drop-in, 10-kubeadm.conf"
+        )
     return flags
 
 

@@ -330,8 +330,8 @@ FLAG_EDITED = CHECKPOINT.add(
     cause="A flag in kubelet's systemd unit, its environment files or `kubelet-arg` differs from "
     "that of the running kubelet, or a required environment file is missing. These files do not "
     "show the whole command, so memqos checks the running flags. The warning also reports a "
-    "masked unit, a missing or second `ExecStart`, a syntax error in these files, and a drop-in "
-    "that removes kubeadm's `--config`.",
+    "masked unit, a missing or second `ExecStart`, a syntax error in these files, and the loss of "
+    "kubeadm's `--config`.",
     fix="Before you restart kubelet, save all of its new flags in a file. Run "
     "`memqos validate-checkpoint` with `--kubelet-config` for that file, and for kubelet's "
     "configuration file if it has one.",

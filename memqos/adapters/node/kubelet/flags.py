@@ -303,7 +303,16 @@ def _read_service(host: Host, name: str, *, is_running: bool) -> Service:
     replacing_file = (
         find_replacing_file(unit, all_texts) if host.exists(KUBEADM_CONFIG[1:]) else ""
     )
+    is_bare = unit.program_name == "kubelet" and len(unit.words) == 1
+    if is_bare and not replacing_file and _expects_kubeadm_drop_in(host, name, drop_ins):
+        replacing_file = next(iter(service.texts))
     return service._replace(unit=unit, sees_files=True, replacing_file=replacing_file)
+
+
+def _expects_kubeadm_drop_in(host: Host, name: str, drop_ins: Iterable[str]) -> bool:
+    """Return whether kubeadm set up the node, and a copy of it would show the unit's drop-ins."""
+    files = (KUBEADM_CONFIG[1:], _KUBEADM_FLAG_FILES[0], *drop_ins)
+    return _is_wanted(host, name) and all(map(host.exists, files))
 
 
 def _list_drop_ins(host: Host, units: Iterable[str]) -> list[str]:
