@@ -186,11 +186,8 @@ BOTTLEROCKET: Final = Distribution(
     place="the node's settings.kubernetes",
     sized_reservation="kubeReserved",
     unavailable=_PLATFORM_FIELDS,
-    hints={
-        # The API merges the new entries with the old ones.
-        "reservedMemory": "reservedMemory is called memory-manager-reserved-memory there. Each "
-        "of these entries needs 'enabled = true', and any other entry needs 'enabled = false'."
-    },
+    # The API merges the new entries with the old ones.
+    hints={"reservedMemory": "The entry of any other NUMA node needs 'enabled = false'."},
     rollout=Rollout.RESTART,
     rollout_caution="New nodes will get the change only if it is also in their user data.",
     boot_service=BootService.UNSUPPORTED,  # Its SELinux policy forbids the service.

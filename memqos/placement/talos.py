@@ -49,21 +49,20 @@ def _replace(step: Step, node: str) -> Step:
 
 def as_patches(advice: Advice) -> Advice:
     """Allow for the edits that have another effect as a patch; see `merge_talos_patch`."""
-    cautions = (
-        f"A Talos patch will append to an existing {name} list, so do not send this edit with "
-        "'talosctl patch'. Use 'talosctl edit machineconfig', or merge the edited files again and "
-        "use 'talosctl apply-config'."
-        for edit in advice.edits
-        for name, value in edit.fields.items()
-        if isinstance(value, list) and not edit.as_flags
-    )
-    effects = dict.fromkeys((*cautions, *advice.side_effects))
-    return evolve(advice, steps=tuple(map(_deletion, advice.steps)), side_effects=tuple(effects))
+    return evolve(advice, steps=tuple(map(_as_patch, advice.steps)))
 
 
-def _deletion(step: Step) -> Step:
-    """Make a step say to delete a field, because a patch that sets it to null fails."""
-    if step.edit is None or None not in step.edit.fields.values():
+def _as_patch(step: Step) -> Step:
+    if step.edit is None:
         return step
-    description = step.description.replace("Set in", "Edit", 1)
+    fields, description = step.edit.fields, step.description
+    if None in fields.values():  # A patch that sets a field to null fails.
+        description = description.replace("Set in", "Edit", 1)
+    lists = [name for name, value in fields.items() if isinstance(value, list)]
+    if lists and not step.edit.as_flags:
+        description = (
+            f"A Talos patch will append to an existing {' or '.join(lists)} list, so do not send "
+            "this edit with 'talosctl patch'. To apply it later, use 'talosctl edit "
+            "machineconfig', or merge the edited files again and use 'talosctl apply-config'. "
+        ) + description
     return evolve(step, description=description, edit=evolve(step.edit, accepts_null=False))

@@ -116,7 +116,7 @@ def test_reservation_names_the_lasting_place_also_in_a_snapshot(key: str, tmp_pa
     )
     assert text == copy
     assert PLACES[key] in text
-    assert '"memory": "1Gi"' in text
+    assert ('"memory" = "1Gi"' if key == "bottlerocket" else '"memory": "1Gi"') in text
     assert CONFIG not in text
     assert "ConfigMap" not in text
     keeps_checkpoint = key in ("talos", "bottlerocket")
@@ -608,7 +608,8 @@ def test_reserved_memory_comes_with_the_reservation_that_the_platform_sizes(
     value = f'{setting}: {{"cpu": "90m", "memory": "700Mi"}}'
     root = running_node(tmp_path, key, f"memoryManagerPolicy: Static\n{value}\n")
     text = screen(command, "--root", root)
-    assert f"{value} reservedMemory: [" in text
+    toml = 'kube-reserved = {"cpu" = "90m", "memory" = "700Mi"} memory-manager-reserved-memory = {'
+    assert (toml if key == "bottlerocket" else f"{value} reservedMemory: [") in text
     assert place in text
 
 

@@ -29,7 +29,7 @@ EVIDENT = (
     "reserved-(gb|mb|gib|lower-gi?|mem|capital|upper-cpu|hugepages|negative|empty-amount|space)"
     "|hard-(mb|lower-mi|typo|inodes-case|zero|operator-in-value)|soft-(gb|typo)|qos-cpu"
     "|enforce-(?!as-text).*|numa-(lower-static|missing-node|zero)|topology-.*|factor-.*|gate-locked"
-    "|cpu-(capital|no-reservation|option-typo|list-offline)|swap-(unlimited|short)"
+    "|cpu-(capital|option-typo|list-offline)|swap-(unlimited|short)"
 )
 
 

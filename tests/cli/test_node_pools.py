@@ -244,7 +244,8 @@ def test_static_cpu_policy_without_reserved_cpu_fails_a_pool_that_adds_none(name
 
     assert [result.code for result in results] == [FAIL if fails else OK] * 2
     for result in results if fails else ():
-        assert codes(write(name, settings | advised_fields(result))) == [OK, OK]
+        assert not advised_fields(result)  # Only the operator knows how many CPUs to reserve.
+    assert codes(write(name, settings | {"reservedSystemCPUs": "0"})) == [OK, OK]
 
 
 @pytest.mark.parametrize(

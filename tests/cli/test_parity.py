@@ -237,7 +237,7 @@ def test_function_names_the_place_and_the_caution_of_a_platform(
         (advice,) = (item.advice for item in result.report.findings if item.prevents_startup)
         (edit,) = advice.edits
         assert place in edit.target
-        assert caution in str(advice.side_effects)
+        assert caution in str(advice.steps if platform == "talos" else advice.side_effects)
         # OpenShift can size systemReserved for each node, unless the pool already sets it.
         assert ("systemReserved" in edit.fields) is (platform == "openshift-node")
 

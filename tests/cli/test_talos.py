@@ -53,8 +53,9 @@ def report(*arguments: str | Path) -> Any:
 
 
 def verbs(advice: Any) -> str:
-    """Return the first word of each step."""
-    return " ".join(step["description"].split()[0] for step in advice["steps"])
+    """Return the first word of each step, or "Set" for an edit, which can start with a warning."""
+    steps = advice["steps"]
+    return " ".join("Set" if step["fields"] else step["description"].split()[0] for step in steps)
 
 
 @pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups"])

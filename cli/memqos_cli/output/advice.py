@@ -6,11 +6,12 @@ import json
 import os
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final
+from typing import Any, Final
 
 from attrs import evolve
 
 from memqos.adapters.errors import describe_error
+from memqos.base.distributions import BOTTLEROCKET
 from memqos.base.wording import clause, counted, join_words
 from memqos.errors import MemqosError
 from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
@@ -151,12 +152,23 @@ def edit_lines(edit: Edit) -> list[str]:
         return [f"{name}={value}" for name, value in edit.fields.items()]
     if edit.as_flags:
         return [_flag_line(edit.flag_prefix, name, value) for name, value in edit.fields.items()]
+    has_keys = all(flag_name(name) and value for name, value in edit.fields.items())
+    if edit.target == BOTTLEROCKET.place and has_keys:
+        return [_bottlerocket_line(name, value) for name, value in edit.fields.items()]
     return [
         f"(delete {name})"
         if value is None and not edit.accepts_null
         else f"{name}: {json.dumps(value)}"
         for name, value in edit.fields.items()
     ]
+
+
+def _bottlerocket_line(field: str, value: Any) -> str:
+    key = flag_name(field)
+    if field == "reservedMemory":
+        key = "memory-manager-reserved-memory"
+        value = {item["numaNode"]: {"enabled": True, **item["limits"]} for item in value}
+    return f"{key} = {json.dumps(value, separators=(', ', ' = '))}"  # an inline table of TOML
 
 
 def _flag_line(prefix: str, field: str, value: object) -> str:

@@ -118,10 +118,10 @@ def unreserved_cpu_errors(config: KubeletConfig) -> Iterator[Finding]:
         rules.RESERVATION_INVALID,
         "cpuManagerPolicy static requires a CPU reservation in reservedSystemCPUs, "
         "systemReserved or kubeReserved",
-        # Not systemReserved, which the fix for reservedMemory may replace at the same time.
-        {"kubeReserved": {**config.kube_reserved, "cpu": "1"}},
+        {"reservedSystemCPUs": "0"},
         setting="cpuManagerPolicy",
         unless=RESERVED_CPU,
+        instruction="Reserve the CPUs that the node's daemons need in one of those settings.",
     )
 
 

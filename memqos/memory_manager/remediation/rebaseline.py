@@ -166,10 +166,7 @@ def _explain_refusal(decision: ValidationResult) -> str:
     if tolerance.source is ToleranceSource.KERNEL_IMAGE:
         return f"{change}, and a reboot explains at most {bound}"
     if tolerance.source is ToleranceSource.UNDERIVABLE:
-        return (
-            f"{change}, and memqos cannot tell whether a reboot explains that, because the size "
-            "of the kernel image is not known"
-        )
+        return f"{change}, and there is no automatic tolerance without the kernel image's size"
     return f"{change}, and the drift tolerance is {bound if tolerance.bytes else 'off'}"
 
 

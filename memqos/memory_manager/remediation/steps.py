@@ -207,8 +207,15 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
             effects += _drain_effects(node)
         if node.is_draft and node.distribution == UPSTREAM:  # The draft replaces the main file.
             effects += (INSTALLER_CAUTION,)
+        if node.is_talos and node.talos.method(remedy) is Method.POD:
+            race = (
+                "kubelet will write the checkpoint again if it restarts, or if a Guaranteed pod "
+                "starts or stops, before you apply the change. If the change then stops kubelet, "
+                "restore the earlier settings and start these steps again."
+            )
+            effects += (race,)
         if node.is_talos:
-            effects += tuple(_talos_cautions(remedy, node.talos))
+            effects += ("These steps have not been tried on Talos.",)
     return Advice(remedy.type, summary, tuple(steps), effects)
 
 
@@ -302,21 +309,6 @@ def _drain_effects(node: NodeAccess) -> tuple[str, ...]:
     )
 
 
-def _talos_cautions(remedy: Remedy, talos: TalosNode) -> Iterator[str]:
-    if talos.method(remedy) is Method.POD:
-        yield (
-            "kubelet will write the checkpoint again if it restarts, or if a Guaranteed pod "
-            "starts or stops, before you apply the change. If the change stops kubelet, or "
-            "already has, restore the earlier settings and start these steps again."
-        )
-    elif talos.version is None:
-        yield (
-            "Before Talos 1.13, you will need to upgrade the node first, or to undo any change "
-            "of settings that stopped kubelet."
-        )
-    yield "These steps have not been tried on Talos."
-
-
 def _talos_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     """Yield the steps of `_stopped_steps` for Talos; see `Method`."""
     method = node.talos.method(remedy)
@@ -333,12 +325,13 @@ def _talos_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         # Talos exempts only kube-system from Pod Security admission.
         options = ("-n", "kube-system", "-it", "--profile=sysadmin", "--image=busybox")
         debug = Command(("kubectl", "debug", f"node/{node_argument(node.name)}", *options))
-        yield Step("Open a shell in a privileged pod while kubelet still runs.", debug)
+        restore = "If the change has already stopped kubelet, first restore the earlier settings."
+        yield Step(f"Open a shell in a privileged pod while kubelet runs. {restore}", debug)
         yield from _talos_moves(remedy, node)
         yield Step("Leave the shell, and delete the pod.")
         yield from (*edits, apply if edits or node.talos.may_be_draft else restart)
     else:
-        if method is Method.UPGRADE:
+        if method is Method.UPGRADE or node.talos.version is None:
             yield Step(_TALOS_UPGRADE)
         if edits or node.is_draft or node.talos.changes_settings(remedy):
             # Otherwise, the next start writes a new state file with the old settings.

@@ -144,7 +144,9 @@ def check_cpu_state(
         state = evolve(state, assigned=state.assigned | (state.pod_assigned - state.shared))
     if config is None or (config.source.is_partial and config.cpu_manager_policy == "none"):
         outcome = _check_without_config(state, config, online_cpus)
-    elif any(map(stand_ins, cpu_errors(config, minor_version, online_cpus).findings)):
+    elif any(
+        map(stand_ins, cpu_errors(config, minor_version, online_cpus, is_running=True).findings)
+    ):  # A missing reservation does not prevent the comparison.
         outcome = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.VALID_KUBELET_CONFIG)
     else:
         outcome = _check_with_config(state, config, online_cpus)

@@ -463,7 +463,8 @@ def _checkpoint_after_first_start(inputs: ValidationInput) -> bytes | None:
 
 
 def _input_notes(inputs: ValidationInput) -> tuple[Note, ...]:
-    gate_notes = unverified_gates(inputs.resolved.config, inputs.minor_version)
+    gates = unverified_gates(inputs.resolved.config, inputs.minor_version)
+    gate_notes = () if inputs.version_assumed else gates  # `startup_uncertainty` names them.
     parsing = () if inputs.config is None else config_notes(inputs.config)
     return (*_assumptions(inputs), *parsing, *map(Note, _warnings(inputs)), *gate_notes)
 

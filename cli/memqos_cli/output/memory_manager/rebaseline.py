@@ -60,13 +60,10 @@ def _caveat(result: CheckpointRebaseline, inputs: NodeInputs) -> str:
     if refusal is not None:
         reason = "" if decision.memory_checks_pass else sentence(refusal)  # or a finding has it
         return f"{reason} {_effect_of_refusal(result, inputs)}".strip()
-    if not decision.starts:
-        return "However, another startup check fails."
-    if not result.validation.report.is_conclusive:
+    if decision.starts and not result.validation.report.is_conclusive:
         return "memqos could not check whether kubelet will start."
-    if inputs.require_validation().checkpoint is None and inputs.machine_source:
-        return first_start_text(inputs)
-    return ""
+    is_first_start = inputs.require_validation().checkpoint is None and inputs.machine_source
+    return first_start_text(inputs) if decision.starts and is_first_start else ""
 
 
 def _effect_of_refusal(result: CheckpointRebaseline, inputs: NodeInputs) -> str:

@@ -19,9 +19,9 @@ def test_reset_on_talos_neither_stops_kubelet_nor_needs_a_pod() -> None:
     steps = plan_steps(remedy, NodeAccess(distribution=TALOS)).steps
 
     verbs = [step.description.split()[0] for step in steps]
-    assert verbs == ["Drain", "Open", "Move", "Restart", "Uncordon"]
-    assert "talosctl debug" in steps[1].description
-    assert "/host/var/lib/kubelet/memory_manager_state" in steps[2].description
+    assert verbs == ["Drain", "If", "Open", "Move", "Restart", "Uncordon"]
+    assert "talosctl debug" in steps[2].description
+    assert "/host/var/lib/kubelet/memory_manager_state" in steps[3].description
 
 
 def test_settings_on_talos_are_applied_before_each_state_file_is_moved() -> None:
@@ -36,8 +36,8 @@ def test_settings_on_talos_are_applied_before_each_state_file_is_moved() -> None
     steps = plan_steps(remedy, NodeAccess(distribution=TALOS)).steps
 
     verbs = [step.description.split()[0] for step in steps]
-    assert verbs == ["Set", "Apply", "Open", "Move", "Move", "Restart"]
-    assert "/host/var/lib/kubelet/cpu_manager_state" in steps[4].description
+    assert verbs == ["If", "Set", "Apply", "Open", "Move", "Move", "Restart"]
+    assert "/host/var/lib/kubelet/cpu_manager_state" in steps[5].description
 
 
 def test_rebaseline_on_talos_updates_the_copy_before_it_opens_the_shell() -> None:
@@ -46,9 +46,9 @@ def test_rebaseline_on_talos_updates_the_copy_before_it_opens_the_shell() -> Non
     steps = plan_steps(Remedy(action=Action.REBASELINE, explanation=""), node).steps
 
     verbs = [step.description.split()[0] for step in steps]
-    assert verbs == ["Update", "Open", "Transfer", "Restart"]
-    assert "'memqos rebaseline-checkpoint --root node --write'" in steps[0].description
-    assert "/host/var/lib/kubelet/memory_manager_state" in steps[2].description
+    assert verbs == ["If", "Update", "Open", "Transfer", "Restart"]
+    assert "'memqos rebaseline-checkpoint --root node --write'" in steps[1].description
+    assert "/host/var/lib/kubelet/memory_manager_state" in steps[3].description
 
 
 def commands(remedy: Remedy, node: NodeAccess) -> list[tuple[str, bool]]:
@@ -158,4 +158,4 @@ def test_rebaseline_on_a_live_talos_node_works_on_a_copy() -> None:
 
     steps = plan_steps(remedy, NodeAccess(distribution=TALOS)).steps
 
-    assert "'memqos rebaseline-checkpoint --root DIR --write'" in steps[0].description
+    assert "'memqos rebaseline-checkpoint --root DIR --write'" in steps[1].description
