@@ -236,8 +236,7 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     """Return advice for a process that used up the memory but was not the victim."""
     # Any pod can use these names, but only a few pods have a negative oom_score_adj.
     is_node_service = NODE_SERVICE.fullmatch(name) and (oom_score_adj or 0) <= 0
-    is_reserved = _talos_reservation(incident.event.limited_cgroup or "")
-    if incident.cause is KillCause.OTHER_LIMIT and (is_node_service or is_reserved):
+    if is_node_service and incident.cause is KillCause.OTHER_LIMIT:
         return resize(incident)
     if is_node_service and incident.cause is KillCause.NODE:
         return _node_service_advice(name)
@@ -248,8 +247,10 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     advice = edit_memory(None, f"{start} {in_pod}.", for_any_pod=True)
     if incident.cause is KillCause.PODS_LIMIT:
         return advice
+    on_talos = resize(incident) if incident.cause is KillCause.OTHER_LIMIT else advice
     explanation = f"{start} MemoryMax= for a systemd unit, or {in_pod}."
-    return evolve(limit_daemon(edit_memory(None, explanation, for_any_pod=True)), on_talos=advice)
+    advice = edit_memory(None, explanation, for_any_pod=True)
+    return evolve(limit_daemon(advice), on_talos=on_talos)
 
 
 def shrink_shared_memory(incident: Incident, name: str) -> Advice:

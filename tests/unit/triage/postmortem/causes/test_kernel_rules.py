@@ -519,6 +519,37 @@ def test_advice_on_talos_needs_no_shell_or_systemd(name: str) -> None:
         assert "for a systemd unit" not in diagnosis.advice.explanation
 
 
+def bystander_report(cgroup: str) -> list[str]:
+    *start, summary, _ = cgroup_report(cgroup, name="pause")
+    table = [PAUSE_TABLE[0], PAUSE_TABLE[1].replace(" 984 ", " 0 ")]
+    return [*start, *table, summary, killed_line(7, "pause", 1)]
+
+
+@pytest.mark.parametrize(
+    ("lines", "setting"),
+    [
+        (
+            [line.replace(CONTAINER, "/system/apid") for line in node_report(7000)],
+            "systemReserved",
+        ),
+        (
+            [line.replace(CONTAINER, "/podruntime/etcd") for line in node_report(7000)],
+            "kubeReserved",
+        ),
+        (bystander_report("/podruntime"), "kubeReserved"),
+        (bystander_report("/taloscontainers/db"), "memory.max"),
+    ],
+)
+def test_advice_on_talos_names_the_setting_that_exists_there(
+    lines: list[str], setting: str
+) -> None:
+    (kill,) = explain_text(log_text(lines), node=KnownNode(site=site_of(None, TALOS))).events
+
+    advice = kill.diagnoses[0].advice
+    assert setting in advice.explanation
+    assert "MemoryMax" not in repr(advice)
+
+
 @pytest.mark.parametrize(
     ("logged", "groups"),
     [
