@@ -75,7 +75,6 @@ class Distribution:
         deletes_checkpoints_at_boot: Whether a reboot, unlike a restart, resets the checkpoints.
         ignores_unknown_gates: Whether kubelet only warns about a gate that it does not know.
         boot_service: How the node can get memqos-rebaseline.service.
-        cgroup_driver: The driver to assume if kubelet's configuration names none.
     """
 
     key: str
@@ -99,7 +98,6 @@ class Distribution:
     deletes_checkpoints_at_boot: bool = False
     ignores_unknown_gates: bool = False
     boot_service: BootService = BootService.INSTALLED
-    cgroup_driver: str = "systemd"
 
     @property
     def generates_config(self) -> bool:
@@ -177,7 +175,6 @@ TALOS: Final = Distribution(
     rollout=Rollout.RESTART,
     reset_guide="read memqos' guide docs/any-node.md before you apply the change",
     boot_service=BootService.UNSUPPORTED,
-    cgroup_driver="cgroupfs",
 )
 BOTTLEROCKET: Final = Distribution(
     key="bottlerocket",

@@ -70,3 +70,8 @@ def site_of(
 def with_distribution(config: KubeletConfig, *signs: Distribution) -> KubeletConfig:
     """Record the choice of `site_of` in a configuration, so that rules know what it offers."""
     return with_source(config, distribution=site_of(config, *signs).distribution)
+
+
+def assume_driver(config: KubeletConfig) -> str:
+    """Return the cgroup driver that a configuration names, or else its distribution's."""
+    return config.cgroup_driver or ("cgroupfs" if config.source.is_talos else "systemd")

@@ -47,7 +47,7 @@ from memqos.memory_qos.plan.side_effects import (
 )
 from memqos.memory_qos.plan.values import counts_on_node, plan_files
 from memqos.memory_qos.plan.what_if import keep_new_setting
-from memqos.placement.site import with_distribution
+from memqos.placement.site import assume_driver, with_distribution
 from memqos.reporting.advice import (
     KUBELET_CONFIGURATION,
     NODE,
@@ -111,7 +111,7 @@ def draft_plan(
     if driver:  # no other file can change it
         kubelet = with_source(kubelet, stated=kubelet.source.stated | {"cgroupDriver"})
     settings = _resolve_settings(kubelet, minor_version)
-    driver = Driver(driver or kubelet.cgroup_driver or kubelet.source.distribution.cgroup_driver)
+    driver = Driver(driver or assume_driver(kubelet))
     plan = _checked_plan(settings, node, pods, driver, colocated=colocated)
     if not (pods or has_manifests):
         plan = plan.escalate([rules.THROTTLED_WITHOUT_SWAP.code])
