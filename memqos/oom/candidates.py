@@ -13,7 +13,7 @@ from attrs import asdict, evolve, frozen
 
 from memqos.base._util import parse_int
 from memqos.base.arguments import require_type
-from memqos.base.quantity import MAX_INT64, format_bytes
+from memqos.base.quantity import MAX_INT64
 from memqos.base.versions import TalosFeature, parse_talos_version, talos_has
 from memqos.base.wording import format_names, sentence
 from memqos.cgroup.paths import MOUNT, TALOS_WORKLOADS, parent_of
@@ -28,6 +28,7 @@ from memqos.oom.layout import (
     detect_layout,
     expand_selectors,
     missing_cgroup_warnings,
+    unclassified_warning,
 )
 from memqos.oom.selection import VictimSelection, ranking_report
 from memqos.reporting.findings import Finding, Note, Report
@@ -160,14 +161,7 @@ def _unclassified_memory_warnings(
     path = max(sizes, key=lambda name: (sizes[name], name), default="")
     largest_candidate = max((item.candidate.memory_current or 0 for item in scored), default=0)
     if path and sizes[path] > largest_candidate:
-        size = format_bytes(sizes[path])
-        message = (
-            f"cgroup {path} uses {size}, but the OOM handler never kills it, because it belongs "
-            "to no class of pods or node services"
-        )
-        if layout.name == "talos":
-            message += "; look for a privileged pod that created it"
-        yield Note(message)
+        yield unclassified_warning(layout, path, sizes[path])
 
 
 def _unranked_workloads(tree: TreeFiles, version: str | None) -> Iterator[Note]:

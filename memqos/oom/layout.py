@@ -8,6 +8,7 @@ from functools import lru_cache
 
 from attrs import evolve, frozen
 
+from memqos.base.quantity import format_bytes
 from memqos.cgroup.paths import is_kubepods
 from memqos.cgroup.tree import TreeFiles
 from memqos.core.expression import OOMClass
@@ -377,3 +378,12 @@ def missing_cgroup_warnings(
         if not sources[oom_class] and (keys is None or oom_class in keys):
             message = f"found no {cgroup}, so the {oom_class.label} class has no pressure data"
             yield Note(message, needs)
+
+
+def unclassified_warning(layout: Layout, path: str, size_bytes: int) -> Note:
+    """Warn about a large cgroup that the layout assigns to no class."""
+    hint = "; look for a privileged pod that created it" if layout.name == "talos" else ""
+    return Note(
+        f"cgroup {path} uses {format_bytes(size_bytes)}, but the OOM handler never kills it, "
+        f"because it belongs to no class of pods or node services{hint}"
+    )
