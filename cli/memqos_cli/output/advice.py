@@ -61,8 +61,8 @@ HINTS: Final = {
     "container's cpuset.mems.",
     MissingInput.CONTAINER_USAGE: "Needs a current list of the running pods, and memory.current "
     "and memory.stat of their containers.",
-    MissingInput.CURRENT_PODS: "Pass a current pod list with -f, because this one lacks some "
-    "running pods or container IDs.",
+    MissingInput.CURRENT_PODS: "Pass a current pod list with -f, because this one does not "
+    "match the running containers.",
     MissingInput.DAEMON_CGROUPS: "Needs memory.stat of cgroups outside kubepods.",
     MissingInput.MEMORY_STATISTICS: "Needs memory.stat and memory.events.",
     MissingInput.NUMA_ASSIGNMENTS: "Needs the node's memory_manager_state file.",

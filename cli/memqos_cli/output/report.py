@@ -11,7 +11,7 @@ from attrs import evolve
 from click.exceptions import Exit
 
 from memqos.base.wording import counted, join_words
-from memqos.reporting.advice import AdviceType, MissingInput
+from memqos.reporting.advice import AdviceType, MissingInput, SkippedCheck
 from memqos.reporting.findings import (
     AmendedResult,
     Finding,
@@ -123,6 +123,7 @@ def write_report(
     report = result.report
     shown = evolve(report, findings=_visible(report.findings, output))
     if output.format == "github":
+        shown = evolve(shown, skipped=_distinct_skips(report))
         write(ci.github(shown, hints, output.fail_on, output.notice), is_annotations=True)
     elif output.format == "sarif":
         write(ci.sarif(shown, hints, output.fail_on))
@@ -136,6 +137,12 @@ def write_report(
             times=(output.start_time, now()),
         )
         write(junit)
+
+
+def _distinct_skips(report: Report) -> list[SkippedCheck]:
+    """Omit custom resources if all of them are HelmReleases, which have their own entry."""
+    has_others = any(item.needs is MissingInput.GENERATED_PODS for item in report.notes)
+    return [it for it in report.skipped if has_others or it.needs != MissingInput.GENERATED_PODS]
 
 
 def _note_unchecked(report: Report, hints: Mapping[MissingInput, str]) -> None:
@@ -168,9 +175,7 @@ def report_text(
     shown = {screen.reason, *screen.shown_notes}
     unchecked = [item for item in report.unchecked if item not in shown]
     explained = {item.needs for item in unchecked}.union(screen.requested)
-    if all(item.needs is not MissingInput.GENERATED_PODS for item in report.notes):
-        explained.add(MissingInput.GENERATED_PODS)  # Only HelmReleases, which have their own line.
-    skipped = [item for item in report.skipped if item.needs not in explained]
+    skipped = [item for item in _distinct_skips(report) if item.needs not in explained]
     if screen.reason:  # It already says why kubelet's startup is unknown, and what to pass.
         skipped = [item for item in skipped if item.check != "kubelet-startup"]
     return sections(

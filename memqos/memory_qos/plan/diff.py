@@ -166,10 +166,12 @@ def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iter
                 memoryThrottlingFactor=old.config.factor,
             ),
         )
-    yield from stale_findings(new, changes)
+    yield from stale_findings(new, changes, may_tighten=tightens_throttling(old, new, changes))
 
 
-def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding]:
+def stale_findings(
+    new: Plan, changes: Sequence[PlanChange], *, may_tighten: bool = True
+) -> Iterator[Finding]:
     """Report the values that running pods and the node keep after a change."""
     throttled: Counter[tuple[str, When]] = Counter()
     unprotected = set()
@@ -190,7 +192,7 @@ def stale_findings(new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding
             elif change.when is When.NEVER and change.before != "0":
                 yield _stale_protection(change, new)
     recreate = _recreate_pods(new)
-    if any(map(_lowers_high, changes)):
+    if may_tighten and any(map(_lowers_high, changes)):
         stall = (
             "A new container will stall if it needs more memory than its new memory.high "
             "[would-stall]."
