@@ -12,7 +12,7 @@ from memqos.reporting.rules.manifests import (
 
 
 RESET_LEFTOVERS = (
-    "Running containers will keep their old values. After kubelet restarts, run this on the node "
+    "Running containers will keep any old values. After kubelet restarts, run this on the node "
     "to list the commands that clear those values:"
 )
 EVICTS_PODS = (
