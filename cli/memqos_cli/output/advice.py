@@ -32,6 +32,20 @@ from memqos.reporting.rules.skipped import describe_check
 from memqos_cli.output.terminal import color, escape, fill
 
 
+# The settings of Bottlerocket that hold a field's value. Most have the name of kubelet's flag.
+_BOTTLEROCKET_FIELDS: Final = (
+    "systemReserved",
+    "kubeReserved",
+    "reservedSystemCPUs",
+    "reservedMemory",
+    "evictionHard",
+    "evictionSoft",
+    "evictionSoftGracePeriod",
+    "cpuManagerPolicy",
+    "memoryManagerPolicy",
+    "topologyManagerPolicy",
+    "topologyManagerScope",
+)
 #: How to supply each input, as one sentence. It follows a note or an error, and appears in
 #: parentheses after a skipped check. A command with different options passes ``HINTS | {...}``.
 HINTS: Final = {
@@ -152,7 +166,7 @@ def edit_lines(edit: Edit) -> list[str]:
         return [f"{name}={value}" for name, value in edit.fields.items()]
     if edit.as_flags:
         return [_flag_line(edit.flag_prefix, name, value) for name, value in edit.fields.items()]
-    has_keys = all(flag_name(name) and value for name, value in edit.fields.items())
+    has_keys = all(name in _BOTTLEROCKET_FIELDS and value for name, value in edit.fields.items())
     if edit.target == BOTTLEROCKET.place and has_keys:
         return [_bottlerocket_line(name, value) for name, value in edit.fields.items()]
     return [

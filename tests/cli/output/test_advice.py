@@ -5,6 +5,7 @@ import shlex
 import pytest
 
 from memqos.adapters.package_data import check_names
+from memqos.base.distributions import BOTTLEROCKET
 from memqos.memory_qos.advice import while_drained
 from memqos.reporting.advice import (
     Advice,
@@ -20,6 +21,7 @@ from memqos_cli.output.advice import (
     HINTS,
     advice_text,
     command_line,
+    edit_lines,
     skipped_text,
 )
 
@@ -96,3 +98,15 @@ def test_drain_names_the_lost_data_once() -> None:
     advice = while_drained("Recreate the pods.", "a", Step("Restart kubelet."))
 
     assert advice_text(advice).count("emptyDir") == 1
+
+
+@pytest.mark.parametrize(
+    ("field", "line"),
+    [
+        ("evictionHard", 'eviction-hard = {"a.b" = "c"}'),
+        ("evictionMinimumReclaim", 'evictionMinimumReclaim: {"a.b": "c"}'),  # no such setting
+        ("cpuManagerPolicyOptions", 'cpuManagerPolicyOptions: {"a.b": "c"}'),  # a list there
+    ],
+)
+def test_only_settings_that_bottlerocket_has_are_shown_as_toml(field: str, line: str) -> None:
+    assert edit_lines(Edit(BOTTLEROCKET.place, {field: {"a.b": "c"}})) == [line]
