@@ -187,7 +187,7 @@ def _limit_below_runtime(incident: Incident) -> Finding | None:
     if not all(name.startswith("runc:[") for name in names):
         return None
     evidence = "The memory limit is too low for the container runtime to start a container."
-    return diagnosis(rules.LIMIT_BELOW_RUNTIME, evidence)
+    return diagnosis(rules.LIMIT_BELOW_RUNTIME, evidence, remedies.fit_runtime(incident, limit))
 
 
 def _nothing_killable(incident: Incident) -> Finding | None:

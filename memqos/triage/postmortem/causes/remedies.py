@@ -159,6 +159,14 @@ def stop_tmpfs_growth(incident: Incident) -> Advice:
     )
 
 
+def fit_runtime(incident: Incident, limit_bytes: int | None) -> Advice | None:
+    """Return advice for a limit that is too low for the runtime, or None to suspect its unit."""
+    if limit_bytes is None or limit_bytes < 1 << 20:
+        return None
+    target = reached_limit(incident).target
+    return edit_memory(target, "Raise resources.limits.memory of the pod's containers.")
+
+
 def recreate_pod(incident: Incident) -> Advice:
     """Return advice for a container that leftover shared memory keeps from starting."""
     return _with_fallback(

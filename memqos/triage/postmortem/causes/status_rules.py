@@ -6,7 +6,6 @@ from memqos.base.duration import describe_duration
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
 from memqos.manifests.pod import to_bytes
-from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.sizing import only_if
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Rule
@@ -66,15 +65,12 @@ def _failed_start(incident: Incident) -> tuple[Rule, Advice | None, str]:
         )
         return rules.TMPFS, remedies.recreate_pod(incident), evidence
     evidence = "The memory limit was too low for the container runtime to start the container."
-    advice, target = None, remedies.reached_limit(incident).target
     if limit_bytes is None:
         evidence += (
             f" If the limit is above {format_bytes(_AMPLE_RUNTIME_BYTES)}, leftover shared "
             "memory is a more likely cause. Recreating the pod frees that memory."
         )
-    elif limit_bytes >= 1 << 20:  # The rule's own fix also suspects the unit.
-        advice = edit_memory(target, "Raise resources.limits.memory of the pod's containers.")
-    return rules.LIMIT_BELOW_RUNTIME, advice, evidence
+    return rules.LIMIT_BELOW_RUNTIME, remedies.fit_runtime(incident, limit_bytes), evidence
 
 
 def _lowest_limit(incident: Incident) -> int | None:

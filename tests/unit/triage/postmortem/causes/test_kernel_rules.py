@@ -318,6 +318,8 @@ def test_limit_too_low_for_the_runtime(
     finding = explain_text(text).report.findings[0]
 
     assert (finding.code, finding.path) == (code, cgroup)
+    if code == "limit-below-runtime":
+        assert ("128m" in finding.advice.explanation) == (limit_kib < 1024)
 
 
 @pytest.mark.parametrize("adjustments", [[], [-1000], [-1000, 0]])
