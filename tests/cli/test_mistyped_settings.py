@@ -121,7 +121,12 @@ def test_every_route_agrees_with_kubelet_and_keeps_what_was_meant(row: dict[str,
 @pytest.mark.parametrize(
     ("others", "name", "value", "corrected"),
     [
-        (STATIC_CPU, "kubeReserved", {"memory": "1GB"}, {"memory": "1G", "cpu": "1"}),
+        (
+            STATIC_CPU,
+            "kubeReserved",
+            {"memory": "1GB", "CPU": "250m"},
+            {"memory": "1G", "cpu": "250m"},
+        ),
         (STATIC_CPU, "kubeReserved", {"CPU": "250m"}, {"cpu": "250m"}),
         (STATIC_CPU, "kubeReserved", {"memory": "10%"}, None),
         ({}, "enforceNodeAllocatable", ["pods", "none", "everything"], None),

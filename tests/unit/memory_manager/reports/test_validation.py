@@ -48,7 +48,7 @@ def test_percentage_is_a_reboot_risk_whose_fix_keeps_the_checkpoint(tolerance: s
         (
             {"cpuManagerPolicy": "Static"},
             ["manager-policy-invalid", "reservation-invalid"],
-            ["cpuManagerPolicy", "kubeReserved"],
+            ["cpuManagerPolicy"],  # memqos does not know how many CPUs to reserve.
         ),
         (
             {"cpuManagerPolicy": "None", "cpuManagerPolicyOptions": {"full-pcpus-only": "true"}},

@@ -163,15 +163,14 @@ def test_fix_resolves_a_finding_about_a_configuration_change(
             assert code not in fixed_codes
             for new_code in fixed_codes - {finding.code for finding in compared.report.findings}:
                 assert new_code in " ".join(item.advice.side_effects)
-        elif item.advice.commands:
-            assert item.advice.commands[0].argv[:2] == ("kubectl", "drain")
+        elif item.advice.commands[0].argv[:2] == ("kubectl", "drain"):
             drained = [
                 planned(settings, minor_version=minor_version)
                 for minor_version, settings in (before, after)
             ]
             assert code not in {item.code for item in compare_plans(*drained).report.findings}
         else:
-            assert "audit-cgroups --rollback" in item.advice.explanation
+            assert "audit-cgroups --rollback" in str(item.advice.commands[0])
 
 
 def advised_values(code: str, workload: Any) -> list[object]:
