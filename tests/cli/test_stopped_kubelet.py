@@ -247,6 +247,12 @@ def test_refused_unit_comes_before_a_drain(tmp_path: Path, name: str) -> None:
         assert (advice["condition"], advice["steps"]) == ("kubelet's unit has been corrected.", [])
 
 
+def test_relative_link_masks_the_unit(tmp_path: Path) -> None:
+    (stopped_node(tmp_path, KUBEADM) / UNIT).symlink_to("../../../dev/null")
+
+    assert verdict(tmp_path) == ("OK", ["flag-edited"])
+
+
 def test_drift_is_repaired_although_the_unit_is_masked(tmp_path: Path) -> None:
     refused_node(tmp_path, "masked")
 

@@ -207,7 +207,8 @@ def _is_masked(host: Host, path: str) -> bool:
     try:
         return not host.read(path)
     except HostIOError:
-        return host.link_target(path) == "/dev/null"
+        target = posixpath.join("/", posixpath.dirname(path), host.link_target(path) or "")
+        return posixpath.normpath(target) == "/dev/null"
 
 
 def rancher_flags(distribution: str, arguments: Iterable[str]) -> Flags:
