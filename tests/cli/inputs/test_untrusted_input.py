@@ -19,7 +19,7 @@ from tests.support.examples import EXAMPLES
 from tests.support.program import CommandResult, memqos
 
 
-DATA = Path(__file__).parents[1] / "data"
+DATA = Path(__file__).parents[2] / "data"
 CONTAINER = {"name": "main", "resources": {"limits": {"cpu": "2", "memory": "4Gi"}}}
 POD = {"kind": "Pod", "metadata": {"name": "db"}, "spec": {"containers": [CONTAINER]}}
 POD_YAML = yaml.safe_dump(POD)
@@ -102,7 +102,7 @@ def test_parse_manifests_accepts_mappings() -> None:
 )
 def test_error_does_not_echo_file_content(text: str) -> None:
     """Errors must not leak secrets, because CI logs are often public."""
-    node = ("--root", Path(__file__).parents[2] / "examples" / "nodes" / "drifted")
+    node = ("--root", Path(__file__).parents[3] / "examples" / "nodes" / "drifted")
     commands: list[tuple[str | Path, ...]] = [
         (*PLAN, "-f"),
         (*PLAN, *PODS, "--kubelet-config"),

@@ -12,7 +12,7 @@ from memqos_cli.main import COMMANDS, cli
 from tests.support.program import memqos, run_program
 
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 DRIFTED = ROOT / "examples" / "kep-6232"
 OPTIONS = {
     name: [param for param in command.params if isinstance(param, click.Option)]

@@ -30,7 +30,7 @@ from tests.support.program import CommandResult, memqos
 
 
 CODE = "config-undecodable"
-PODS = Path(__file__).parents[2] / "examples/ci/pods.yaml"
+PODS = Path(__file__).parents[3] / "examples/ci/pods.yaml"
 CHECKPOINT = "var/lib/kubelet/memory_manager_state"
 #: A wrong type in a field that memqos does not use, and in one that it does.
 WRONG_TYPES = ['maxPods: "110"', "kubeReserved: {cpu: 1}"]

@@ -8,7 +8,7 @@ from memqos.kubelet.sources.flags import FLAGS
 from tests.support.program import memqos
 
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 NODE = ROOT / "examples/kep-6232"
 
 

@@ -16,7 +16,7 @@ from tests.support.program import memqos
 from tests.support.vectors import policy_options, vectors
 
 
-NODE = Path(__file__).parents[2] / "examples" / "kep-6232"
+NODE = Path(__file__).parents[3] / "examples" / "kep-6232"
 CONFIG = "var/lib/kubelet/config.yaml"
 MINOR = LAST_WITHOUT_KEP_6232 + 1
 COMMANDS = pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups"])

@@ -14,7 +14,7 @@ from tests.support.program import PROGRAM, memqos, run_program
 
 
 ROOT = boots("2node-6.12-cloud")[0].root
-CORRUPT = Path(__file__).parents[2] / "examples" / "nodes" / "corrupt"
+CORRUPT = Path(__file__).parents[3] / "examples" / "nodes" / "corrupt"
 DERIVE = ("derive-tolerance", "--root", str(ROOT))
 
 

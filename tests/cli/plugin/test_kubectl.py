@@ -502,7 +502,7 @@ def test_status_previews_the_usage_in_a_real_summary(
     plugin: Plugin, monkeypatch: pytest.MonkeyPatch, has_summary: bool, exit_code: int
 ) -> None:
     summary, pods = (
-        json.loads((Path(__file__).parents[1] / "data/usage" / name).read_text())
+        json.loads((Path(__file__).parents[2] / "data/usage" / name).read_text())
         for name in ("summary.json", "pods.json")
     )
     objects = {"nodes": [node_object("node-1", "v1.36.3")], "pods": pods["items"]}

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.usefixtures("workstation")
 
 Settings = dict[str, Any]
 COMMANDS = ("plan-cgroups", "validate-checkpoint")
-NODE = Path(__file__).parents[2] / "examples" / "nodes" / "drifted"
+NODE = Path(__file__).parents[3] / "examples" / "nodes" / "drifted"
 OK, FAIL, UNKNOWN = 0, 1, 3
 RESERVATIONS = {
     "systemReserved": {"memory": "512Mi"},
@@ -304,7 +304,7 @@ def test_invalid_policy_fails_beside_an_unknown_total_and_is_the_only_fix(
 def test_plan_trusts_a_node_whose_cpu_state_has_the_static_policy(
     policy: str | None, *, fails: bool
 ) -> None:
-    extract_archive(Path(__file__).parents[1] / "data/usage/node.tar.gz", "node")
+    extract_archive(Path(__file__).parents[2] / "data/usage/node.tar.gz", "node")
     state = Path("node/var/lib/kubelet/cpu_manager_state")
     state.unlink(missing_ok=True)
     if policy:

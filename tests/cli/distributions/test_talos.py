@@ -13,7 +13,7 @@ from tests.support.program import CommandResult, memqos
 from tests.support.screens import ROOT
 
 
-NODE = Path(__file__).parents[2] / "examples" / "worker-1" / "rebooted"
+NODE = Path(__file__).parents[3] / "examples" / "worker-1" / "rebooted"
 HEALTHY = NODE.parents[1] / "before-reboot"
 POD_STEPS = "Drain Open Move Leave Apply Uncordon"
 STATIC = {

@@ -17,7 +17,7 @@ from tests.support.cases import CASES
 from tests.support.program import PROGRAM, memqos, run_program
 
 
-EXAMPLES = Path(__file__).parents[2] / "examples"
+EXAMPLES = Path(__file__).parents[3] / "examples"
 CASE = CASES / "plan-cgroups" / "piped-manifests-without-dash"
 CONFIG = CASE / "kubelet.yaml"
 MANIFESTS = (CASE / "rendered.txt").read_bytes()

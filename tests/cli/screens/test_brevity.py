@@ -18,7 +18,7 @@ from tests.support.program import memqos
 
 
 PLAN = "plan-cgroups ci/pods.yaml --capacity 64Gi --kubelet-config"
-REPORTS = Path(__file__).parents[1] / "data/reports"
+REPORTS = Path(__file__).parents[2] / "data/reports"
 TEXT = Output(format="text", command="doctor")
 
 

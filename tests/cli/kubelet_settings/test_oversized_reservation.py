@@ -9,7 +9,7 @@ import yaml
 from tests.support.program import memqos
 
 
-EXAMPLE = Path(__file__).parents[2] / "examples" / "before-reboot"
+EXAMPLE = Path(__file__).parents[3] / "examples" / "before-reboot"
 
 
 def oversized_node(directory: Path, *, has_checkpoint: bool) -> Path:

@@ -14,7 +14,7 @@ from tests.support.program import memqos
 from tests.support.releases import NEXT_RELEASE
 
 
-EXAMPLES = Path(__file__).parents[2] / "examples"
+EXAMPLES = Path(__file__).parents[3] / "examples"
 NEWER = f"--kubelet-version={NEXT_RELEASE}"
 NEW_POLICY = {"memoryReservationPolicy": "Proportional"}
 COMMANDS = pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups"])

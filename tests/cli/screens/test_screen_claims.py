@@ -136,6 +136,6 @@ def test_boot_service_is_installed_only_if_its_unit_was_printed(
 
 
 def test_drain_for_hugepages_warns_about_emptydir_data() -> None:
-    log = Path(__file__).parents[1] / "data/oom-logs/hugepages.log"
+    log = Path(__file__).parents[2] / "data/oom-logs/hugepages.log"
 
     assert unwrap(memqos("explain-oom", "-v", log).out).count("emptyDir data") == 1
