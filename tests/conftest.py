@@ -1,5 +1,6 @@
 """Shared pytest configuration and fixtures."""
 
+import gc
 import os
 import signal
 import sys
@@ -38,6 +39,36 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("memqos")
+
+
+def pytest_collection_finish() -> None:
+    """Keep the garbage collector from scanning the collected tests again and again."""
+    gc.freeze()
+
+
+@pytest.fixture(autouse=True, scope="session")
+def hide_other_processes() -> Iterator[None]:
+    """Keep the search for kubelet from seeing processes that the tests did not start."""
+    list_directory = Host.list
+
+    def list_visible(host: Host, path: str) -> list[str]:
+        names = list_directory(host, path)
+        is_real_proc = path == "proc" and "thread-self" in names
+        return [name for name in names if not (is_real_proc and _is_other_process(name))]
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Host, "list", list_visible)
+        yield
+
+
+def _is_other_process(name: str) -> bool:
+    # memqos must see init and kthreadd, or it cannot conclude that no kubelet runs.
+    if not name.isdigit() or name in ("1", "2"):
+        return False
+    try:
+        return os.getpgid(int(name)) != os.getpgrp()
+    except ProcessLookupError:
+        return True
 
 
 @pytest.fixture(autouse=True)

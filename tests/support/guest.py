@@ -276,7 +276,8 @@ def _exit_with_parent() -> None:
 
 def _result(work: Path, seconds: float) -> GuestResult:
     try:
-        with tarfile.open(work / "out") as tar:
+        # Without the mode, tarfile tries to decompress a disk of zeros, which takes seconds.
+        with tarfile.open(work / "out", "r:") as tar:
             files = {
                 member.name: file.read()
                 for member in tar
