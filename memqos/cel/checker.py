@@ -25,7 +25,7 @@ from memqos.cel.signatures import (
 from memqos.cel.syntax import (
     Call,
     Node,
-    Source,
+    ParsedExpression,
     elements,
     identifier,
     identifiers,
@@ -67,8 +67,8 @@ _RESERVED = re.compile(
 class Checker:
     """A type checker that raises CompileError at the first problem."""
 
-    def __init__(self, source: Source, environment: Environment) -> None:
-        self._source = source
+    def __init__(self, parsed: ParsedExpression, environment: Environment) -> None:
+        self._parsed = parsed
         self._missing = environment.missing
         self._signatures = [*SIGNATURES, *map(Signature.parse, environment.functions)]
         self._scope = {name: type_ for name, (type_, _) in environment.constants.items()}
@@ -105,20 +105,20 @@ class Checker:
             if name not in self._scope:
                 raise self._undeclared(name, offset, [*self._scope, "true", "false"])
             return self._scope[name]
-        if node.data == "list_lit" and not re.match(r"\[\s*\?", self._source.code[offset:]):
+        if node.data == "list_lit" and not re.match(r"\[\s*\?", self._parsed.code[offset:]):
             return Type("list", (self._element_type(elements(node)),))
         if node.data == "map_lit":
             return self._map(node)
         if node.data == "member_dot":
             return self._field(node)
-        call = self._source.as_call(node)
+        call = self._parsed.as_call(node)
         if call is None:
             raise UnsupportedError("this syntax", offset)
         if call.name == "has" and len(call.args) == 1:
             return self._has(call.args[0])
         if call.name in MACROS and len(call.args) == 3:
             return self._macro(call)
-        if call.name == "dyn" and len(call.args) == 1 and node is unwrap(self._source.tree):
+        if call.name == "dyn" and len(call.args) == 1 and node is unwrap(self._parsed.tree):
             self.check(call.args[0])
             return DYN  # never the result type that Talos requires
         if call.name in UNSUPPORTED_NAMES:
@@ -172,9 +172,9 @@ class Checker:
 
     def _field(self, node: Node) -> Type:
         target = self.check(node.children[0])
-        _, offset = self._source.operator_after(node.children[0])
+        _, offset = self._parsed.operator_after(node.children[0])
         if node.children[1] in ("in", "null"):
-            raise self._source.syntax_error(offset + 1)
+            raise self._parsed.syntax_error(offset + 1)
         if target.kind == "map":
             return target.of[1]
         inner = target.of[0] if target.kind == "optional_type" else target
@@ -200,7 +200,7 @@ class Checker:
         if container == DYN or re.search("list|map", str(element)):
             raise UnsupportedError(f"a loop over {container}", call.offset)
         # An upper bound: each comma adds an element, and each "+" may append a whole map's keys.
-        text = self._source.text_of(target)
+        text = self._parsed.text_of(target)
         size = text.count(",") + _MAP_VARIABLE_SIZE * (1 + text.count("+"))
         self._scope[name] = element
         self._ranges[name] = unwrap(target)
@@ -216,7 +216,7 @@ class Checker:
     def _call(self, call: Call) -> Type:
         if call.name in ("-_", "!_"):
             self._check_sign(call.offset)
-        if call.name in ("_==_", "_!=_") and self._source.text_of(call.args[1]) == "null":
+        if call.name in ("_==_", "_!=_") and self._parsed.text_of(call.args[1]) == "null":
             if self.check(call.args[0]).kind != "optional_type":
                 raise UnsupportedError("this comparison with null", call.offset)
             return BOOL
@@ -237,7 +237,7 @@ class Checker:
     def _require_bools(self, operands: list[Node], types: list[Type]) -> None:
         for operand, actual in zip(operands, types):
             if actual not in (BOOL, DYN):
-                call = self._source.as_call(operand)
+                call = self._parsed.as_call(operand)
                 offset = call.offset if call else unwrap(operand).meta.start_pos
                 hint = "write NAME.hasValue()" if actual.kind == "optional_type" else ""
                 raise CompileError(f"expected type 'bool' but found '{actual}'", offset, hint)
@@ -249,7 +249,7 @@ class Checker:
 
     def _check_sign(self, offset: int) -> None:
         """Reject unary operators that cel-go and celpy parse differently, such as ``!!x``."""
-        code = self._source.code[offset:]
+        code = self._parsed.code[offset:]
         signs = re.match(r"(?:[-!]\s*){2}", code)
         if signs and not re.match(r"--[0-9]*\.", code):
             raise UnsupportedError(f"'{signs[0].strip()}'", offset)
@@ -259,7 +259,7 @@ class Checker:
     def _check_arguments(self, call: Call, args: list[Type]) -> None:
         """Reject arguments for which evaluation could differ from Talos or exhaust memory."""
         if call.name in ("int", "uint", "double") and args == [STRING]:
-            if not _NUMERIC_STRING.fullmatch(self._source.text_of(call.args[0])):
+            if not _NUMERIC_STRING.fullmatch(self._parsed.text_of(call.args[0])):
                 raise UnsupportedError(f"{call.name}() of this string", call.offset)
         elif call.name == "duration" and args in ([INT], [DYN]) and self._legacy_cel:
             hint = hints.for_types(call.name, args)

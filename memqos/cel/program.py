@@ -15,7 +15,7 @@ from memqos.cel.checker import Checker
 from memqos.cel.errors import CompileError, EvaluationError
 from memqos.cel.evaluator import TalosEvaluator
 from memqos.cel.functions import FUNCTIONS, LEGACY_FUNCTIONS, propagate_errors
-from memqos.cel.syntax import Node, Source, identifiers
+from memqos.cel.syntax import Node, ParsedExpression, identifiers
 from memqos.cel.types import Environment, Signature, Type
 
 
@@ -29,18 +29,20 @@ _CONVERTERS: dict[str, Callable[[Any], Any]] = {
 }
 
 
-def parse_and_check(text: str, environment: Environment, expected: Type | None) -> Source:
+def parse_and_check(
+    text: str, environment: Environment, expected: Type | None
+) -> ParsedExpression:
     """Parse and type-check an expression. An expected type of None accepts any result.
 
     Raises:
         CompileError: Talos rejects the expression, or memqos does not support it.
     """
-    source = Source(text)
-    actual = Checker(source, environment).check(source.tree)
+    parsed = ParsedExpression(text)
+    actual = Checker(parsed, environment).check(parsed.tree)
     if expected is not None and actual != expected:
         message = f"expression output type is {actual}, expected {expected}"
-        raise CompileError(message, source.tree.meta.start_pos, hints.for_result(actual, expected))
-    return source
+        raise CompileError(message, parsed.tree.meta.start_pos, hints.for_result(actual, expected))
+    return parsed
 
 
 class Program:

@@ -38,8 +38,8 @@ class Call(NamedTuple):
     offset: int
 
 
-class Source:
-    """A parsed expression.
+class ParsedExpression:
+    """An expression, as text and as a syntax tree.
 
     Attributes:
         text: The original expression.

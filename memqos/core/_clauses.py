@@ -3,24 +3,34 @@
 from __future__ import annotations
 
 from memqos.cel.signatures import MACROS
-from memqos.cel.syntax import Node, Source, elements, identifier, identifiers, string_value, unwrap
+from memqos.cel.syntax import (
+    Node,
+    ParsedExpression,
+    elements,
+    identifier,
+    identifiers,
+    string_value,
+    unwrap,
+)
 from memqos.cel.types import Environment
 
 
-def split(source: Source, node: Node) -> tuple[str, list[Node]]:
+def split(parsed: ParsedExpression, node: Node) -> tuple[str, list[Node]]:
     """Split an expression at its outermost ``&&`` or ``||``.
 
     Return the operator and its operands, or ``("", [])`` for any other expression.
     """
-    call = source.as_call(node)
+    call = parsed.as_call(node)
     if call is None or call.name not in ("_&&_", "_||_"):
         return "", []
     operator, (left, right) = call.name.strip("_"), call.args
-    inner, operands = split(source, left)
+    inner, operands = split(parsed, left)
     return operator, [*(operands if inner == operator else [left]), right]
 
 
-def map_keys(source: Source, root: Node, environment: Environment) -> frozenset[int] | None:
+def map_keys(
+    parsed: ParsedExpression, root: Node, environment: Environment
+) -> frozenset[int] | None:
     """Return the OOM classes that an expression looks up in its per-class map variables.
 
     Return None if the classes cannot be determined without evaluating the expression.
@@ -29,7 +39,7 @@ def map_keys(source: Source, root: Node, environment: Environment) -> frozenset[
     unexplained = sum(identifier(node) in maps for node in root.find_data("ident"))
     keys: list[Node] = []
     for node in root.find_pred(lambda node: node is unwrap(node)):
-        call = source.as_call(node)
+        call = parsed.as_call(node)
         if call is None or len(call.args) != 2 or identifier(call.args[0]) not in maps:
             continue
         arg = unwrap(call.args[1])
@@ -46,11 +56,11 @@ def map_keys(source: Source, root: Node, environment: Environment) -> frozenset[
     return frozenset(environment.constants[name][1] for name in names)
 
 
-def path_literals(source: Source, root: Node) -> tuple[str, ...]:
+def path_literals(parsed: ParsedExpression, root: Node) -> tuple[str, ...]:
     """Return the string literals that an expression compares with the ``path`` variable."""
     operands: list[Node] = []
     for node in root.find_pred(lambda node: node is unwrap(node)):
-        call = source.as_call(node)
+        call = parsed.as_call(node)
         if call is None:
             continue
         if "path" in map(identifier, call.args):

@@ -225,20 +225,20 @@ def compile_expression(
             "it); use the memqos binary, the container image or the wheel (pip install)"
         ) from error
 
-    source = parse_and_check(text, environment, result)
+    parsed = parse_and_check(text, environment, result)
 
     def compile_node(node: Any) -> CompiledExpression:
         program = Program(node, environment)
-        operator, operands = split(source, node)
+        operator, operands = split(parsed, node)
         expression = CompiledExpression(
-            text=text if node is source.tree else source.text_of(node),
+            text=text if node is parsed.tree else parsed.text_of(node),
             names=frozenset(program.variables),
-            keys=map_keys(source, node, environment),
-            path_literals=path_literals(source, node) if "path" in program.variables else (),
+            keys=map_keys(parsed, node, environment),
+            path_literals=path_literals(parsed, node) if "path" in program.variables else (),
             joined=operator,
             constant=program.constant(),
             evaluate=program.evaluate,
         )
         return evolve(expression, clauses=tuple(map(compile_node, operands)) or (expression,))
 
-    return compile_node(source.tree)
+    return compile_node(parsed.tree)
