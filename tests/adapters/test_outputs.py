@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs.files import write_atomically
-from memqos.adapters.node.snapshot import Snapshot, save_snapshot
+from memqos.adapters.node.snapshot.contents import Snapshot
+from memqos.adapters.node.snapshot.writer import save_snapshot
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionRecord

@@ -15,9 +15,8 @@ from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.reader_pod import (
     PodStartTimeoutError,
     reader_pod,
-    record_node_name,
-    remove_pod,
 )
+from memqos.adapters.cluster.reader_snapshot import record_node_name, remove_pod
 from memqos.adapters.fs.roots import open_piped
 from memqos.base.wording import counted
 from memqos.errors import HostIOError, MemqosError

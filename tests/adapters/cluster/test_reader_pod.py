@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.cluster.reader_pod import record_node_name, remove_pod
+from memqos.adapters.cluster.reader_snapshot import record_node_name, remove_pod
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.kubelet.node_name import read_node_name
 

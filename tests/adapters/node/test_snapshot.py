@@ -22,7 +22,9 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.cgroup.tree import TREE_FILES, read_cgroups
 from memqos.adapters.node.memory import KUBELET_CONFIG, read_checkpoint, read_image, read_machine
-from memqos.adapters.node.snapshot import Snapshot, save_snapshot, take_snapshot
+from memqos.adapters.node.snapshot.capture import take_snapshot
+from memqos.adapters.node.snapshot.contents import Snapshot
+from memqos.adapters.node.snapshot.writer import save_snapshot
 from memqos.errors import HostIOError, InputError
 
 

@@ -11,7 +11,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet import version as kubelet_version
 from memqos.adapters.node.kubelet.version import query_version, read_kubelet_version
 from memqos.adapters.node.records import VERSION_RECORD
-from memqos.adapters.node.snapshot import take_snapshot
+from memqos.adapters.node.snapshot.capture import take_snapshot
 
 
 @pytest.mark.parametrize(
