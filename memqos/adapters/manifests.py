@@ -22,14 +22,9 @@ from memqos.adapters.fs.files import (
 from memqos.errors import HostIOError, InputError, MemqosError, WrongFileError
 from memqos.formats.client_objects import FORMAT_HINT
 from memqos.formats.compression import GZIP_MAGIC
-from memqos.formats.documents import (
-    Document,
-    Stream,
-    iterate_documents,
-    iterate_items,
-    parse_documents,
-)
+from memqos.formats.documents import Document, iterate_documents, iterate_items, parse_documents
 from memqos.formats.fields import SIZE_HINT
+from memqos.formats.text_stream import Stream
 from memqos.manifests.amounts import MEMORY_AMOUNT, MEMORY_KEY, is_compose
 from memqos.manifests.kinds import may_render_pods, resembles_manifest
 from memqos.manifests.kustomization import KUSTOMIZATIONS

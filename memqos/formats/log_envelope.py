@@ -16,11 +16,14 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from functools import lru_cache
 from typing import Any, NamedTuple
 
 from memqos.base._util import parse_int
+from memqos.formats.log_fragments import (
+    CUT_STRING,
+    split_record,
+)
 from memqos.formats.timestamps import format_timestamp
 
 
@@ -55,53 +58,6 @@ _API_FIELDS = frozenset(
 _EPOCH = re.compile(r"([0-9]{10}(?:[0-9]{3}){0,3})(?:\.[0-9]+)?")  # Seconds to nanoseconds.
 _NANOSECOND_DIGITS = 19
 
-_DECODER = json.JSONDecoder()
-_DOCUMENT_START = re.compile(r'[\s\x1e]*(?=\{\s*"|\[\s*[\[{])')
-# Among lines of text, indented JSON is part of another message or of a truncated document.
-_UNINDENTED_START = re.compile(r"\n(?=\x1e?\{|\[\s{0,99}\{)")
-# A record can follow the prefix of a log or of grep, and the labels that Loki's logcli prints.
-_RECORD_START = re.compile(
-    r'(?:[^"{]*(?:[ :]|\w\t|[0-9]-|MESSAGE=))?(?:\{(?:\w+="[^"\\]*"(?:, )?)*\} +)?(?=\{)'
-)
-_OUTER_OBJECT_END = re.compile(r"[\s\]]*\}")
-_STRING_MEMBER = re.compile(r'"\s*:\s*\\*"')
-_STRING_TEXT = r'[^"\\\n]*(?:\\.[^"\\\n]*)*'
-# The rest of a record that was cut within a string, or right before it.
-_CUT_STRING = re.compile(
-    rf'(?:[ :]{{0,3}}")?{_STRING_TEXT}"'
-    r'(?:[\]}]*,[\s{]*"[\w./-]+" ?:.*|\s*\}[\]},]*)\r?$',
-    re.MULTILINE,
-)
-#: The first line of a string that a terminal, journald or a container runtime may have split.
-OPEN_STRING = re.compile(rf'" ?:\s?"{_STRING_TEXT}(?=\\?\n)')
-_SPLIT_STRING = re.compile(OPEN_STRING.pattern + r'[^"\\]*(?:\\(?:\n.|.)[^"\\]*)*"(?=\s*[,}])')
-# The kernel writes no records, but prints the names of processes, which can have quotes.
-_KERNEL_LINE = re.compile(r'[^"{\n]*\bkern(?:el)? *: |\[[\w .:+]+\] (?!\S+ \S+\[\d+\]: )')
-_DOCKER_LINE_BYTES = 16 * 1024
-# How journald, Docker's log drivers and Fluent Bit mark a line that the next record continues.
-_PARTIAL_MARKS = (
-    ("_LINE_BREAK", "line-max"),
-    ("_LINE_BREAK", "nul"),
-    ("CONTAINER_PARTIAL_MESSAGE", "true"),
-    ("partial_last", "false"),
-    ("logtag", "P"),
-    ("_p", "P"),
-)
-_PARTIAL_CRI_LINES = re.compile(r"^(?:\S+ stderr P .*\n?)+(?:\S+ stderr F .*)?", re.MULTILINE)
-_QUOTED_OBJECT = re.compile(
-    r"^Name: {2}.*(?:\n(?:[ \t]|[A-Za-z -]{1,30}:(?: {2}|\r?$)).*)+"
-    r"|^(?:- )?apiVersion: .*(?:[\r\n]+(?:[ \t]|- |message: |note: |[a-z]\w*:(?: \S+)?\r?$).*)+"
-    # In a container's status, an Event and kubelet's record, these keys precede the pod's text.
-    r"|^( *)(?:exitCode|involvedObject|caller):.*(?:\n[\r\n]*\1(?: |- |[a-z]\w*:(?!\S)).*)+"
-    # grep and tail can remove those keys.
-    r"|^( *)(?:message: |Message:  |annotations:).*(?:\n[\r\n]*\2 .*)*",
-    re.MULTILINE,
-)
-_QUOTED_OBJECT_KEYS = (
-    *("Name:  ", "apiVersion: ", "exitCode:", "involvedObject:", "caller:"),
-    *("message: ", "Message:  ", "annotations:"),
-)
-
 
 class LogRecord(NamedTuple):
     """One message of a structured log. The node, time and program are empty if unknown."""
@@ -124,102 +80,6 @@ class LogRecord(NamedTuple):
         return f'"{self.text}"{pairs}'
 
 
-def split_documents(text: str) -> Iterator[tuple[int, object]]:
-    """Yield a log's JSON documents and the text between them, each with its first line's number.
-
-    Text is yielded as a string. The rest of a string or line that was cut is yielded in a list,
-    which is a document without records.
-    """
-    offset, number = 0, 1
-    is_continued: dict[str, bool] = {}
-    for start, end, document in _find_documents(text):
-        if (between := text[offset:start]).strip():
-            yield number, _hide_split_lines(between)
-        number += between.count("\n")
-        record = document if isinstance(document, dict) else {}
-        stream = _as_text(record.get("_PID") or record.get("stream"))
-        is_partial = _is_partial(record)
-        is_piece = is_partial or is_continued.get(stream)
-        yield number, [_message(_scalar_fields(record))] if record and is_piece else document
-        is_continued[stream] = is_partial
-        offset, number = end, number + text.count("\n", start, end)
-    yield number, _hide_split_lines(text[offset:])
-
-
-def _is_partial(record: Mapping[str, object]) -> bool:
-    """Return whether a record's line continues in the next record of the same stream."""
-    if any(record.get(key) == mark for key, mark in _PARTIAL_MARKS):
-        return True
-    # Docker's own files have no mark.
-    line = _as_text(record.get("log")) if "stream" in record else ""
-    return len(line.encode(errors="replace")) >= _DOCKER_LINE_BYTES and not line.endswith("\n")
-
-
-def _keep_only_newlines(match: re.Match[str]) -> str:
-    return "\n" * match[0].count("\n")
-
-
-def _hide_split_lines(text: str) -> str:
-    """Empty or join the pieces of a split line, so that the text of a value starts no line."""
-    if " stderr P " in text:
-        text = _PARTIAL_CRI_LINES.sub(_keep_only_newlines, text)
-    return _SPLIT_STRING.sub(_join_string, text)
-
-
-def _join_string(match: re.Match[str]) -> str:
-    """Move a split string's line breaks to its end, unless it starts in a kernel line."""
-    line_start = match.string.rfind("\n", 0, match.start()) + 1
-    if _KERNEL_LINE.match(match.string, line_start, match.start()):
-        return match[0]
-    return match[0].replace("\n", " ") + _keep_only_newlines(match)
-
-
-def _find_documents(text: str) -> Iterator[tuple[int, int, object]]:
-    offset = 0
-    for start, offset, document in _decode_stream(text):
-        yield start, offset, document
-    if not offset and (cut := _CUT_STRING.match(text)):
-        offset = cut.end()
-        yield 0, offset, [cut[0]]
-    # Decode slices, because each decoding error counts the lines that precede it.
-    starts = [match.end() for match in _UNINDENTED_START.finditer(text, offset)]
-    for first, last in zip(starts, [*starts[1:], len(text)]):
-        for start, end, document in _decode_stream(text[first:last]):
-            if any(_records_and_objects(document)):  # Other JSON can be the end of a wrapped line.
-                yield first + start, first + end, document
-
-
-def _decode_stream(text: str) -> Iterator[tuple[int, int, object]]:
-    """Yield the start, end and value of each document, up to the first text that is not one."""
-    end = 0
-    with suppress(ValueError, RecursionError):
-        while start := _DOCUMENT_START.match(text, end):
-            document, end = _DECODER.raw_decode(text, start.end())
-            if _OUTER_OBJECT_END.match(text, end):  # It is a value in a truncated record.
-                return
-            yield start.end(), end, document
-
-
-def split_record(line: str) -> tuple[str, object]:
-    """Split a line into a prefix and the JSON object that ends it, which is None if none does."""
-    if "{" in line and (prefix := _RECORD_START.match(line)):
-        with suppress(ValueError, RecursionError):
-            return prefix[0], _DECODER.decode(line[prefix.end() :])
-    return line, None
-
-
-def is_in_json_string(line: str, position: int) -> bool:
-    """Return whether a position in a line of text can be inside a value of a JSON object."""
-    return bool(_STRING_MEMBER.search(line, 0, position) or _CUT_STRING.match(line))
-
-
-def blank_quoted_objects(text: str) -> str:
-    """Replace API objects in YAML, and the output of ``kubectl describe``, with empty lines."""
-    if not any(key in text for key in _QUOTED_OBJECT_KEYS):  # This is much faster.
-        return text
-    return _QUOTED_OBJECT.sub(_keep_only_newlines, text)
-
-
 def unwrap(document: object) -> Iterator[LogRecord]:
     """Yield the log messages in a decoded document.
 
@@ -232,6 +92,16 @@ def unwrap(document: object) -> Iterator[LogRecord]:
 def find_api_objects(document: object) -> Iterator[Mapping[str, Any]]:
     """Yield the outermost API objects, or parts of them, that are not inside a log message."""
     return (item for item in _records_and_objects(document) if isinstance(item, dict))
+
+
+def has_record_or_object(document: object) -> bool:
+    """Return whether a decoded document has a log message or an API object."""
+    return any(_records_and_objects(document))
+
+
+def message_text(envelope: Mapping[str, object]) -> str:
+    """Return the text in an envelope's own message field, without decoding it further."""
+    return _message(_scalar_fields(envelope))
 
 
 def _records_and_objects(document: object) -> Iterator[LogRecord | dict[str, Any]]:
@@ -266,7 +136,7 @@ def _records_and_objects(document: object) -> Iterator[LogRecord | dict[str, Any
 
 def _continues_value(text: str) -> bool:
     """Return whether a text is a line of a multi-line value of klog, or ends a JSON string."""
-    return text.startswith("\t") or bool(_CUT_STRING.match(text))
+    return text.startswith("\t") or bool(CUT_STRING.match(text))
 
 
 def _is_structured_klog(record: Mapping[str, object]) -> bool:
@@ -292,7 +162,7 @@ def _read_record(record: Mapping[str, object], outer: LogRecord) -> LogRecord:
     )
     keys = (key for key in record if key not in ("msg", "caller", "ts", "v"))
     return LogRecord(
-        text=_as_text(record["msg"]) if is_structured else _message(fields),
+        text=field_text(record["msg"]) if is_structured else _message(fields),
         node=node or outer.node,
         when=_format_time(_first(fields, _TIME_FIELDS)) or outer.when,
         program=outer.program or _program(fields),
@@ -339,14 +209,14 @@ def _scalar_fields(record: Mapping[str, object]) -> dict[str, str]:
     fields = {
         name: text
         for name, value in zip(map(field_name, record), record.values())
-        if name in _FIELDS and (text := _as_text(value))
+        if name in _FIELDS and (text := field_text(value))
     }
     if "output" in record:  # This is a probe's output. EC2 names that of a console "Output".
         fields.pop("output", None)
     if isinstance(host := record.get("host"), dict):
-        fields["host"] = _as_text(host.get("name"))
+        fields["host"] = field_text(host.get("name"))
     if isinstance(pod := record.get("kubernetes"), dict):
-        fields["container_name"] = _as_text(pod.get("container_name"))
+        fields["container_name"] = field_text(pod.get("container_name"))
     return fields
 
 
@@ -361,7 +231,8 @@ def _first(fields: Mapping[str, str], names: Sequence[str]) -> str:
     return next(filter(None, map(fields.get, names)), "")
 
 
-def _as_text(value: object) -> str:
+def field_text(value: object) -> str:
+    """Return the value of a field as text, or "" for null and objects."""
     if isinstance(value, list):  # journalctl prints a value with control characters as bytes.
         octets = (item for item in value if isinstance(item, int) and 0 < item < 256)
         return bytes(octets).decode("utf-8", "replace")
@@ -384,5 +255,5 @@ def _format_value(value: object) -> str:
 def _object_name(value: object) -> object:
     """Write a reference to an object as ``namespace/name``. Return other values unchanged."""
     if isinstance(value, dict) and value.keys() == {"namespace", "name"}:
-        return f"{_as_text(value['namespace'])}/{_as_text(value['name'])}"
+        return f"{field_text(value['namespace'])}/{field_text(value['name'])}"
     return value

@@ -48,6 +48,11 @@ def blank_runs(text: str, runs: Iterable[re.Match[str]]) -> str:
     return "".join([*pieces, text[offset:]])
 
 
+def keep_only_newlines(match: re.Match[str]) -> str:
+    """Return a replacement for `re.sub` that empties the lines of a match."""
+    return "\n" * match[0].count("\n")
+
+
 def numbered_lines(text: str, number: int = 1) -> Iterator[tuple[int, str]]:
     """Yield each line with its number, but at most two empty lines between two others.
 

@@ -11,7 +11,7 @@ import pytest
 from memqos.adapters import manifests as manifest_files
 from memqos.adapters.manifests import load_manifests
 from memqos.errors import HostIOError, InputError
-from memqos.formats import documents, goyaml, json_stream
+from memqos.formats import documents, goyaml, json_stream, text_stream
 from memqos.manifests import workload
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import ReadOptions
@@ -23,7 +23,7 @@ def _small_thresholds(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(documents, "_LARGE_JSON_BYTES", 1000)
     monkeypatch.setattr(documents, "_MAX_LIST_START", 200)
-    monkeypatch.setattr(documents, "_CHUNK_BYTES", 37)
+    monkeypatch.setattr(text_stream, "_CHUNK_BYTES", 37)
     monkeypatch.setattr(json_stream, "_MIN_READ_LENGTH", 1)
 
 
@@ -158,7 +158,7 @@ def test_listed_pods_do_not_count_as_replicas(monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_list_is_not_held_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(documents, "_CHUNK_BYTES", 10_000)
+    monkeypatch.setattr(text_stream, "_CHUNK_BYTES", 10_000)
     text = kubectl_list(pods(100)).replace("note", "x" * 30_000)
     read(text)
 

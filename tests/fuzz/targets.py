@@ -23,7 +23,7 @@ from memqos.cgroup.listing import table_to_listing
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.values import parse_flat, parse_size
 from memqos.formats import compression as gzipped
-from memqos.formats import documents, gojson, log_envelope
+from memqos.formats import documents, gojson, log_documents, log_envelope
 from memqos.formats.cpu_list import parse_cpu_list
 from memqos.formats.journal import indent_binary_fields
 from memqos.formats.json_stream import JSONStream
@@ -39,7 +39,7 @@ from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
 from memqos.manifests.node import parse_node
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_manager.checkpoint.loader import load
-from memqos.memory_manager.log_lines import startup_lines
+from memqos.memory_manager.log_parsing.startup_lines import startup_lines
 from memqos.memory_manager.policy.machine import (
     find_logged_machine,
     parse_machine_info,
@@ -139,7 +139,7 @@ def explain_export(data: bytes) -> None:
 
 def decode_json_log(source: str) -> None:
     """Decode the records of a log, and pass the log to both of its readers."""
-    for _, part in log_envelope.split_documents(source):
+    for _, part in log_documents.split_documents(source):
         for record in log_envelope.unwrap(part):
             record.as_klog()
     list(startup_lines(source))

@@ -20,20 +20,18 @@ from memqos.base.quantity import format_bytes, format_change
 from memqos.base.versions import REMOVED_FLAGS, Feature, first_kubelet
 from memqos.core.iomem import KernelImage
 from memqos.errors import InputError, redact_urls
-from memqos.formats.log_envelope import blank_quoted_objects, is_in_json_string
+from memqos.formats.log_fragments import is_in_json_string
 from memqos.formats.long_logs import numbered_lines
+from memqos.formats.quoted_objects import blank_quoted_objects
 from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS
-from memqos.memory_manager.log_lines import (
-    BOOT_MARKERS,
-    LAUNCHERS,
-    forward_steps,
+from memqos.memory_manager.log_parsing.patterns import BOOT_MARKERS, LAUNCHERS, log_distribution
+from memqos.memory_manager.log_parsing.plain_lines import (
     has_json,
     has_json_fragment,
     is_cloud_logging_yaml,
-    log_distribution,
-    skip_unrelated,
-    startup_lines,
 )
+from memqos.memory_manager.log_parsing.startup_lines import startup_lines
+from memqos.memory_manager.log_parsing.unrelated_lines import forward_steps, skip_unrelated
 from memqos.memory_manager.policy.result import NodeDrift, ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict

@@ -63,7 +63,7 @@ from memqos.triage.postmortem.events import (
 )
 from memqos.triage.postmortem.exits import describe_exit, unchecked_exits
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
-from memqos.triage.postmortem.parsing.log_lines import seconds_between
+from memqos.triage.postmortem.parsing.log_times import seconds_between
 from memqos.triage.postmortem.parsing.parser import ParsedLog, parse_log
 from memqos.triage.postmortem.parsing.pod_statuses import (
     PodObjects,

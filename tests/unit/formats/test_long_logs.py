@@ -11,12 +11,12 @@ from attrs import evolve
 from memqos.adapters.fs import files
 from memqos.errors import InputError
 from memqos.formats.terminal import strip_colors
-from memqos.memory_manager import log_lines
+from memqos.memory_manager.log_parsing.unrelated_lines import skip_unrelated
 from memqos.memory_manager.reports import kubelet_log
 from memqos.memory_manager.reports.kubelet_log import explain_log
 from memqos.triage.postmortem.parsing import kernel_log, parser, unrelated_lines, userspace_log
-from memqos.triage.postmortem.parsing.log_lines import parse_text_log
 from memqos.triage.postmortem.parsing.parser import parse_log
+from memqos.triage.postmortem.parsing.text_log import parse_text_log
 from tests.support.oom_logs import killed_line, talos_kill_line
 
 
@@ -77,7 +77,7 @@ def assert_same_without_skipping(read: Callable[[str], object], text: str) -> No
     ],
 )
 def test_only_the_ends_of_a_run_remain(prefix: str) -> None:
-    text, _ = log_lines.skip_unrelated(unrelated_lines.skip_unrelated(noise(prefix)), ())
+    text, _ = skip_unrelated(unrelated_lines.skip_unrelated(noise(prefix)), ())
 
     assert [bool(line) for line in text.splitlines()] == [True, False, False, False, True]
 

@@ -46,7 +46,7 @@ from memqos.triage.postmortem.events import (
     OOMEvent,
     recorded_bytes,
 )
-from memqos.triage.postmortem.parsing.log_lines import seconds_between
+from memqos.triage.postmortem.parsing.log_times import seconds_between
 
 
 _HANDLER_ADVICE = {

@@ -1,5 +1,5 @@
 """Turn logs and API objects into OOM events.
 
-Start with `parser`. It splits a log into messages with `log_lines` or `log_records`, and passes
+Start with `parser`. It splits a log into messages with `text_log` or `log_records`, and passes
 them to `kernel_log` and `userspace_log`. `api_objects` reads Pods and Events instead.
 """

@@ -20,7 +20,8 @@ from attrs import define, evolve, field
 from memqos.base._util import parse_int
 from memqos.cgroup.paths import is_below
 from memqos.triage.postmortem.events import KilledProcess, KillOutcome, OOMEvent, Task
-from memqos.triage.postmortem.parsing.log_lines import LogLine, min_seconds_between
+from memqos.triage.postmortem.parsing.log_lines import LogLine
+from memqos.triage.postmortem.parsing.log_times import min_seconds_between
 
 
 _NUMBER = r"([0-9]{1,18})"

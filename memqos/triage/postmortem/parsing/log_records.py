@@ -9,24 +9,19 @@ from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
+from memqos.formats.log_documents import split_documents
 from memqos.formats.log_envelope import (
     MESSAGE_FIELDS,
     RUNS_KUBELET,
     USERSPACE,
     LogRecord,
     field_name,
-    split_documents,
-    split_record,
     unwrap,
 )
+from memqos.formats.log_fragments import split_record
 from memqos.triage.postmortem.parsing.kernel_log import KILLED_PROCESS
-from memqos.triage.postmortem.parsing.log_lines import (
-    KLOG_HEADER,
-    LogLine,
-    parse_text_log,
-    split_message,
-    strip_syslog_prefix,
-)
+from memqos.triage.postmortem.parsing.log_lines import KLOG_HEADER, LogLine, strip_syslog_prefix
+from memqos.triage.postmortem.parsing.text_log import parse_text_log, split_message
 
 
 _CSV_MESSAGE = re.compile("|".join((r"@?\w*message", "logentry", *MESSAGE_FIELDS)))

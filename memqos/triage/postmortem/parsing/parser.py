@@ -11,13 +11,8 @@ from attrs import evolve, field, frozen
 
 from memqos.base.distributions import TALOS, UPSTREAM, Distribution
 from memqos.errors import InputError
-from memqos.formats.log_envelope import (
-    PROBE_EVENT,
-    RUNS_KUBELET,
-    blank_quoted_objects,
-    find_api_objects,
-)
-from memqos.manifests.names import is_object_name
+from memqos.formats.log_envelope import PROBE_EVENT, RUNS_KUBELET, find_api_objects
+from memqos.formats.quoted_objects import blank_quoted_objects
 from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.triage.postmortem.events import HandlerFailure, Killer, OOMEvent
 from memqos.triage.postmortem.parsing.api_objects import (
@@ -26,29 +21,35 @@ from memqos.triage.postmortem.parsing.api_objects import (
     parse_api_objects,
     quotes_kernel,
 )
-from memqos.triage.postmortem.parsing.kernel_log import KILLED_PROCESS, KernelLogParser
-from memqos.triage.postmortem.parsing.log_lines import KLOG_HEADER, LogLine, seconds_between
+from memqos.triage.postmortem.parsing.kernel_log import KernelLogParser
+from memqos.triage.postmortem.parsing.log_lines import KLOG_HEADER, LogLine
+from memqos.triage.postmortem.parsing.log_period import (
+    is_from_kernel,
+    is_newest_first,
+    kernel_starts,
+    starts_at_boot,
+)
 from memqos.triage.postmortem.parsing.log_records import (
     document_messages,
     parse_records,
     text_messages,
 )
-from memqos.triage.postmortem.parsing.unrelated_lines import ORDER_SAMPLE_SIZE, skip_unrelated
-from memqos.triage.postmortem.parsing.userspace_log import RUNTIME_KILLED, UserspaceLogParser
-
-
-_USE_KERNEL_LOG = "pass the node's kernel log (dmesg or journalctl -k, as root)"
-_USE_OBJECTS = "pass the output of 'kubectl get pods -o yaml'"
-_DESCRIBE_OUTPUT = re.compile(
-    r"^Name: {2,99}(\S+)\r?\n(Namespace|Roles|Labels): +(\S*)", re.MULTILINE
+from memqos.triage.postmortem.parsing.symptoms import (
+    USE_KERNEL_LOG,
+    reject_describe_output,
+    reject_symptoms,
+    unsupported_input_error,
 )
+from memqos.triage.postmortem.parsing.unrelated_lines import skip_unrelated
+from memqos.triage.postmortem.parsing.userspace_log import UserspaceLogParser
+
+
 # kubectl prints the items of a list before its kind, and the API server after it.
 # A match is too long for the name of a process, which can have a line break.
 _OBJECT_START = re.compile(
     r'(?m)^\{\s*(?:"apiVersion": ?"v1",\s*"items":'
     r'|(?:"apiVersion": ?"v1",\s*)?"kind": ?"(?:\w*List|Pod)",\s*")'
 )
-_ACTION_TABLE = re.compile(r" runtime +OOMAction +[0-9]")
 _TALOS_MESSAGE = re.compile(r"\[talos\] |(?:CPU: |Linux version ).{0,200}[0-9]-talos ")
 _TALOS_CGROUP = re.compile(r"/(?:podruntime|system)(?:/|$)")
 _KILL_PHRASE = re.compile(
@@ -60,34 +61,10 @@ _FORWARDED_KILL = re.compile(
     r"Kill(?:ed)? process [0-9]+ \(|invoked oom-killer: |oom-kill:constraint=\w+,"
     r"|Sending SIGKILL to cgroup|manager: pod (?:\S+ )?is evicted successfully"
 )
-_KERNEL_KILL_LINE = re.compile(
-    r"\n(?:\w[\w .:+-]{1,300} kernel: |(?=\[))(?:\[[\w .:+]{1,40}\] )?"
-    r"(?:Memory cgroup out|Out) of memory: Kill"
-)
-_RUNTIME_NOTICE = re.compile(f'(?<!"){RUNTIME_KILLED}')  # runc quotes a command's name.
-# What Kubernetes, container runtimes and systemd report after the kernel has killed a process.
-_KILL_NOTICE = re.compile(
-    r"OOMKilled\b(?!\"?: *false)|System OOM encountered|Created an OOM event|Got sys oom event"
-    r"|TaskOOM\b|/tasks/oom\b|container oom [0-9a-f]{12}|by the OOM killer|result 'oom-kill'"
-    rf"|Container killed due to memory|{_RUNTIME_NOTICE.pattern}"
-)
-_EXIT_137 = re.compile(r"[Ee]xit[ _]?(?:[Cc]ode|status)\"?[:= ] *137\b")
-_EVICTION_NOTICE = re.compile(
-    r"Evicted\b|The node was low on resource|pods evicted|failed to evict"
-)
 _PRESSURE_NOTICE = re.compile(
     r"HasInsufficientMemory|Failed to admit pod.{0,400}MemoryPressure"
     r"|(?:[Aa]ttempting|pod\(s\)) to reclaim\W+(?:resourceName\W+)?memory"
 )
-_RUNTIME_ERROR = re.compile(r"MemoryError\b|heap out of memory|runtime: out of memory")
-# The timestamps of dmesg, dmesg -T and dmesg -H. Any program may write the ISO format.
-_KERNEL_TIME = re.compile(r"[0-9]{1,9}\.[0-9]+|.* [0-9]{4}|[A-Z][a-z]{2} ?[0-9]+ [0-9:]{5}")
-# Kernel messages that have the time since the epoch.
-_CLOCK_MESSAGE = re.compile(
-    r"(?:audit: type=[0-9]+ audit|\S+ \S+: setting system clock to [0-9: T-]+UTC )"
-    r"\(([0-9]{10})[.)]"
-)
-_UPTIME = re.compile(r"[0-9]{1,9}\.[0-9]+")
 _USERSPACE_KILLER = re.compile(r"(?:kubelet|earlyoom|nohang|systemd-oomd|memqos)\b")
 
 
@@ -126,7 +103,7 @@ def parse_log(text: str) -> ParsedLog:
     """
     text = skip_unrelated(text)
     lines, objects, unread = _split_input(text)
-    if _is_newest_first(lines):
+    if is_newest_first(lines):
         lines.reverse()
     log = _parse_lines(lines)
     statuses = parse_api_objects(objects)
@@ -140,33 +117,18 @@ def parse_log(text: str) -> ParsedLog:
     )
     if log.events or log.failures:
         return log
-    if described := _DESCRIBE_OUTPUT.findall(text):
-        raise InputError(
-            "kubectl describe output is not supported; pass the output of "
-            f"'kubectl get {_get_arguments(described)} -o yaml'"
-        )
+    reject_describe_output(text)
     if log.unparsed_lines:
-        raise InputError(f"the input mentions a kill in an unsupported format; {_USE_KERNEL_LOG}")
+        raise InputError(f"the input mentions a kill in an unsupported format; {USE_KERNEL_LOG}")
     if not log.exits:
-        _reject_symptoms(text, lines)
+        reject_symptoms(text, lines)
     if log.kernel_starts:
         return log
     if any(map(_is_from_userspace_killer, lines)) or has_pod_history(objects) or log.exits:
         return evolve(log, skipped=(SkippedCheck("kernel-kills", MissingInput.KERNEL_LOG),))
     if log.has_pressure:
-        raise InputError(f"the input reports memory pressure but no eviction; {_USE_KERNEL_LOG}")
-    raise _unsupported_input(text)
-
-
-def _get_arguments(described: Sequence[tuple[str, str, str]]) -> str:
-    """Return the arguments of ``kubectl get`` for the pods in `_DESCRIBE_OUTPUT` matches."""
-    name, key, value = described[0]
-    if len(described) == 1 and is_object_name(name):
-        if key == "Roles":
-            return f"pods -A --field-selector spec.nodeName={name}"
-        if key == "Namespace" and is_object_name(value):
-            return f"pod -n {value} {name}"
-    return "pods -A"
+        raise InputError(f"the input reports memory pressure but no eviction; {USE_KERNEL_LOG}")
+    raise unsupported_input_error(text)
 
 
 def _split_input(text: str) -> tuple[list[LogLine], list[Any], list[object]]:
@@ -241,21 +203,21 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
     )
     failures = (failure for parser in userspace.values() for failure in parser.failures)
     ends = {line.node: line.when for line in lines}
-    kernel_lines = list(filter(_is_from_kernel, lines))
+    kernel_lines = list(filter(is_from_kernel, lines))
     return ParsedLog(
         tuple(located),
         # Next to a kill that was read, another program probably only repeats it.
         sum(line.may_be_kernel or not events for line in unread),
         failures=tuple(failures),
         hosts=frozenset(filter(None, kernel)),
-        kernel_starts=_kernel_starts(kernel_lines),
+        kernel_starts=kernel_starts(kernel_lines),
         kubelet_ends={
             line.node: (line.when, ends[line.node])
             for line in lines
             if line.program.startswith("kubelet")
         },
         distribution=TALOS if talos_nodes else UPSTREAM,
-        starts_at_boot=_starts_at_boot(kernel_lines),
+        starts_at_boot=starts_at_boot(kernel_lines),
     )
 
 
@@ -266,90 +228,9 @@ def _mentions_kill(line: LogLine) -> bool:
     return bool(_FORWARDED_KILL.search(line.text)) and not PROBE_EVENT.search(line.text)
 
 
-def _kernel_starts(lines: Sequence[LogLine]) -> dict[str, str]:
-    """Return when each node's kernel log starts, as epoch time if a clock message dates it."""
-    starts = {line.node: line.when for line in reversed(lines)}
-    for line in lines:
-        clock = _CLOCK_MESSAGE.match(line.text)
-        if clock and all(map(_UPTIME.fullmatch, (starts[line.node], line.when))):
-            elapsed = float(line.when) - float(starts[line.node])
-            starts[line.node] = f"{float(clock[1]) - elapsed:.6f}"
-    return starts
-
-
-def _starts_at_boot(lines: Sequence[LogLine]) -> bool:
-    boots = [line.when for line in lines if line.text.startswith("Linux version ")]
-    if len(boots) != 1:
-        return False
-    # The version is not always the first message, for example on arm64.
-    elapsed = seconds_between(lines[0].when, boots[0])
-    return lines[0].when == boots[0] if elapsed is None else 0 <= elapsed <= 1
-
-
-def _is_newest_first(lines: Sequence[LogLine]) -> bool:
-    """Detect a reversed log, such as the output of ``journalctl -r``."""
-    times = list(dict.fromkeys(line.when for line in lines))[:ORDER_SAMPLE_SIZE]
-    steps = [step for pair in zip(times, times[1:]) if (step := seconds_between(*pair))]
-    if len(steps) > 2:
-        return sum(step < 0 for step in steps) > len(steps) * 3 / 4
-    # Without usable times, check whether the first victim is killed before it is chosen.
-    messages = [line.text for line in lines if line.may_be_kernel]
-    for position, message in enumerate(messages):
-        if killed := KILLED_PROCESS.match(message):
-            is_choice = [f",pid={killed['pid']},uid=" in other for other in messages]
-            return any(is_choice[position + 1 :]) and not any(is_choice[:position])
-    return False
-
-
-def _is_from_kernel(line: LogLine) -> bool:
-    if line.program:
-        return line.program == "kernel"
-    return bool(_KERNEL_TIME.fullmatch(line.when)) or line.text.startswith("Linux version ")
-
-
 def _is_from_userspace_killer(line: LogLine) -> bool:
     return bool(
         _USERSPACE_KILLER.match(line.program)
         or (KLOG_HEADER.match(line.text) and line.may_be_kubelet)
         or line.text.startswith("[talos] ")
     )
-
-
-def _reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
-    """Raise InputError if an input without OOM events still hints at a kill or an eviction."""
-    if any(_RUNTIME_NOTICE.search(line.text) for line in lines):
-        raise InputError(
-            "the input says that the container runtime was OOM-killed, which suggests that a "
-            f"memory limit is too low, but memqos cannot tell for which pod; {_USE_OBJECTS}"
-        )
-    if _KERNEL_KILL_LINE.search(text):
-        raise InputError(
-            "the input has a kill that could be part of a quoted string; pass the output of "
-            "'journalctl -k -o json'"
-        )
-    if _ACTION_TABLE.search(text):
-        raise InputError(
-            "the table that talosctl prints omits the details of each OOM action; pass the "
-            "output of 'talosctl get oomactions -o yaml'"
-        )
-    if _KILL_NOTICE.search(text):
-        raise InputError(f"the input reports an OOM kill but not its cause; {_USE_KERNEL_LOG}")
-    if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):
-        raise InputError(
-            "exit code 137 can come from any SIGKILL, for example after a failed probe; "
-            f"{_USE_KERNEL_LOG}"
-        )
-    if _EVICTION_NOTICE.search(text):
-        raise InputError(
-            f"the input mentions an eviction in an unsupported format; {_USE_OBJECTS}"
-        )
-
-
-def _unsupported_input(text: str) -> InputError:
-    if _RUNTIME_ERROR.search(text):
-        return InputError(
-            "the program was not OOM-killed, but reached its own limit (such as Java's -Xmx); "
-            "raise that limit"
-        )
-    problem = "is not a log that could show an OOM kill" if text.strip() else "is empty"
-    return InputError(f"the input {problem}; {_USE_KERNEL_LOG}")

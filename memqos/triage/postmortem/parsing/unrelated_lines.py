@@ -1,7 +1,8 @@
 """Skip the lines that cannot affect what `parse_log` finds.
 
-The lists in this module must cover each pattern in `kernel_log.py`, `userspace_log.py` and
-`parser.py`. They can cover more, which only costs time. Using those patterns here would double it.
+The lists in this module must cover each pattern in `kernel_log.py`, `userspace_log.py`,
+`parser.py`, `symptoms.py` and `log_period.py`. They can cover more, which only costs time.
+Using those patterns here would double it.
 """
 
 from __future__ import annotations
@@ -10,7 +11,8 @@ import re
 from collections.abc import Iterable, Iterator
 from functools import cache
 
-from memqos.formats.log_envelope import OPEN_STRING, RUNS_KUBELET
+from memqos.formats.log_envelope import RUNS_KUBELET
+from memqos.formats.log_fragments import OPEN_STRING
 from memqos.formats.long_logs import JOURNAL_TIME, RUN_LENGTH, blank_runs, spans_without
 from memqos.formats.terminal import strip_colors
 

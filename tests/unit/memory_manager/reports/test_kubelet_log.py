@@ -14,7 +14,7 @@ from attrs import astuple
 
 from memqos.core import parse_iomem
 from memqos.errors import InputError
-from memqos.memory_manager.log_lines import startup_lines
+from memqos.memory_manager.log_parsing.startup_lines import startup_lines
 from memqos.memory_manager.remediation.advice import Action
 from memqos.memory_manager.reports.kubelet_log import explain_log, is_kubelet_log
 from memqos.memory_manager.reports.validation import NodeContext, report_log

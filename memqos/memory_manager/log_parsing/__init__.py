@@ -1,0 +1,5 @@
+"""Reduce kubelet's log to the lines that show how it started.
+
+Start with `startup_lines`, which selects among the lines that `plain_lines` makes of any format.
+`unrelated_lines` shortens a long log beforehand.
+"""

@@ -1,0 +1,96 @@
+"""Explain why an input without OOM events is inconclusive."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from memqos.errors import InputError
+from memqos.manifests.names import is_object_name
+from memqos.triage.postmortem.parsing.log_lines import LogLine
+from memqos.triage.postmortem.parsing.userspace_log import RUNTIME_KILLED
+
+
+USE_KERNEL_LOG = "pass the node's kernel log (dmesg or journalctl -k, as root)"
+_USE_OBJECTS = "pass the output of 'kubectl get pods -o yaml'"
+_DESCRIBE_OUTPUT = re.compile(
+    r"^Name: {2,99}(\S+)\r?\n(Namespace|Roles|Labels): +(\S*)", re.MULTILINE
+)
+_RUNTIME_NOTICE = re.compile(f'(?<!"){RUNTIME_KILLED}')  # runc quotes a command's name.
+_KERNEL_KILL_LINE = re.compile(
+    r"\n(?:\w[\w .:+-]{1,300} kernel: |(?=\[))(?:\[[\w .:+]{1,40}\] )?"
+    r"(?:Memory cgroup out|Out) of memory: Kill"
+)
+_ACTION_TABLE = re.compile(r" runtime +OOMAction +[0-9]")
+# What Kubernetes, container runtimes and systemd report after the kernel has killed a process.
+_KILL_NOTICE = re.compile(
+    r"OOMKilled\b(?!\"?: *false)|System OOM encountered|Created an OOM event|Got sys oom event"
+    r"|TaskOOM\b|/tasks/oom\b|container oom [0-9a-f]{12}|by the OOM killer|result 'oom-kill'"
+    rf"|Container killed due to memory|{_RUNTIME_NOTICE.pattern}"
+)
+_EXIT_137 = re.compile(r"[Ee]xit[ _]?(?:[Cc]ode|status)\"?[:= ] *137\b")
+_EVICTION_NOTICE = re.compile(
+    r"Evicted\b|The node was low on resource|pods evicted|failed to evict"
+)
+_RUNTIME_ERROR = re.compile(r"MemoryError\b|heap out of memory|runtime: out of memory")
+
+
+def reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
+    """Raise InputError if an input without OOM events still hints at a kill or an eviction."""
+    if any(_RUNTIME_NOTICE.search(line.text) for line in lines):
+        raise InputError(
+            "the input says that the container runtime was OOM-killed, which suggests that a "
+            f"memory limit is too low, but memqos cannot tell for which pod; {_USE_OBJECTS}"
+        )
+    if _KERNEL_KILL_LINE.search(text):
+        raise InputError(
+            "the input has a kill that could be part of a quoted string; pass the output of "
+            "'journalctl -k -o json'"
+        )
+    if _ACTION_TABLE.search(text):
+        raise InputError(
+            "the table that talosctl prints omits the details of each OOM action; pass the "
+            "output of 'talosctl get oomactions -o yaml'"
+        )
+    if _KILL_NOTICE.search(text):
+        raise InputError(f"the input reports an OOM kill but not its cause; {USE_KERNEL_LOG}")
+    if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):
+        raise InputError(
+            "exit code 137 can come from any SIGKILL, for example after a failed probe; "
+            f"{USE_KERNEL_LOG}"
+        )
+    if _EVICTION_NOTICE.search(text):
+        raise InputError(
+            f"the input mentions an eviction in an unsupported format; {_USE_OBJECTS}"
+        )
+
+
+def reject_describe_output(text: str) -> None:
+    """Raise InputError for the output of ``kubectl describe``."""
+    if described := _DESCRIBE_OUTPUT.findall(text):
+        raise InputError(
+            "kubectl describe output is not supported; pass the output of "
+            f"'kubectl get {_get_arguments(described)} -o yaml'"
+        )
+
+
+def _get_arguments(described: Sequence[tuple[str, str, str]]) -> str:
+    """Return the arguments of ``kubectl get`` for the pods in `_DESCRIBE_OUTPUT` matches."""
+    name, key, value = described[0]
+    if len(described) == 1 and is_object_name(name):
+        if key == "Roles":
+            return f"pods -A --field-selector spec.nodeName={name}"
+        if key == "Namespace" and is_object_name(value):
+            return f"pod -n {value} {name}"
+    return "pods -A"
+
+
+def unsupported_input_error(text: str) -> InputError:
+    """Return the error for an input that is no log of the kernel or of another killer."""
+    if _RUNTIME_ERROR.search(text):
+        return InputError(
+            "the program was not OOM-killed, but reached its own limit (such as Java's -Xmx); "
+            "raise that limit"
+        )
+    problem = "is not a log that could show an OOM kill" if text.strip() else "is empty"
+    return InputError(f"the input {problem}; {USE_KERNEL_LOG}")
