@@ -2,27 +2,22 @@
 
 from __future__ import annotations
 
-import json
 import os
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Final
+from typing import Final
 
 from attrs import evolve
 
 from memqos.adapters.errors import describe_error
-from memqos.base.distributions import BOTTLEROCKET
 from memqos.base.wording import clause, counted, join_words
 from memqos.errors import MemqosError
-from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
+from memqos.placement.syntax import edit_lines
 from memqos.reporting.advice import (
-    KERNEL_COMMAND_LINE,
-    NODE,
     Advice,
     AdviceType,
     Command,
     CommonCaution,
-    Edit,
     MissingInput,
     SkippedCheck,
     Step,
@@ -32,20 +27,6 @@ from memqos.reporting.rules.skipped import describe_check
 from memqos_cli.output.terminal import color, escape, fill
 
 
-# The settings of Bottlerocket that hold a field's value. Most have the name of kubelet's flag.
-_BOTTLEROCKET_FIELDS: Final = (
-    "systemReserved",
-    "kubeReserved",
-    "reservedSystemCPUs",
-    "reservedMemory",
-    "evictionHard",
-    "evictionSoft",
-    "evictionSoftGracePeriod",
-    "cpuManagerPolicy",
-    "memoryManagerPolicy",
-    "topologyManagerPolicy",
-    "topologyManagerScope",
-)
 #: How to supply each input, as one sentence. It follows a note or an error, and appears in
 #: parentheses after a skipped check. A command with different options passes ``HINTS | {...}``.
 HINTS: Final = {
@@ -156,39 +137,6 @@ def command_line(command: Command) -> str:
         if command.needs_shell
         else f"sudo {command}"
     )
-
-
-def edit_lines(edit: Edit) -> list[str]:
-    """Format an edit's fields as kernel parameters, kubelet flags or YAML lines."""
-    if edit.target == NODE:
-        return []
-    if edit.target == KERNEL_COMMAND_LINE:
-        return [f"{name}={value}" for name, value in edit.fields.items()]
-    if edit.as_flags:
-        return [_flag_line(edit.flag_prefix, name, value) for name, value in edit.fields.items()]
-    has_keys = all(name in _BOTTLEROCKET_FIELDS and value for name, value in edit.fields.items())
-    if edit.target == BOTTLEROCKET.place and has_keys:
-        return [_bottlerocket_line(name, value) for name, value in edit.fields.items()]
-    return [
-        f"(delete {name})"
-        if value is None and not edit.accepts_null
-        else f"{name}: {json.dumps(value)}"
-        for name, value in edit.fields.items()
-    ]
-
-
-def _bottlerocket_line(field: str, value: Any) -> str:
-    key = flag_name(field)
-    if field == "reservedMemory":
-        key = "memory-manager-reserved-memory"
-        value = {item["numaNode"]: {"enabled": True, **item["limits"]} for item in value}
-    return f"{key} = {json.dumps(value, separators=(', ', ' = '))}"  # an inline table of TOML
-
-
-def _flag_line(prefix: str, field: str, value: object) -> str:
-    if value is None and not accepts_empty_value(field):
-        return f"(remove {prefix}{flag_name(field)})"
-    return prefix + format_flag(field, value)
 
 
 def advice_text(advice: Advice, indent: int = 0) -> str:

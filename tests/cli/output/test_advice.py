@@ -7,6 +7,7 @@ import pytest
 from memqos.adapters.package_data import check_names
 from memqos.base.distributions import BOTTLEROCKET
 from memqos.memory_qos.advice import while_drained
+from memqos.placement.syntax import edit_lines
 from memqos.reporting.advice import (
     Advice,
     AdviceType,
@@ -21,7 +22,6 @@ from memqos_cli.output.advice import (
     HINTS,
     advice_text,
     command_line,
-    edit_lines,
     skipped_text,
 )
 

@@ -1,0 +1,63 @@
+"""Write an edit in the syntax of its place: as YAML, as flags, or as Bottlerocket's TOML."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, Final
+
+from memqos.base.distributions import BOTTLEROCKET
+from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
+from memqos.reporting.advice import (
+    KERNEL_COMMAND_LINE,
+    NODE,
+    Edit,
+)
+
+
+# The settings of Bottlerocket that hold a field's value. Most have the name of kubelet's flag.
+_BOTTLEROCKET_FIELDS: Final = (
+    "systemReserved",
+    "kubeReserved",
+    "reservedSystemCPUs",
+    "reservedMemory",
+    "evictionHard",
+    "evictionSoft",
+    "evictionSoftGracePeriod",
+    "cpuManagerPolicy",
+    "memoryManagerPolicy",
+    "topologyManagerPolicy",
+    "topologyManagerScope",
+)
+
+
+def edit_lines(edit: Edit) -> list[str]:
+    """Format an edit's fields as kernel parameters, kubelet flags or YAML lines."""
+    if edit.target == NODE:
+        return []
+    if edit.target == KERNEL_COMMAND_LINE:
+        return [f"{name}={value}" for name, value in edit.fields.items()]
+    if edit.as_flags:
+        return [_flag_line(edit.flag_prefix, name, value) for name, value in edit.fields.items()]
+    has_keys = all(name in _BOTTLEROCKET_FIELDS and value for name, value in edit.fields.items())
+    if edit.target == BOTTLEROCKET.place and has_keys:
+        return [_bottlerocket_line(name, value) for name, value in edit.fields.items()]
+    return [
+        f"(delete {name})"
+        if value is None and not edit.accepts_null
+        else f"{name}: {json.dumps(value)}"
+        for name, value in edit.fields.items()
+    ]
+
+
+def _bottlerocket_line(field: str, value: Any) -> str:
+    key = flag_name(field)
+    if field == "reservedMemory":
+        key = "memory-manager-reserved-memory"
+        value = {item["numaNode"]: {"enabled": True, **item["limits"]} for item in value}
+    return f"{key} = {json.dumps(value, separators=(', ', ' = '))}"  # an inline table of TOML
+
+
+def _flag_line(prefix: str, field: str, value: object) -> str:
+    if value is None and not accepts_empty_value(field):
+        return f"(remove {prefix}{flag_name(field)})"
+    return prefix + format_flag(field, value)
