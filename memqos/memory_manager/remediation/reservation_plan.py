@@ -27,6 +27,7 @@ from memqos.memory_manager.policy.config import placeholder_machine, recorded_re
 from memqos.memory_manager.policy.numa_admission import Admission, admit_container
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.advice import Action, Remedy
+from memqos.memory_manager.remediation.changes import Changes, find_changes
 from memqos.memory_manager.remediation.numa_split import image_headroom
 from memqos.memory_manager.remediation.reserved_memory import (
     Reservation,
@@ -35,7 +36,7 @@ from memqos.memory_manager.remediation.reserved_memory import (
     reserve_memory,
 )
 from memqos.memory_manager.remediation.steps import NodeAccess, default_access, plan_steps
-from memqos.memory_manager.remediation.undo import Changes, find_changes, guard_advice
+from memqos.memory_manager.remediation.undo import guard_advice
 from memqos.memory_manager.startup.prediction import startup_uncertainty
 from memqos.memory_manager.startup.validate import (
     ValidationInput,

@@ -35,6 +35,7 @@ from memqos.memory_manager.remediation.advice import (
     later_failures,
     with_unseen_cpu_state,
 )
+from memqos.memory_manager.remediation.changes import TOTAL, Changes, find_changes
 from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal
 from memqos.memory_manager.remediation.steps import (
     OPTION_FIELDS,
@@ -47,13 +48,7 @@ from memqos.memory_manager.remediation.steps import (
     reboot_advice,
 )
 from memqos.memory_manager.remediation.tolerances import kubelet_tolerance, repair_tolerance
-from memqos.memory_manager.remediation.undo import (
-    TOTAL,
-    Changes,
-    find_changes,
-    guard_advice,
-    without_reset,
-)
+from memqos.memory_manager.remediation.undo import guard_advice, without_reset
 from memqos.memory_manager.startup.prediction import (
     OtherMachineError,
     depends_on_machine,

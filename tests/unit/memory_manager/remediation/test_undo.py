@@ -10,8 +10,8 @@ from memqos import Advice, ValidationInput, validate_checkpoint
 from memqos.base.distributions import OPENSHIFT, TALOS
 from memqos.kubelet.config import with_source
 from memqos.kubelet.faults import EditedFlag, NextStart
+from memqos.memory_manager.remediation.changes import TOTAL
 from memqos.memory_manager.remediation.reservation_plan import plan_reservation
-from memqos.memory_manager.remediation.undo import TOTAL
 from memqos.memory_manager.startup.validate import with_coverage
 from tests.support.static_node import GIB, MIB, machine, reserved_memory, static_node
 
