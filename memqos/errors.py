@@ -97,6 +97,14 @@ class RequestAboveLimitError(InputError):
     """A CPU or memory request is more than its limit."""
 
 
+class RequestAboveDefaultLimitError(RequestAboveLimitError):
+    """A request of the named `container` is more than the limit that a LimitRange gives it."""
+
+    def __init__(self, message: str, *, container: str) -> None:
+        super().__init__(message)
+        self.container = container
+
+
 class UnrenderedError(InputError):
     """The input is a template or a patch, so it cannot be checked before it is rendered."""
 

@@ -12,7 +12,12 @@ from attrs import evolve, frozen
 
 from memqos.base.versions import DEFAULT_KUBELET
 from memqos.base.wording import counted, format_names
-from memqos.errors import FileKind, InputError, RequestAboveLimitError
+from memqos.errors import (
+    FileKind,
+    InputError,
+    RequestAboveDefaultLimitError,
+    RequestAboveLimitError,
+)
 from memqos.manifests.admission import admit_pod, default_requests
 from memqos.manifests.amounts import UNUSABLE_LIMIT_BYTES, resembles_resources
 from memqos.manifests.manifest_set import ManifestSet
@@ -262,6 +267,14 @@ def _finding(rule: Rule, workload: Workload, error: InputError) -> Finding:
         location=Location(workload.source, error.line or workload.line),
         evidence={"field": field} if field else {},
     )
+    if isinstance(error, RequestAboveDefaultLimitError):
+        # The container is only evidence, because existing baselines match `Finding.container`.
+        line = workload.lines.get((error.container, "resources"), workload.line)
+        finding = evolve(
+            finding,
+            location=Location(workload.source, line),
+            evidence={"container": error.container},
+        )
     if rule is INVALID_WORKLOAD:  # Accepting the finding does not make the workload run.
         if isinstance(error, RequestAboveLimitError):
             return evolve(finding, advice=REQUEST_WITHIN_LIMIT)

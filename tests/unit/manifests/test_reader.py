@@ -377,7 +377,7 @@ def _sized(request: str | None, limit: str | None) -> dict[str, Any]:
     [
         (
             [limit_range(default="512Mi"), sized(("1Gi", None))],
-            "the request of container c0 (1Gi) is more than its limit (512Mi)",
+            "the request of container c0 (1Gi) is more than a LimitRange's default limit (512Mi)",
         ),
         ([limit_range(default="1Gi"), sized(("1Gi", None))], None),
         (
