@@ -26,6 +26,7 @@ class ManifestSet:
         definitions: Every workload as it is written, even if it is invalid or inactive, by
             `Pod.path`.
         nodes: The Node objects.
+        limit_range_names: The LimitRanges that concern pods or containers, by namespace.
         overheads: The overhead of each RuntimeClass, by name and file.
         amounts: The requests and limits outside of the workloads; see `Workload.amounts`.
         pod_objects: With `ReadOptions.keep_pods`, the Pod objects that have a UID and may record
@@ -46,6 +47,7 @@ class ManifestSet:
 
     definitions: Mapping[str, Workload]
     nodes: tuple[NodeFacts, ...]
+    limit_range_names: Mapping[str, Collection[str]]
     overheads: Mapping[str, Mapping[str, Resources]]
     amounts: tuple[ResourcesBlock, ...]
     pod_objects: Mapping[str, Sequence[Mapping[str, object]]]

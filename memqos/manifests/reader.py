@@ -291,6 +291,10 @@ class _Collector:
                 for (path, workload), pod in zip(workloads.items(), pods)
             },
             nodes=tuple(self.nodes),
+            limit_range_names={
+                namespace: [name for name, by_file in by_name.items() if any(by_file.values())]
+                for namespace, by_name in self.limit_ranges.items()
+            },
             overheads=self.overheads,
             amounts=tuple(self.amounts),
             pod_objects=self.pod_objects,

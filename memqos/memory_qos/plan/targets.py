@@ -9,13 +9,13 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.base.wording import counted
+from memqos.base.wording import counted, format_names
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.rendering import PIPE_TO_PLAN
-from memqos.manifests.resolve import NO_WORKLOADS, admit
+from memqos.manifests.resolve import NO_WORKLOADS, Admitted, admit
 from memqos.manifests.workload import replicate
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
@@ -37,7 +37,7 @@ from memqos.memory_qos.plan.values import node_after_change
 from memqos.memory_qos.plan.what_if import WhatIf, mark_existing, override, what_if_note
 from memqos.placement.site import with_distribution
 from memqos.reporting.advice import MissingInput, fix
-from memqos.reporting.findings import Evidence, Finding, Report
+from memqos.reporting.findings import Evidence, Finding, Note, Report
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED, STALE_PROTECTION
 
 
@@ -130,6 +130,7 @@ def plan_targets(
     else:
         plan = _combined(plans, plan_target(()), targets)
     inputs = _input_report([item.report for item in admitted.values()], allow_empty=allow_empty)
+    notes += _unapplied_limit_range_notes(targets, admitted)
     report = plan.report + (Report(notes=notes) + inputs)
     on_other_nodes = any(note.needs is MissingInput.NODE_NAME for note in inputs.unchecked)
     if on_other_nodes:
@@ -301,3 +302,34 @@ def _input_report(reports: Sequence[Report], *, allow_empty: bool) -> Report:
     if unchecked or has_content or len(reports) > 1:
         report = evolve(report, notes=(note for note in report.notes if note != NO_WORKLOADS))
     return evolve(report, unchecked=unchecked)
+
+
+def _unapplied_limit_range_notes(
+    targets: Mapping[str, ManifestSet], admitted: Mapping[str, Admitted]
+) -> Iterator[Note]:
+    """Yield a note if a target has new pods in the namespace of another target's LimitRange.
+
+    Such a LimitRange is not applied, because the other target can be for another cluster.
+    """
+    names_by_namespace: dict[str, set[str]] = {}
+    for target in targets.values():
+        for namespace, names in target.limit_range_names.items():
+            names_by_namespace.setdefault(namespace, set()).update(names)
+
+    unapplied: set[str] = set()
+    affected_targets = set()
+    for target_name, target in targets.items():
+        workloads = admitted[target_name].workloads
+        namespaces = {item.pod.namespace for item in workloads if not item.is_stored}
+        for namespace in namespaces & names_by_namespace.keys():
+            own_names = target.limit_range_names.get(namespace, ())
+            for name in names_by_namespace[namespace].difference(own_names):
+                unapplied.add(f"{namespace}/{name}")
+                affected_targets.add(target_name or "the plain manifests")
+    if unapplied:
+        yield Note(
+            f"did not apply {counted(len(unapplied), 'LimitRange')} ({format_names(unapplied)}) "
+            f"to workloads that are rendered separately ({format_names(affected_targets)}). If "
+            f"they belong to the same cluster, render them together and {PIPE_TO_PLAN}",
+            is_essential=True,
+        )
