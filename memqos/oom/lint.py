@@ -270,13 +270,13 @@ def _cooldown(branch: Sequence[CompiledExpression]) -> int | None:
         except EvaluationError:
             return False
 
-    if is_true(0):
+    if is_true(0) or is_true(1):  # A clause such as `> duration("0s")` does not wait either.
         return 0
     low, high = 0, NEVER_NS
     while high - low > 1:
         middle = (low + high) // 2
         low, high = (low, middle) if is_true(middle) else (middle, high)
-    return low
+    return high
 
 
 def _test_candidates() -> Iterator[Candidate]:

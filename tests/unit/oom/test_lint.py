@@ -157,3 +157,20 @@ def test_advised_ranking_makes_an_ignored_trigger_apply() -> None:
     document["cgroupRankingExpression"] = finding.advice.explanation.partition(": ")[2]
 
     assert parse_oom_config(document, talos="1.12.1").is_disabled
+
+
+@pytest.mark.parametrize("operator", [">", ">="])
+@pytest.mark.parametrize(
+    ("pressure", "wait", "expected"),
+    [
+        (PRESSURE_RISES, "0s", {"no-cool-down"}),
+        (PRESSURE_RISES, "1999ms", {"short-cool-down"}),
+        (PRESSURE_RISES, "2s", set()),
+        (HIGH, "9999ms", {"no-growth-term"}),
+        (HIGH, "10s", set()),
+    ],
+)
+def test_wait_of_exactly_the_advised_length_is_enough(
+    operator: str, pressure: str, wait: str, expected: set[str]
+) -> None:
+    assert codes(f'{pressure} && time_since_trigger {operator} duration("{wait}")') == expected
