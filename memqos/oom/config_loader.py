@@ -399,5 +399,7 @@ def apply_patches(
         if change.get("$patch") == "delete":
             notes = [f"a patch removes the {KIND}, so Talos' defaults apply"]
             ever_set.clear()
+        else:
+            notes = []
     reset_fields = [name for name in EXPRESSIONS if name in ever_set and name not in document]
     return document, reset_fields, notes

@@ -128,6 +128,15 @@ def test_patch_keeps_omitted_fields_but_resets_expressions() -> None:
     assert "removes the OOMConfig" in deleted.notes[-1].message
 
 
+def test_removal_is_not_noted_if_a_later_patch_adds_an_oom_config() -> None:
+    patches = [[document(**{"$patch": "delete"})], [document(triggerExpression="false")]]
+
+    config = parse_oom_config([document()], patches=patches)
+
+    assert config.trigger.text == "false"
+    assert not any("removes" in note.message for note in config.notes)
+
+
 def test_machine_config_without_oom_config_notes_the_defaults() -> None:
     config = parse_oom_config([MACHINE, None, {"kind": "HostnameConfig"}])
     assert config.trigger.text == DEFAULT_TRIGGER
