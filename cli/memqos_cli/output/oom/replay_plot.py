@@ -247,7 +247,8 @@ def _draw_clauses(axes: Axes, steps: list[Step], label: str) -> None:
     values = [[clause.value is True for clause in step.clauses] for step in steps]
     for row, (clause, results) in enumerate(zip(clauses, zip(*values))):
         spans: list[tuple[float, float]] = []
-        for step, after, held in zip(steps, steps[1:], results):
+        # The last sample has no duration, so its bar is only a line.
+        for step, after, held in zip(steps, [*steps[1:], steps[-1]], results):
             if held:
                 is_adjacent = bool(spans) and spans[-1][1] == step.seconds
                 start = spans.pop()[0] if is_adjacent else step.seconds  # Merge adjacent bars.

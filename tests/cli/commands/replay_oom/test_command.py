@@ -202,3 +202,20 @@ def test_notes_of_a_configuration_name_it_and_appear_in_json(tmp_path: Path) -> 
     (message,) = (note for note in notes if "kills nothing" in note)
     assert message.startswith("proposed configuration: ")
     assert memqos(*command, "-q").err.count(message) == 1
+
+
+def test_plot_does_not_say_never_for_a_clause_that_is_true_in_the_last_sample(
+    tmp_path: Path,
+) -> None:
+    recording, plot = tmp_path / "r.jsonl", tmp_path / "plot.svg"
+    with recording.open("w") as file:
+        for seconds, percent in enumerate([0, 0, 50]):
+            values = f"avg10={percent}.00 avg60=0.00 avg300=0.00 total=0"
+            root = {"memory.pressure": f"some {values}\nfull {values}\n"}
+            print(json.dumps({"t": seconds, "tree": {"": root}}), file=file)
+    trigger = "memory_full_avg10 > 10.0 && memory_full_avg10 > 90.0"
+
+    memqos("replay-oom", recording, "--trigger", trigger, "--plot", plot)
+
+    labels = set(ET.parse(plot).getroot().itertext())
+    assert {"memory_full_avg10 > 10.0", "memory_full_avg10 > 90.0 (never)"} <= labels
