@@ -176,6 +176,11 @@ class TalosAction:
     node_stall_percent: float | None = None
 
     @property
+    def total_bytes(self) -> int:
+        """The memory of all classes, or 0 if the record shows none."""
+        return sum(self.usage_bytes.values())
+
+    @property
     def largest_class(self) -> OOMClass | None:
         """The class that held the most memory, if the record shows any."""
         usage = self.usage_bytes

@@ -45,6 +45,7 @@ from memqos.triage.postmortem.causes.recurrence import (
 from memqos.triage.postmortem.causes.status_rules import describe_termination
 from memqos.triage.postmortem.causes.talos_memory import (
     fired_on_node_pressure,
+    mark_aftermath,
     suggests_unprotected_runtime,
 )
 from memqos.triage.postmortem.causes.userspace_rules import (
@@ -147,8 +148,8 @@ class OOMAnalysis:
 def find_bursts(events: Iterable[KillExplanation]) -> list[list[KillExplanation]]:
     """Group the events from Talos action records, oldest first.
 
-    A node's burst ends after a quiet minute, or when another QoS class or group of services
-    holds the most memory.
+    A node's burst ends after a quiet minute, when another QoS class or group of services holds
+    the most memory, or when a storm of kills has freed most of the memory.
     """
     bursts: list[list[KillExplanation]] = []
     latest: dict[str, list[KillExplanation]] = {}
@@ -156,15 +157,18 @@ def find_bursts(events: Iterable[KillExplanation]) -> list[list[KillExplanation]
         if item.event.action is None:
             continue
         burst = latest.get(item.event.node)
-        if burst is None or not _is_same_burst(burst[-1].event.action, item.event.action):
+        if burst is None or not _is_same_burst(burst[-1], item):
             burst = latest[item.event.node] = []
             bursts.append(burst)
         burst.append(item)
     return bursts
 
 
-def _is_same_burst(action: TalosAction | None, later: TalosAction) -> bool:
-    if action is None or action.time is None or later.time is None:
+def _is_same_burst(previous: KillExplanation, current: KillExplanation) -> bool:
+    if previous.is_aftermath != current.is_aftermath:
+        return False
+    action, later = previous.event.action, current.event.action
+    if action is None or later is None or action.time is None or later.time is None:
         return False
     is_soon = later.time - action.time <= _NEXT_KILL_SECONDS
     return is_soon and action.largest_class is later.largest_class
@@ -262,7 +266,7 @@ def explain_log(
     if node.capacity_bytes is None:
         incidents = _add_logged_capacity(incidents)
     incidents = add_peaks(_mark_blamed(_add_replacements(incidents, pod_index.values())))
-    incidents = _mark_repeated(incidents)
+    incidents = list(mark_aftermath(_mark_repeated(incidents)))
     reports = list(map(_diagnose, incidents))
     keyed = _with_group_keys(_with_distinct_names(list(map(_explain, incidents, reports))))
     explanations = tuple(explanation for _, explanation in keyed)
@@ -552,6 +556,7 @@ def _group_key(kill: KillExplanation) -> Hashable:
         event.action.largest_class,
         fired_on_node_pressure(event.action),
         suggests_unprotected_runtime(kill),
+        kill.is_aftermath,
     )
     return kill.workload, identity, event.killer, trigger, reason, holder, kill.diagnoses[0].code
 

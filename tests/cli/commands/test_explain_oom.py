@@ -325,3 +325,16 @@ def test_talos_action_without_processes_is_not_described_as_a_kill() -> None:
     result = memqos("explain-oom", "-", stdin=record.encode())
 
     assert "Talos recorded 1 action with no victim" in result.out
+
+
+def test_only_the_latest_burst_of_each_victim_is_shown_unless_the_output_is_wide() -> None:
+    records = action(0, 0, program="db")
+    records += "".join(action(number, number * 100) for number in range(1, 31))
+
+    text = memqos("explain-oom", "-", stdin=records.encode()).out
+    wide = memqos("explain-oom", "-", "-o", "wide", stdin=records.encode()).out
+
+    bursts = re.findall(r"T(\S+)Z on \S+ Talos killed (\w+)", text)
+    assert bursts == [("02:00:00", "db"), ("02:50:00", "agent")]
+    assert "29 earlier events" in text
+    assert wide.count("Memory, including page cache") == 31

@@ -112,7 +112,7 @@ def analysis_screen(analysis: OOMAnalysis, log: str, output: Output, *, subject:
     else:
         details = list(_cause_texts(groups, log, verbose=output.verbose))
         further = [finding for group in groups for finding in _further_causes(group)]
-        bursts = _bursts_text(find_bursts(events))
+        bursts = _bursts_text(analysis)
     return Screen(
         headline=list(_headlines(analysis)),
         body=sections(_group_table(groups), *details),
@@ -192,12 +192,16 @@ def _victim_label(item: KillExplanation) -> str:
     return f"{item.workload} (likely)" if item.event.action and item.pod else item.workload
 
 
-def _bursts_text(bursts: Sequence[Sequence[KillExplanation]]) -> str:
-    """Describe the latest bursts of Talos actions, each with the classes at its first action."""
+def _bursts_text(analysis: OOMAnalysis) -> str:
+    """Describe each victim's latest burst of Talos actions, with the classes at its start."""
+    bursts = find_bursts(analysis.events)
+    last_event_ids = {id(group.events[-1]) for group in analysis.groups}
+    latest = [burst for burst in bursts if any(id(item) in last_event_ids for item in burst)]
+    shown = latest[-_LISTED_BURSTS:]
     texts = []
-    if earlier := bursts[:-_LISTED_BURSTS]:
-        texts.append(f"Pass -o wide to see {counted(sum(map(len, earlier)), 'earlier event')}.")
-    for burst in bursts[-_LISTED_BURSTS:]:
+    if hidden := sum(map(len, bursts)) - sum(map(len, shown)):
+        texts.append(f"Pass -o wide to see {counted(hidden, 'earlier event')}.")
+    for burst in shown:
         first, last = burst[0].event, burst[-1].event
         heading = first.when or "Unknown time"
         if last.when != first.when:

@@ -107,6 +107,7 @@ class Incident:
         min_equals_max: See `explain_text`.
         is_blamed: Whether the advice for another event is to limit the victim's program.
         is_repeated: Whether the input has other Talos records of the same workload.
+        is_aftermath: Whether Talos acted after most of the memory was freed; see `mark_aftermath`.
         peak: See `ReachedLimit`.
         replacement: A current pod of the same workload, if the victim's pod has ended.
     """
@@ -125,6 +126,7 @@ class Incident:
     min_equals_max: Mapping[str, Advice | None] = field(factory=dict)
     is_blamed: bool = False
     is_repeated: bool = False
+    is_aftermath: bool = False
     peak: Peak | None = None
     replacement: Pod | None = None
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+
 from attrs import evolve
 
 from memqos.base.quantity import format_bytes
@@ -17,6 +19,8 @@ from memqos.triage.postmortem.causes.remedies import run
 from memqos.triage.postmortem.events import KillOutcome, TalosAction
 
 
+#: How long the default trigger waits after a kill, since Talos 1.13.6 and 1.12.10.
+TALOS_WAIT_SECONDS = 5
 # The members of each class, and what to do if they held the most memory.
 _HOLDERS = {
     OOMClass.BESTEFFORT: (
@@ -88,8 +92,15 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
         return _node_pressure(action, stalls)
     if action.largest_class is None:
         return None
+    if incident.is_aftermath:
+        evidence = (
+            f"Talos recorded only {format_bytes(action.total_bytes)} including page cache, less "
+            "than half as much as at the first kill of this rapid series. The memory that caused "
+            "the pressure had probably been freed already."
+        )
+        return evidence, fix("Correct the cause of the first kill of the series.", peaks)
     holders, remedy = _HOLDERS[action.largest_class]
-    held, total = action.usage_bytes[action.largest_class], sum(action.usage_bytes.values())
+    held, total = action.usage_bytes[action.largest_class], action.total_bytes
     evidence = (
         f"Talos recorded {format_bytes(total)} including page cache, of which {holders} held "
         f"{format_bytes(held)}."
@@ -119,6 +130,33 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
     return evidence, evolve(fix(explanation, peaks), raises_request=raises_request)
 
 
+def mark_aftermath(incidents: Iterable[Incident]) -> Iterator[Incident]:
+    """Mark each record of a storm that shows less than half of the memory of its first kill.
+
+    In a storm, Talos acts again before the average pressure can fall. Whatever is largest after
+    the memory was freed did not cause that pressure.
+    """
+    storms: dict[str, list[TalosAction]] = {}  # The current storm of each node.
+    for incident in incidents:
+        event, action = incident.event, incident.event.action
+        if action is None:
+            yield incident
+            continue
+        storm = storms.get(event.node)
+        if storm and _continues_storm(storm[-1], action):
+            storm.append(action)
+            yield evolve(incident, is_aftermath=0 < action.total_bytes < storm[0].total_bytes / 2)
+        else:
+            storms[event.node] = [action] if event.outcome is KillOutcome.KILLED else []
+            yield incident
+
+
+def _continues_storm(previous: TalosAction, action: TalosAction) -> bool:
+    if previous.time is None or action.time is None:
+        return False
+    return 0 <= action.time - previous.time < TALOS_WAIT_SECONDS
+
+
 def suggests_unprotected_runtime(incident: Incident) -> bool:
     """Return whether Podruntime stalled more than the node, and the victim does not explain it."""
     action = incident.event.action
@@ -129,7 +167,7 @@ def suggests_unprotected_runtime(incident: Incident) -> bool:
 
 
 def _victim_held_most(incident: Incident, action: TalosAction) -> bool:
-    return min(_victim_sizes(incident, action), default=0) > sum(action.usage_bytes.values()) / 2
+    return min(_victim_sizes(incident, action), default=0) > action.total_bytes / 2
 
 
 def describe_small_victim(incident: Incident) -> str:
@@ -142,7 +180,7 @@ def describe_small_victim(incident: Incident) -> str:
     if own_bytes is not None and own_bytes < usage[action.largest_class] * _SMALL_SHARE:
         return f"The victim's QoS class held only {format_bytes(own_bytes)}."
     sizes = _victim_sizes(incident, action)
-    if sizes and max(sizes) < sum(usage.values()) * _SMALL_SHARE:
+    if sizes and max(sizes) < action.total_bytes * _SMALL_SHARE:
         return (
             "If the node uses Talos' default ranking of victims, this victim held at most "
             f"{format_bytes(max(sizes))}."
@@ -212,7 +250,7 @@ def _fit_victim(incident: Incident, action: TalosAction, compare_peaks: Step) ->
         )
         return evolve(advice, steps=(compare_peaks,))
     remedy = "Reduce the load on the control plane, such as large list requests or many objects."
-    if sum(action.usage_bytes.values()) <= _SMALL_NODE_BYTES:
+    if action.total_bytes <= _SMALL_NODE_BYTES:
         remedy = "The node may need more RAM to run the control plane."
     return fix(
         f"{remedy} If you only set a memory limit, the kernel will kill the component instead. "

@@ -19,6 +19,7 @@ from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.sizing import raise_request
 from memqos.oom.config import OOMConfig, parse_oom_config
 from memqos.oom.killable import component_limit, control_plane_limit, find_killable
+from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
 from memqos.reporting.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
 from memqos.reporting.findings import Finding, Location, Report
 from memqos.reporting.rules import postmortem as rules
@@ -33,6 +34,7 @@ from memqos.triage.postmortem.causes.remedies import (
     run,
 )
 from memqos.triage.postmortem.causes.talos_memory import (
+    TALOS_WAIT_SECONDS,
     describe_small_victim,
     describe_trigger,
     locate_memory,
@@ -63,8 +65,6 @@ _HANDLER_ADVICE = {
         run("List the monitored slices:", "oomctl"),
     ),
 }
-# How long the default trigger waits after a kill, since Talos 1.13.6 and 1.12.10.
-_TALOS_WAIT_SECONDS = 5
 # An evicted container may leak if it used at least one of these (bytes, multiple of its request).
 _RUNAWAY_THRESHOLDS = ((1 << 30, 4), (16 << 30, 2))
 _BEST_EFFORT = (
@@ -135,9 +135,10 @@ def diagnose_talos_nodes(
             yield Finding(
                 rule=rules.TALOS_KILL_STORM,
                 message=f"On {node or 'the node'}, {len(early)} of {len(series)} OOM actions came "
-                f"less than {_TALOS_WAIT_SECONDS} seconds after the previous one, before the "
-                "memory pressure could fall. Either the node runs an older Talos release and "
-                "needs an upgrade, or its OOM trigger waits less than that between kills.",
+                f"less than {TALOS_WAIT_SECONDS} seconds after the previous one, before the "
+                "memory pressure could fall. The default OOM trigger waits that long since Talos "
+                "1.12.10 and 1.13.6. Either the node runs an older release and needs an upgrade "
+                f"to {FIXED_1_12} or {FIXED_1_13}, or it has a custom trigger that waits less.",
                 location=Location(source, early[0].line),
                 evidence={"node": node, "count": len(early)},
             )
@@ -146,7 +147,7 @@ def diagnose_talos_nodes(
 def _is_early(kill: OOMEvent, later: OOMEvent) -> bool:
     """Return whether `later` followed `kill` sooner than Talos' default trigger allows."""
     elapsed = seconds_between(kill.when, later.when)
-    return elapsed is not None and 0 <= elapsed < _TALOS_WAIT_SECONDS
+    return elapsed is not None and 0 <= elapsed < TALOS_WAIT_SECONDS
 
 
 def _diagnose_eviction(incident: Incident, eviction: Eviction) -> Finding:
@@ -262,7 +263,7 @@ def _diagnose_talos_event(incident: Incident) -> Report:
             missing = MissingInput.CEL_ENGINE
     if is_below(event.cgroup or "", TALOS_WORKLOADS):
         evidence, missing = _OWN_WORKLOAD, None
-    elif describe_small_victim(incident):
+    elif describe_small_victim(incident) and not incident.is_aftermath:
         is_best_effort = incident.qos is QOSClass.BEST_EFFORT
         evidence = f"{_DEFAULT_CHOICE} {'This pod is BestEffort.' if is_best_effort else evidence}"
     if field := control_plane_limit(incident.manifest):

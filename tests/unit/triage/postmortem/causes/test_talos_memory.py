@@ -303,3 +303,38 @@ def test_size_of_a_victim_is_given_only_for_a_single_kill(kills: int, has_size: 
     (finding,) = explain_text(records).report.findings
 
     assert ("at most 1Mi" in finding.message) is has_size
+
+
+def holding(mebibytes: int, seconds: int, node: str = "a") -> str:
+    """Return a record in which Burstable pods hold all of the memory."""
+    return action(seconds, seconds, node=node, qos_memory_current={"1": mebibytes << 20})
+
+
+@pytest.mark.parametrize(
+    ("later", "is_blamed"),
+    [
+        pytest.param([holding(499, 4)], False, id="below-half"),
+        pytest.param([holding(500, 4)], True, id="half"),
+        pytest.param([holding(499, 5)], True, id="after-the-wait"),
+        pytest.param([holding(499, 1, node="b")], True, id="other-node"),
+        pytest.param([holding(700, 4), holding(499, 8)], False, id="gradual"),
+        pytest.param([holding(700, 5), holding(499, 8)], True, id="new-storm"),
+        pytest.param([holding(100, 1), holding(900, 2)], True, id="full-again"),
+    ],
+)
+def test_largest_class_is_not_blamed_once_a_storm_has_freed_most_memory(
+    later: list[str], *, is_blamed: bool
+) -> None:
+    analysis = explain_text("".join([holding(1000, 0), *later]))
+
+    assert ("Burstable" in analysis.events[-1].diagnoses[0].advice.explanation) is is_blamed
+
+
+def test_first_and_later_kill_of_one_victim_keep_their_own_figures() -> None:
+    analysis = explain_text(holding(1000, 0) + holding(300, 1))
+
+    first, later = (group.findings[0].message for group in analysis.groups)
+    assert "1000Mi" in first
+    assert "300Mi" in later
+    assert "1000Mi" not in later
+    assert len(find_bursts(analysis.events)) == 2
