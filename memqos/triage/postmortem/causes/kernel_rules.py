@@ -294,6 +294,8 @@ def shared_memory_user(incident: Incident) -> Consumer | None:
 
 
 def _dirty_pages(incident: Incident) -> Finding | None:
+    if _is_protection_confirmed(incident) and _protected_page_cache(incident):
+        return None  # That cause includes the dirty pages, and a higher limit would not cure it.
     size = incident.memory.size_of(MemoryKind.DIRTY)
     holder = "Dirty and writeback pages"
     detail = "The kernel cannot reclaim dirty pages until they are written to disk."
@@ -311,9 +313,14 @@ def _protected_page_cache(incident: Incident) -> Finding | None:
         return None
     if not event.cgroup_stats.keys() >= {"shmem", "file_dirty"}:  # The cache may not be clean.
         return None
+    is_confirmed = _is_protection_confirmed(incident)
+    holder = "Clean page cache"
     size = incident.memory.size_of(MemoryKind.CACHE) - event.cgroup_stats.get("unevictable", 0)
+    dirty_bytes = incident.memory.size_of(MemoryKind.DIRTY)
+    if is_confirmed and dirty_bytes:  # These pages stay protected after they are written to disk.
+        holder = "Page cache"
+        size += dirty_bytes
     advice = incident.min_equals_max.get(cgroup, remedies.lower_request(incident))
-    is_confirmed = incident.min_equals_max.get(cgroup) is not None
     if advice is None:  # The current cgroups cannot rule out a past cause.
         if incident.memory.share(size) <= CERTAIN_SHARE:
             return None
@@ -325,11 +332,16 @@ def _protected_page_cache(incident: Incident) -> Finding | None:
     reason = "because memory.min equals" if is_confirmed else "probably because memory.min equaled"
     detail = f"The kernel did not reclaim it, {reason} the limit."
     rule = rules.PROTECTED_PAGE_CACHE
-    finding = _by_share(incident, rule, size, "Clean page cache", advice, detail)
+    finding = _by_share(incident, rule, size, holder, advice, detail)
     if finding is None:
         return None
     # Even if processes used more, reclaiming the cache would have avoided this kill.
     return evolve(finding, evidence={**finding.evidence, "certain": is_confirmed})
+
+
+def _is_protection_confirmed(incident: Incident) -> bool:
+    """Return whether the node's cgroups show that memory.min equals the limit that was reached."""
+    return incident.min_equals_max.get(incident.event.limited_cgroup or "") is not None
 
 
 def _requests_less_than_limit(pod: Pod | None) -> bool:

@@ -754,3 +754,22 @@ def test_limit_of_a_service_is_doubled_only_if_it_does_not_contain_a_leak() -> N
     condition, _, otherwise = kill.diagnoses[0].advice.explanation.partition("Otherwise")
     assert "leak, keep it" in condition
     assert "1Gi" in otherwise
+
+
+@pytest.mark.parametrize(
+    ("tree", "dirty", "code"),
+    [
+        ({POD: fix("Lower it.")}, 500, "protected-page-cache"),
+        ({POD: fix("Lower it.")}, 250, "protected-page-cache"),
+        ({POD: None}, 500, "dirty-pages"),
+        ({}, 500, "dirty-pages"),
+    ],
+)
+def test_dirty_pages_count_as_protected_only_if_the_cgroups_confirm_it(
+    tree: dict[str, Advice | None], dirty: int, code: str
+) -> None:
+    log = log_text(cgroup_report(POD, anon=9, file=500, shmem=0, file_dirty=dirty))
+
+    (kill,) = explain_text(log, min_equals_max=tree).events
+
+    assert [(item.code, item.evidence["bytes"]) for item in kill.diagnoses] == [(code, 500 << 20)]
