@@ -47,7 +47,7 @@ _KMEM_USAGE = re.compile(rf"kmem: usage {_NUMBER}kB")
 _STATS_HEADER = re.compile(r"Memory cgroup stats for (?:(/.{0,999}?):(?= |$|anon |cache ))?(.*)")
 _STAT = re.compile(
     r"(anon|file|shmem|kernel|kernel_stack|pagetables|percpu|slab|sock|file_dirty|file_writeback"
-    rf"|unevictable|total_(?:rss|cache|shmem|dirty|writeback)) {_NUMBER}$"
+    rf"|file_mapped|unevictable|total_(?:rss|cache|shmem|dirty|writeback|mapped_file)) {_NUMBER}$"
 )
 _NODE_COUNTERS = re.compile(
     r"(?:active_anon|active_file|unevictable|slab_reclaimable|mapped|sec_pagetables|free):[0-9]+ "
@@ -79,13 +79,14 @@ _GROUP = re.compile(r"Tasks in (\S+) are going to be killed due to memory\.oom\.
 _NO_VICTIM = re.compile(r"(?:Kernel panic - not syncing: )?Out of memory and no killable process")
 
 # These are searched within a message that one of the above has identified.
-_V1_STAT = re.compile(rf"\b(rss|cache|shmem|dirty|writeback):{_NUMBER}KB")
+_V1_STAT = re.compile(rf"\b(rss|cache|shmem|dirty|writeback|mapped_file):{_NUMBER}KB")
 _V1_ANON_LIST = re.compile(rf"\b(?:in)?active_anon:{_NUMBER}KB")
 _V2_STAT_NAMES = {
     "rss": "anon",
     "cache": "file",
     "dirty": "file_dirty",
     "writeback": "file_writeback",
+    "mapped_file": "file_mapped",
 }
 _COUNTER = re.compile(rf"\b([a-z_]{{1,30}}):{_NUMBER}\b")
 _SUMMARY_SCOPE = re.compile(

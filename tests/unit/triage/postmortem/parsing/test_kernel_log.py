@@ -154,3 +154,18 @@ def test_kill_on_another_date_is_part_of_a_group_kill_only_at_midnight(
     group_kill = killed.format("Mar 01 23:59:59", 7) * 2
 
     assert len(explain_text(group_kill + killed.format(when, 8)).events) == events
+
+
+@pytest.mark.parametrize(
+    "stats",
+    [
+        [f"Memory cgroup stats for {POD}:", "anon 4096", "file_mapped 8192"],
+        [f"Memory cgroup stats for {POD}:", "mapped_file 0", "total_mapped_file 8192"],
+        [f"Memory cgroup stats for {POD}: cache:8KB rss:4KB mapped_file:8KB"],
+    ],
+    ids=["v2", "v1", "v1-on-one-line"],
+)
+def test_mapped_memory_of_a_cgroup_is_parsed(stats: list[str]) -> None:
+    (kill,) = explain(*stats, killed_line())
+
+    assert kill.memory.mapped_bytes == 8192
