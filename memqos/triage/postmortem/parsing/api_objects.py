@@ -231,9 +231,9 @@ def _parse_talos_action(resource: Mapping[str, Any]) -> OOMEvent:
 def _parse_event(event: Mapping[str, Any]) -> Iterator[OOMEvent]:
     subject = _mapping(event, "involvedObject") or _mapping(event, "regarding")
     message = _text(event, "message") or _text(event, "note")
-    when = _text(event, "lastTimestamp") or _text(event, "eventTime")
+    when = _last_occurrence(event)
     reason = _text(event, "reason")
-    pod, node = _pod_reference(subject), _text(_mapping(event, "source"), "host")
+    pod, node = _pod_reference(subject), _reporting_node(event)
     if is_runtime_kill(reason, message):
         if pod and (kill := runtime_kill(pod)):
             yield evolve(kill, node=node, when=when)
@@ -249,6 +249,26 @@ def _parse_event(event: Mapping[str, Any]) -> Iterator[OOMEvent]:
         yield from parser.events()
 
 
+def _last_occurrence(event: Mapping[str, Any]) -> str:
+    """Return the latest time in an Event of ``v1`` or ``events.k8s.io/v1``, or ""."""
+    return (
+        _text(_mapping(event, "series"), "lastObservedTime")
+        or _text(event, "lastTimestamp")
+        or _text(event, "deprecatedLastTimestamp")
+        or _text(event, "eventTime")
+    )
+
+
+def _reporting_node(event: Mapping[str, Any]) -> str:
+    """Return the node that reported an Event of ``v1`` or ``events.k8s.io/v1``, or ""."""
+    source = _mapping(event, "source") or _mapping(event, "deprecatedSource")
+    if host := _text(source, "host"):
+        return host
+    reporter = _text(event, "reportingComponent") or _text(event, "reportingController")
+    # The instance of another controller need not be the name of a node.
+    return _text(event, "reportingInstance") if reporter == "kubelet" else ""
+
+
 def _system_oom(event: Mapping[str, Any], node: str, when: str) -> OOMEvent:
     """Read an Event of either API group. kubelet merges repeated kills into one Event."""
     series = _mapping(event, "series")
@@ -258,7 +278,7 @@ def _system_oom(event: Mapping[str, Any], node: str, when: str) -> OOMEvent:
     )
     return OOMEvent(
         node=node,
-        when=_text(series, "lastObservedTime") or _text(event, "deprecatedLastTimestamp") or when,
+        when=when,
         count=count if isinstance(count, int) and 1 < count < 1 << 31 else 1,
         first_time=next(filter(None, firsts), ""),
     )

@@ -775,3 +775,39 @@ def test_eviction_has_the_time_of_its_own_condition_and_not_of_a_readiness_gate(
     (eviction,) = explain_text(json.dumps(pod)).events
 
     assert eviction.event.when == "2026-03-09T10:30:00Z"
+
+
+FIRST_TIME, LAST_TIME = "2025-03-01T10:00:00Z", "2025-03-01T10:05:00Z"
+
+
+@pytest.mark.parametrize(
+    ("fields", "node"),
+    [
+        ({"deprecatedLastTimestamp": LAST_TIME, "deprecatedSource": {"host": "node-a"}}, "node-a"),
+        (
+            {
+                "eventTime": FIRST_TIME,
+                "series": {"lastObservedTime": LAST_TIME},
+                "reportingController": "kubelet",
+                "reportingInstance": "node-a",
+            },
+            "node-a",
+        ),
+        ({"eventTime": LAST_TIME, "reportingController": "agent", "reportingInstance": "a-1"}, ""),
+    ],
+    ids=["converted-from-v1", "series", "other-controller"],
+)
+def test_event_of_the_events_api_keeps_its_time_and_node(
+    fields: dict[str, Any], node: str
+) -> None:
+    event = {
+        "apiVersion": "events.k8s.io/v1",
+        "regarding": {"namespace": "shop", "name": "web"},
+        "reason": "Evicted",
+        "note": MESSAGE,
+        **fields,
+    }
+
+    (kill,) = explain_text(json.dumps(event)).events
+
+    assert (kill.event.when, kill.event.node) == (LAST_TIME, node)
