@@ -341,6 +341,14 @@ def pod_limit(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
     return total + (pod.overhead.memory or 0) if total else 0
 
 
+def limit_bytes_of(pod: Pod, container: str | None) -> int | None:
+    """Return the memory limit of a container, or else of its pod, or None if neither has one."""
+    for item in pod.containers:
+        if item.name == container and item.limits.memory:
+            return to_bytes(item.limits.memory)
+    return to_bytes(pod_limit(pod)) if limits_declared(pod) else None
+
+
 def limits_declared(
     pod: Pod, *, minor_version: int = DEFAULT_KUBELET, pod_level: bool = True
 ) -> bool:

@@ -282,6 +282,7 @@ class Advice:
         alternative: Another remedy, to use instead. `steps` and `side_effects` do not apply to it.
         setting: The kubelet field that `explanation` says to change, until the advice is placed.
         raises_request: Whether it advises a higher memory request, with or without an edit.
+        container: The container whose request to raise, if the finding can be about several.
         condition: What a person must confirm first, as a sentence, or None. A program must not run
             the steps or apply the edits while it is set.
         undo: The start of `explanation`, if that offers to restore earlier settings instead.
@@ -297,6 +298,7 @@ class Advice:
     alternative: Step | None = None
     setting: str | Reservation | None = field(default=None, repr=False)
     raises_request: bool = field(default=False, repr=False)
+    container: str | None = field(default=None, repr=False, kw_only=True)
     condition: str | None = None
     undo: Undo | None = field(default=None, repr=False)
     rejected_edit: Edit | None = field(default=None, repr=False)

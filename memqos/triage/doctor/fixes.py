@@ -7,14 +7,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from attrs import evolve
 
 from memqos.base.quantity import parse_quantity
 from memqos.manifests.owners import workload_name
-from memqos.manifests.pod import Pod, to_bytes, workload_of, workloads_by_pod
+from memqos.manifests.pod import (
+    Pod,
+    limit_bytes_of,
+    pod_request,
+    to_bytes,
+    workload_of,
+    workloads_by_pod,
+)
 from memqos.memory_qos.audit.headroom import NodeMemory
 from memqos.memory_qos.plan.pod_edits import memory_field
 from memqos.reporting.advice import Advice, fix
@@ -62,7 +69,7 @@ def reconcile_fixes(
     """Apply the three rules. Yield each finding and its symptoms, with only the advice changed."""
     is_short = any(item.rule == rules.EVICTION_HEADROOM for item in expand_findings(findings))
     outside = _free_outside_pods(memory, recent_kills, is_short=is_short)
-    overruled = _overruled_fixes(findings, pods, recent_kills)
+    overruled = _overruled_fixes(findings, Workloads(pods, memory.allocatable_bytes), recent_kills)
     for main in findings:
         for finding in (main, *main.symptoms):
             advice = overruled.get(id(finding), finding.advice)
@@ -125,10 +132,11 @@ def _free_in_pods(memory: NodeMemory) -> Advice:
 
 
 class Workloads:
-    """The workloads in a pod list."""
+    """The workloads in a pod list, on a node whose pods can use `allocatable_bytes`."""
 
-    def __init__(self, pods: Sequence[Pod]) -> None:
-        self._pods = pods
+    def __init__(self, pods: Sequence[Pod], allocatable_bytes: int | None) -> None:
+        self._pods = {pod.path: pod for pod in pods}
+        self._allocatable_bytes = allocatable_bytes
         self._by_pod = workloads_by_pod(pods)
         self._by_name = {
             f"Pod/{pod.namespace}/{pod.owner}": workload_of(pod) for pod in pods if pod.owner
@@ -140,26 +148,56 @@ class Workloads:
         return self._by_pod.get(pod) or self._by_name.get(name, name)
 
     def is_applied(self, finding: Finding) -> bool:
-        """Return whether the current pods request at least what a fix would make them request."""
-        sizes = _sizes(finding)
-        if not (finding.pod and sizes and finding.advice.raises_request):
+        """Return whether every current pod of a workload follows a fix that raises its request."""
+        if not (finding.pod and finding.advice.raises_request):
             return False
-        workload = self.find(finding.pod)
-        current = [
-            {memory_field(item): item.requests.memory or 0 for item in pod.containers}
-            for pod in self._pods
-            if self._by_pod[pod.path] == workload and pod.active and not pod.is_being_deleted
-        ]
-        return bool(current) and all(
-            requests.get(field, 0) >= size for requests in current for field, size in sizes.items()
-        )
+        sizes = _sizes(finding)
+        evicted = self._pods.get(finding.pod) if finding.rule is EVICTION else None
+        if sizes:
+            results = [_requests_at_least(pod, sizes) for pod in self._current_pods(finding.pod)]
+        elif evicted:
+            container = finding.advice.container or finding.container
+            results = [
+                self._is_resized(pod, evicted, container)
+                for pod in self._current_pods(finding.pod)
+            ]
+        else:
+            return False
+        return bool(results) and all(results)
+
+    def _current_pods(self, pod_path: str) -> Iterator[Pod]:
+        """Yield the pods of the same workload that have not ended and are not terminating."""
+        workload = self.find(pod_path)
+        for path, pod in self._pods.items():
+            if self._by_pod[path] == workload and pod.active and not pod.is_being_deleted:
+                yield pod
+
+    def _is_resized(self, pod: Pod, evicted: Pod, container: str | None) -> bool:
+        """Return whether a pod requests more than an evicted one, and its limit fits the node."""
+        limit = limit_bytes_of(pod, container)
+        if limit is None or self._allocatable_bytes is None:
+            return False
+        requests_more = _request(pod, container) > _request(evicted, container)
+        return requests_more and limit <= self._allocatable_bytes
+
+
+def _requests_at_least(pod: Pod, sizes: Mapping[str, int]) -> bool:
+    requests = {memory_field(item): item.requests.memory or 0 for item in pod.containers}
+    return all(requests.get(field, 0) >= size for field, size in sizes.items())
+
+
+def _request(pod: Pod, container: str | None) -> int:
+    """Return the memory request of a container, or else of its pod, in 10^-9 bytes."""
+    has_pod_level_request = pod.requests is not None and pod.requests.memory
+    if container is None or has_pod_level_request:
+        return pod_request(pod)
+    return sum(item.requests.memory or 0 for item in pod.containers if item.name == container)
 
 
 def _overruled_fixes(
-    findings: Sequence[Finding], pods: Sequence[Pod], kills: Iterable[Incident]
+    findings: Sequence[Finding], workloads: Workloads, kills: Iterable[Incident]
 ) -> dict[int, Advice]:
     """Return new advice for each fix that is outdated or loses a field, by the finding's id."""
-    workloads = Workloads(pods)
     outgrown = {
         (workload_name(f"Pod/{kill.pod_name}"), kill.event.limit_bytes)
         for kill in kills

@@ -90,7 +90,7 @@ def analyze_kills(
     gaps, node, own = records.gaps, None, []
     if pods is not None:
         node = records.node_name or node_of(pods, names.identities if names else {})
-        own = [pod for pod in pods if pod.node == node]
+        own = [pod for pod in pods if pod.node and pod.node == node]
     if not own:
         gaps += Report(skipped=[NO_PODS if pods is None else NO_PODS_OF_NODE])
     if records.log is None and not own:
@@ -293,7 +293,7 @@ def lower_cured_evictions(area: Area, audit: Audit, pods: Sequence[Pod]) -> Area
     is_short = memory.available_bytes is None or findings_of(audit, rules.EVICTION_HEADROOM)
     if is_short or not memory.is_within_shares or not area.recent_kills:
         return area
-    workloads = Workloads(pods)
+    workloads = Workloads(pods, memory.allocatable_bytes)
     findings = (
         as_warning(item) if item.rule is EVICTION and workloads.is_applied(item) else item
         for item in expand_findings(area.report.findings)

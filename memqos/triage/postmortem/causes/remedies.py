@@ -6,7 +6,7 @@ from attrs import evolve
 
 from memqos.base.qos import ADVISED_RATIO, QOSClass
 from memqos.base.quantity import format_bytes
-from memqos.manifests.pod import limits_declared, pod_limit, pod_request, qos_class, to_bytes
+from memqos.manifests.pod import limit_bytes_of, pod_request, qos_class, to_bytes
 from memqos.memory_qos.advice import change_unit
 from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests
 from memqos.memory_qos.sizing import (
@@ -401,12 +401,7 @@ def _container_of(process: str) -> str:
 def declared_limit(incident: Incident, container: str | None) -> int | None:
     """Return the bytes to which the latest spec limits a container, or else its pod, if any."""
     pod = incident.replacement or incident.manifest or incident.event.manifest
-    if pod is None:
-        return None
-    for item in pod.containers:
-        if item.name == container and item.limits.memory:
-            return to_bytes(item.limits.memory)
-    return to_bytes(pod_limit(pod)) if limits_declared(pod) else None
+    return limit_bytes_of(pod, container) if pod else None
 
 
 def _node_bytes(incident: Incident) -> int:

@@ -178,7 +178,7 @@ def _diagnose_eviction(incident: Incident, eviction: Eviction) -> Finding:
         usage = recorded_bytes(eviction.containers[0].usage) if len(usages) == 1 else None
         advice = fit_pod_to_node(incident, usage)
         if incident.qos is not QOSClass.GUARANTEED and (runaway := find_runaway(eviction)):
-            advice = _fit_runaway(runaway, incident)
+            advice = evolve(_fit_runaway(runaway, incident), container=runaway.name)
         elif not usages and incident.qos in (None, QOSClass.BURSTABLE):
             # kubelet's message names each container that is above its request.
             evidence += " The input does not name any container that exceeded its request."

@@ -127,14 +127,20 @@ def test_startup_error_comes_first_unless_kubelet_is_known_to_run(
     )
 
 
-@pytest.mark.parametrize(("node", "is_own"), [("worker-1", True), ("worker-2", False)])
-def test_only_the_statuses_of_the_nodes_own_pods_are_analyzed(node: str, *, is_own: bool) -> None:
+@pytest.mark.parametrize(
+    ("node_name", "node", "is_own"),
+    [("worker-1", "worker-1", True), ("worker-1", "worker-2", False), (None, None, False)],
+    ids=["same-node", "other-node", "unscheduled-on-unknown-node"],
+)
+def test_only_the_statuses_of_the_nodes_own_pods_are_analyzed(
+    node_name: str | None, node: str | None, *, is_own: bool
+) -> None:
     pod = parse_pod("Pod", {"name": "web"}, {"nodeName": node, "containers": [{"name": "a"}]}, {})
     records = KillRecords(
         log=None,
         source="",
         gaps=Report(),
-        node_name="worker-1",
+        node_name=node_name,
         log_names=([], []),
         has_pod_logs=False,
         distribution=UPSTREAM,
