@@ -182,10 +182,11 @@ class FindingFormatter:
         cautions = tuple(sorted(advice.side_effects))  # Each finding lists its own first.
         main_fix = evolve(advice, side_effects=cautions, alternative=None, annotation=None)
         first = self._first_with_fix.setdefault(main_fix, finding)
+        has_several_sentences = bool(advice.side_effects) or ". " in advice.explanation
         reference = ""
         if finding.prevents_startup and advice.steps:
             reference = "The steps above also correct this error."
-        elif advice.side_effects and main_fix == next(iter(self._first_with_fix)):
+        elif has_several_sentences and main_fix == next(iter(self._first_with_fix)):
             reference = "The advice for the first finding also applies here."
         if reference and first.code != finding.code:
             is_covered = _alternative_fields(finding) <= _alternative_fields(first)
