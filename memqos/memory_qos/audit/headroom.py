@@ -182,7 +182,7 @@ def check_headroom(node: AuditedNode, names: CgroupNames) -> tuple[NodeMemory, R
     )
     findings = [
         *_check_eviction(signals, memory, node, names),
-        *_check_kernel(memory, node),
+        *_check_kernel(memory, node, pods),
         *_check_daemons(memory, daemons, node),
     ]
     return memory, Report(findings=findings, skipped=_skipped_checks(memory))
@@ -548,7 +548,9 @@ def _free_cache(cache: int, pods: Sequence[_PodUsage]) -> Advice:
     return evolve(advice, steps=(Step(drop, _DROP_CACHE),))
 
 
-def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
+def _check_kernel(
+    memory: NodeMemory, node: AuditedNode, pods: Sequence[_PodUsage]
+) -> Iterator[Finding]:
     """Report that the kernel is running out of memory, although kubelet sees enough."""
     available, real = memory.available_bytes, meminfo_bytes(node.tree.meminfo, "MemAvailable")
     if available is None or real is None or not real < _margin(memory) <= available:
@@ -569,9 +571,8 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
         message += f" kubelet counts {format_bytes(hugepages)} of hugepages as available."
         remedies.append(_hugepage_remedy(node))
     advice = fix(" ".join(remedies) or "Look for kernel memory, such as slab, in /proc/meminfo.")
-    if available - real < _spare(memory):  # The two figures differ a little on every node.
-        advice = _free_memory(memory, node)
-        advice = evolve(advice, explanation=" ".join((advice.explanation, *remedies)))
+    if first := _free_memory_first(available - real, memory, node, pods):
+        advice = evolve(first, explanation=" ".join((first.explanation, *remedies)))
     if hugepages >= significant:
         advice = evolve(advice, setting="featureGates")
     yield Finding(
@@ -581,6 +582,27 @@ def _check_kernel(memory: NodeMemory, node: AuditedNode) -> Iterator[Finding]:
         evidence={"actual": str(available), "mem_available_bytes": real},
         advice=advice,
     )
+
+
+def _free_memory_first(
+    gap_bytes: int, memory: NodeMemory, node: AuditedNode, pods: Sequence[_PodUsage]
+) -> Advice | None:
+    """Advise freeing memory, unless the gap between kubelet's and the kernel's view matters more.
+
+    `gap_bytes` is kubelet's ``memory.available`` minus the kernel's MemAvailable.
+    """
+    if gap_bytes < _spare(memory):  # The two figures differ a little on every node.
+        return _free_memory(memory, node)
+    daemons_excess = 0
+    if memory.daemons_bytes is not None and memory.reserved_bytes is not None:
+        daemons_excess = max(0, memory.daemons_bytes - memory.reserved_bytes)
+    # The request of a pod that is not in the pod list is only an estimate.
+    pods_excess = sum(max(0, pod.working_set - pod.request) for pod in pods if pod.is_listed)
+    if daemons_excess + pods_excess <= gap_bytes:
+        return None
+    if pods_excess >= daemons_excess:
+        return _MOVE_PODS
+    return _shrink_daemons(memory, node) or _free_memory(memory, node)
 
 
 def _hugepage_remedy(node: AuditedNode) -> str:

@@ -872,3 +872,28 @@ def test_message_names_the_lowest_threshold_that_was_crossed(
     (finding,) = found(audit({"/": root(10000 - available)}, SOFT), "eviction-headroom")
 
     assert threshold in finding.message
+
+
+# kubelet sees 1000Mi more than the kernel. The reservation and the pod's request are 100Mi each.
+@pytest.mark.parametrize(
+    ("daemon", "pod", "is_listed", "first"),
+    [
+        (1100, 100, True, "Check vm."),
+        (1101, 100, True, "The system daemons"),
+        (701, 500, True, "The system daemons"),
+        (50, 1101, True, "Move pods"),
+        (50, 1101, False, "Check vm."),
+    ],
+)
+def test_excess_usage_comes_before_kernel_settings_if_it_is_larger_than_the_gap(
+    daemon: int, pod: int, is_listed: bool, first: str
+) -> None:
+    result = audit(
+        {"/": root(8900), "/system.slice": usage(daemon), BURSTABLE_POD: usage(pod)},
+        {"systemReserved": {"memory": "100Mi"}},
+        tree=meminfo(available=100, free=500),
+        pods=[running_pod()] if is_listed else None,
+    )
+
+    (finding,) = found(result, "eviction-headroom")
+    assert finding.advice.explanation.startswith(first)
