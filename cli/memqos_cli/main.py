@@ -13,35 +13,33 @@ from memqos_cli.output.help import CONTEXT_SETTINGS, GroupedCommand
 
 #: Command summaries, by help heading. Each command is a module in `memqos_cli.commands`.
 COMMAND_GROUPS = {
-    "Everyday commands": {
-        "doctor": "Find out what is wrong with a node's memory.",
-        "plan-cgroups": "Preview the cgroup memory values for manifests.",
-        "audit-cgroups": "Find wrong or ineffective cgroup values on a node.",
+    "Memory Manager (KEP-6232)": {
         "validate-checkpoint": "Check whether kubelet accepts its memory checkpoint.",
         "rebaseline-checkpoint": "Repair the checkpoint without draining the node.",
-        "explain-oom": "Explain an OOM kill or eviction from logs.",
-        "explain": "Explain a finding's code or an exit code.",
+        "reserve-memory": "Calculate reservedMemory, or explain a rejected pod.",
+        "derive-tolerance": "Calculate how much NUMA memory a reboot can move.",
     },
-    "Memory QoS": {
+    "Memory QoS (KEP-2570)": {
+        "plan-cgroups": "Preview the cgroup memory values for manifests.",
+        "audit-cgroups": "Find wrong or ineffective cgroup values on a node.",
         "measure-events": "Measure throttling, stalls and OOM kills over time.",
     },
-    "Memory Manager": {
-        "reserve-memory": "Calculate reservedMemory, or explain a rejected pod.",
-    },
-    "Userspace OOM handling": {
+    "Talos OOM handler": {
+        "replay-oom": "Test an OOM policy against recorded memory usage.",
         "check-oom-config": "Validate a Talos OOMConfig.",
         "list-killable": "List the pods that the OOM handler can kill.",
         "select-victim": "Show which pod the OOM handler would kill now.",
-        "replay-oom": "Test an OOM policy against recorded memory usage.",
         "watch-oom": "Run the OOM handler (a dry run without --kill).",
     },
-    "Advanced": {
+    "Troubleshooting": {
+        "doctor": "Find out what is wrong with a node's memory.",
+        "explain-oom": "Explain an OOM kill or eviction from logs.",
+        "explain": "Explain a finding's code or an exit code.",
         "snapshot": "Save a node's files for offline analysis.",
-        "serve-metrics": "Serve checkpoint and cgroup metrics for Prometheus.",
-        "derive-tolerance": "Calculate how much NUMA memory a reboot can move.",
-        "schema": "Print the JSON Schema of a command's JSON output.",
     },
     "Other": {
+        "serve-metrics": "Serve checkpoint and cgroup metrics for Prometheus.",
+        "schema": "Print the JSON Schema of a command's JSON output.",
         "completion": "Print a shell completion script.",
         "help": "Show help for a command.",
         "version": "Print the version.",
@@ -58,7 +56,9 @@ def _unknown_command_text(arguments: list[str]) -> str:
     """Correct a misspelled command. For a guessed one, name the command that reads its file."""
     from memqos_cli.options.named_files import suggest_command  # noqa: PLC0415 - slow
 
-    name, known = arguments[0], [*COMMANDS, "status"]
+    name = arguments[0]
+    # Only the first matches are suggested, and someone who types "oom" probably needs explain-oom.
+    known = list(dict.fromkeys([*COMMAND_GROUPS["Troubleshooting"], *COMMANDS, "status"]))
     is_typo = nearest(name, known, TYPO_SIMILARITY) is not None
     if hint := suggest_command([name] if is_typo else arguments):
         return f"unknown command {name!r}. {hint}"
@@ -113,8 +113,9 @@ def cli() -> None:
 
     \b
     Examples:
-      sudo memqos doctor                                          # on a node
+      sudo memqos validate-checkpoint                             # on a node
       memqos plan-cgroups deploy/ --kubelet-config kubelet.yaml   # in CI
+      sudo memqos doctor                                          # on a node
       kubectl memqos status                                       # on a cluster
 
     \b

@@ -26,7 +26,7 @@ OPTIONS = {
     [
         (["plan-cgroup"], "unknown command 'plan-cgroup'; did you mean plan-cgroups?"),
         (["audit"], "did you mean audit-cgroups?"),
-        (["help", "oom"], "did you mean explain-oom, check-oom-config or replay-oom?"),
+        (["help", "oom"], "did you mean explain-oom, replay-oom or check-oom-config?"),
         (["explain", "exceeds-bound"], "did you mean drift-exceeds-bound?"),
         (["plan-cgroups", "-f", "x", "-o", "jsn"], "did you mean json?"),
         (
@@ -116,13 +116,16 @@ def test_missing_command_prints_help_and_exits_2() -> None:
     assert result.err == memqos("--help").out
 
 
-def test_main_help_lists_everyday_commands_first() -> None:
+def test_main_help_starts_with_the_three_designs_and_their_main_commands() -> None:
     text = memqos("--help").out
 
-    assert re.findall(r"^(\w.*):\n  (\S+)", text, re.MULTILINE)[0] == (
-        "Everyday commands",
-        "doctor",
-    )
+    assert re.findall(r"^(\w.*):\n  (\S+)", text, re.MULTILINE)[:4] == [
+        ("Memory Manager (KEP-6232)", "validate-checkpoint"),
+        ("Memory QoS (KEP-2570)", "plan-cgroups"),
+        ("Talos OOM handler", "replay-oom"),
+        ("Troubleshooting", "doctor"),
+    ]
+    assert re.findall(r"memqos ([a-z-]+)", text)[:2] == ["validate-checkpoint", "plan-cgroups"]
     assert max(map(len, text.splitlines())) <= 80
 
 
