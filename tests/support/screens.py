@@ -1,7 +1,8 @@
 """Compare the terminal sessions in the documentation with real output, or update them.
 
 A screen is the output below a `$ command` line in a `console` block. A final `…` line limits the
-screen to its first paragraphs. With UPDATE_SCREENS=1, outdated screens are rewritten.
+screen to its first paragraphs. If that line is indented, the screen ends after its first caution.
+With UPDATE_SCREENS=1, outdated screens are rewritten.
 """
 
 import os
@@ -16,7 +17,9 @@ PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("example
 _BLOCK = re.compile(r"^ *```([^\n]*)\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
 _SESSION = re.compile(r"(?<=^```console\n).*?(?=^```)", re.DOTALL | re.MULTILINE)
 _SCREEN = re.compile(r"^\$ ((?:.*\\\n)*.+)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
+_CAUTION = re.compile(r"^  Caution: .*\n(?:    .*\n)*", re.MULTILINE)
 _ELLIPSIS = "…\n"
+_INDENTED_ELLIPSIS = "  …\n"
 
 
 def code_blocks(page: Path, language: str | None = None) -> list[str]:
@@ -42,7 +45,11 @@ def check_screens(page: Path, run: Callable[[str], str | None]) -> None:
         output = run(command.replace("\\\n", ""))
         if output is None:
             return screen[0]
-        if shown.endswith(_ELLIPSIS):
+        if shown.endswith(_INDENTED_ELLIPSIS):
+            caution = _CAUTION.search(output)
+            assert caution, f"In {page.name}, this command prints no caution:\n$ {command}"
+            output = output[: caution.end()] + _INDENTED_ELLIPSIS
+        elif shown.endswith(_ELLIPSIS):
             paragraphs = output.split("\n\n")[: shown.count("\n\n") + 1]
             output = "\n\n".join(paragraphs).rstrip("\n") + "\n" + _ELLIPSIS
         if not os.environ.get("UPDATE_SCREENS"):

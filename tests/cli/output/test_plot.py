@@ -85,7 +85,7 @@ def test_documented_plot_has_the_current_labels(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_plot_in_the_readme_is_current(tmp_path: Path) -> None:
+def test_plot_of_the_storm_in_the_replay_guide_is_current(tmp_path: Path) -> None:
     recordings = ROOT / "examples" / "recordings"
     options = ("-f", recordings / "pods.yaml", "--plot", tmp_path / "p.svg")
 
