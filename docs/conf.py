@@ -18,6 +18,14 @@ from memqos_cli.main import COMMANDS, cli
 HERE = Path(__file__).parent
 GENERATED = HERE / "generated"
 ROOT_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
+REFERENCE_BY_GUIDE = {
+    "ci": "ci-reference",
+    "doctor": "doctor-reference",
+    "explain-oom": "explain-oom-reference",
+    "kubelet-does-not-start": "checkpoint-reference",
+    "library": "library-reference",
+    "memory-qos": "memory-qos-reference",
+}
 
 project = "memqos"
 version = release = __version__
@@ -170,6 +178,12 @@ def list_details(_app: Any, name: str, source: list[str]) -> None:
         source[0] += f"\n## Details\n\n{toctree}\n"
 
 
+def nest_reference(_app: Any, name: str, source: list[str]) -> None:
+    """List a reference page under its guide. GitHub would show a toctree in the guide as code."""
+    if name in REFERENCE_BY_GUIDE:
+        source[0] += f"\n```{{toctree}}\n:hidden:\n\n{REFERENCE_BY_GUIDE[name]}\n```\n"
+
+
 def setup(app: Any) -> None:
     """Register the Sphinx event handlers."""
     app.connect("autodoc-process-docstring", keep_summary_intact, priority=0)
@@ -178,6 +192,7 @@ def setup(app: Any) -> None:
     app.connect("source-read", link_root_pages)
     app.connect("source-read", link_details)
     app.connect("source-read", list_details)
+    app.connect("source-read", nest_reference)
 
 
 shutil.rmtree(GENERATED, ignore_errors=True)
