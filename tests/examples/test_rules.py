@@ -6,11 +6,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from hack import generate_prometheus_rule
 from memqos.adapters.oom.watch_outputs import Counters
 from memqos_cli.output.oom.watch import watch_metrics
 from tests.support.examples import KUBERNETES, documents
+from tests.support.snippets import snippet
 from tests.support.tools import run_tool
 
 
@@ -104,6 +106,44 @@ def test_rule_tests_notice_a_changed_rule(tmp_path: Path, name: str, old: str, n
 
     assert run_tool("promtool", "check", "rules", rules, cwd=str(tmp_path)).returncode == 0
     assert run_tool("promtool", "test", "rules", tests, cwd=str(tmp_path)).returncode == 1
+
+
+@pytest.mark.tools
+@pytest.mark.parametrize(
+    ("restarts", "exit_code", "reason", "matches"),
+    [
+        pytest.param("0x15 1x5", 137, "Error", True, id="recent-sigkill"),
+        pytest.param("0x5 1x15", 137, "Error", False, id="old-sigkill"),
+        pytest.param("0x15 1x5", 137, "OOMKilled", False, id="kernel-oom-kill"),
+        pytest.param("0x15 1x5", 1, "Error", False, id="crash"),
+    ],
+)
+def test_query_for_kills_by_talos_matches_only_a_recent_unexplained_sigkill(
+    tmp_path: Path, restarts: str, exit_code: int, reason: str, *, matches: bool
+) -> None:
+    query = snippet("docs/tuning-oom.md", "last_terminated_exitcode")
+    labels = 'namespace="shop",pod="web",uid="1",container="app"'
+    values_by_metric = {
+        f"restarts_total{{{labels}}}": restarts,
+        f"last_terminated_exitcode{{{labels}}}": f"{exit_code}x20",
+        f'last_terminated_reason{{{labels},reason="{reason}"}}': "1x20",
+    }
+    expected = [{"labels": "{}", "value": 1}] if matches else []
+    test = {
+        "interval": "1m",
+        "input_series": [
+            {"series": f"kube_pod_container_status_{metric}", "values": values}
+            for metric, values in values_by_metric.items()
+        ],
+        "promql_expr_test": [
+            {"expr": f"count({query})", "eval_time": "20m", "exp_samples": expected}
+        ],
+    }
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"tests": [test]}), encoding="utf-8")
+
+    process = run_tool("promtool", "test", "rules", tmp_path / "test.yaml")
+
+    assert (process.returncode, process.stderr) == (0, "")
 
 
 @pytest.fixture
