@@ -222,6 +222,11 @@ def _compare_memory(node_id: int, tables: Tables, tolerance_bytes: int) -> Diffe
     # Allocatable memory must change by the same amount as the total.
     allocatable = (recorded.allocatable + current.total - recorded.total) & UINT64
     if allocatable != current.allocatable:
+        if recorded.allocatable == current.allocatable:
+            # The reservation and the hugepages also match, so the recorded total is not their sum.
+            return _compare_field(
+                Reason.MEMORY_TABLE_INCONSISTENT, "total", recorded.total, current.total
+            )
         return _compare_field(
             Reason.ALLOCATABLE_DIFFERS, "allocatable", recorded.allocatable, current.allocatable
         )

@@ -1,6 +1,7 @@
 """Tests for memqos rebaseline-checkpoint."""
 
 import errno
+import hashlib
 import json
 import os
 import re
@@ -320,3 +321,14 @@ def test_lost_memory_is_one_error_with_the_loss_the_bound_and_the_steps() -> Non
     assert re.match(r"NUMA node 0 lost 521\.7Mi.* 108Mi\. kubelet will fail", reason)
     assert "kubectl drain" in result.out
     assert result.out.splitlines()[-1].startswith("Found 1 error.")
+
+
+def test_checkpoint_of_a_real_kubelet_is_repaired_as_in_0_10_0(tmp_path: Path) -> None:
+    node = shutil.copytree(EXAMPLES.parent / "worker-1/rebooted", tmp_path / "node")
+
+    result = memqos("rebaseline-checkpoint", "--root", node, "--write")
+
+    assert result.code == 0
+    assert hashlib.sha256((node / STATE).read_bytes()).hexdigest() == (
+        "7046eb27916bf00d2a7493d3afc113fec68880d2944f714265338ca099833931"
+    )

@@ -224,6 +224,7 @@ def test_memory_may_drift_up_to_the_tolerance_in_both_directions(
             Reason.ALLOCATABLE_DIFFERS,
             ("allocatable", 799, 800),
         ),
+        ("memory", {"total": 1001}, TABLE, ("total", 1001, 1000)),
         ("memory", {"free": 751}, TABLE, ("free", 751, 750)),
         ("memory", {"allocatable": 1001, "free": 951}, TABLE, ("allocatable", 1001, 1000)),
         ("memory", {"reserved": 801, "free": -1}, TABLE, ("reserved", 801, 800)),

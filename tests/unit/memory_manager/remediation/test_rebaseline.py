@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 from attrs import evolve
+from hypothesis import example, given
+from hypothesis import strategies as st
 
 from memqos.memory_manager.checkpoint.checksum import (
     STRUCT_NAME_V1,
@@ -16,6 +18,7 @@ from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encod
 from memqos.memory_manager.policy.config import Tolerance, ToleranceSource
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.reasons import Reason, Verdict
+from memqos.memory_manager.remediation.advice import Action
 from memqos.memory_manager.remediation.rebaseline import Change, rebaseline
 from memqos.memory_manager.reports.validation import validate_checkpoint
 from memqos.memory_manager.startup.validate import with_coverage
@@ -102,6 +105,35 @@ def test_drift_is_repaired_only_up_to_the_tolerance(tolerance: str | None, bound
 
     assert within.checkpoint is not None
     assert (beyond.checkpoint, beyond.decision.reason) == (None, Reason.DRIFT_EXCEEDS_TOLERANCE)
+
+
+OTHER_NUMBERS = st.sampled_from(["systemReserved", "allocatable", "reserved", "free"])
+
+
+@given(
+    numa_node=st.sampled_from(["0", "1"]),
+    drift=st.integers(108 * MIB + 1, 16 * GIB) | st.integers(-8 * GIB, -108 * MIB - 1),
+    following_total=st.sets(OTHER_NUMBERS),
+    replaced=st.dictionaries(OTHER_NUMBERS, st.integers(0, 2**64 - 1)),
+)
+@example(numa_node="0", drift=10 * GIB, following_total=set(), replaced={})
+@example(numa_node="0", drift=10 * GIB, following_total={"allocatable", "free"}, replaced={})
+def test_drift_above_the_tolerance_is_never_accepted_or_repaired(
+    numa_node: str, drift: int, following_total: set[str], replaced: dict[str, int]
+) -> None:
+    document = checkpoint()
+    table = document["machineState"][numa_node]["memoryMap"]["memory"]
+    for name in ("total", *following_total):
+        table[name] = (table[name] + drift) % 2**64
+    table.update(replaced)
+
+    for tolerance in (None, "auto"):
+        node = static_node(checkpoint=v3_text(document).encode(), drift_tolerance=tolerance)
+        validation = validate_checkpoint(node)
+
+        assert validation.result.verdict is Verdict.REJECTED
+        assert validation.remedy.action is not Action.REBASELINE
+        assert rebaseline(node).checkpoint is None
 
 
 @pytest.mark.parametrize(
