@@ -70,8 +70,9 @@ class Quantity:
         """The canonical form, as Go prints it."""
         if self.nanos == 0:
             return "0"
-        # Go falls back to the decimal form for small binary values, to avoid rounding them.
-        if self.format is QuantityFormat.BINARY and abs(self.nanos) >= 1024 * NANO:
+        # Go prints a small or fractional binary value in the decimal form, to avoid rounding it.
+        has_binary_form = self.is_integer and abs(self.nanos) >= 1024 * NANO
+        if self.format is QuantityFormat.BINARY and has_binary_form:
             return _canonical_binary(self.value)
         return _canonical_decimal(self.nanos, exponent=self.format is QuantityFormat.EXPONENT)
 

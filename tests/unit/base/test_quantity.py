@@ -33,6 +33,8 @@ def test_parse_quantity_matches_the_vectors(case: Case) -> None:
         ("1E", "1E"),
         ("1n", "1n"),
         ("-1.5Gi", "-1536Mi"),
+        ("1.1Gi", "1181116006400m"),
+        ("-1.1Ki", "-1126400m"),
         ("-1500m", "-1500m"),
         ("1e-3", "1e-3"),
     ],

@@ -52,3 +52,13 @@ def test_static_cpu_policy_needs_a_cpu_reservation(
     )
 
     assert [item["code"] for item in result.json["findings"]] == codes
+
+
+def test_fractional_total_is_refused_without_rounding_it(tmp_path: Path) -> None:
+    make_node(tmp_path / "node", [static_config()])
+    reservations = ("--kube-reserved=memory=1.1Gi", "--system-reserved=memory=100Mi")
+
+    result = memqos("reserve-memory", tmp_path / "node", *reservations)
+
+    assert result.code == 1
+    assert "1390831206400m" in result.out  # 1.1Gi + 100Mi + the eviction threshold of 100Mi
