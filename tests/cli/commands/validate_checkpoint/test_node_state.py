@@ -604,3 +604,17 @@ def test_fix_for_two_errors_is_shown_once(command: str) -> None:
 
     assert "total-differs" in out
     assert out.count('evictionHard: {"memory.available": "205959785"}') == 1
+
+
+def test_small_tolerance_gets_the_edit_to_auto_despite_an_unknown_field(tmp_path: Path) -> None:
+    root = shutil.copytree(EXAMPLES / "kep-6232", tmp_path / "node")
+    configure(root, {"memoryManagerPolicyOptions": {"memory-drift-tolerance": "60Mi"}})
+    state = root / KUBELET / "memory_manager_state"
+    state.write_text(json.dumps(json.loads(state.read_text()) | {"newField": 1}))
+
+    findings = memqos("doctor", "--root", root, "-o", "json").json["findings"]
+
+    (risk,) = (finding for finding in findings if finding["code"] == "stays-down")
+    assert risk["advice"]["fields"] == {
+        "memoryManagerPolicyOptions": {"memory-drift-tolerance": "auto"}
+    }
