@@ -5,7 +5,7 @@ Source: component-base/featuregate. hack/generate_gate_table.py extracts the dat
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from functools import cache, lru_cache
 
 from attrs import field, frozen
@@ -207,31 +207,22 @@ def repair_gates(configured: Mapping[str, bool], minor_version: int) -> dict[str
     return gates
 
 
-def describe_gate_repairs(
-    configured: Mapping[str, bool], minor_version: int
-) -> tuple[str, dict[str, str]]:
-    """Describe which entries of ``featureGates`` the user must rename or remove.
-
-    Returns:
-        The whole repair, and its part for each setting, such as ``featureGates.MemoryQos``.
-    """
+def describe_gate_repairs(configured: Mapping[str, bool], minor_version: int) -> str:
+    """Describe which entries of ``featureGates`` the user must rename or remove."""
     repaired = repair_gates(configured, minor_version)
-
-    def describe(names: Iterable[str]) -> str:
-        sentences = []
-        removed = []
-        for name in names:
-            spelling = _nearest(name)
-            if spelling in repaired and spelling not in configured:
-                sentences.append(f"Rename {name} to {spelling} in featureGates")
-            else:
-                removed.append(f'"{name}: {str(configured[name]).lower()}"')
-        if removed:
-            sentences.append(f"Remove {', '.join(removed)} from featureGates")
-        return ". ".join(sentences)
-
-    rejected = [name for name in configured if name not in repaired]
-    return describe(rejected), {f"featureGates.{name}": describe([name]) for name in rejected}
+    sentences = []
+    removed = []
+    for name, enabled in configured.items():
+        if name in repaired:
+            continue
+        spelling = _nearest(name)
+        if spelling in repaired and spelling not in configured:
+            sentences.append(f"Rename {name} to {spelling} in featureGates")
+        else:
+            removed.append(f'"{name}: {str(enabled).lower()}"')
+    if removed:
+        sentences.append(f"Remove {', '.join(removed)} from featureGates")
+    return ". ".join(sentences)
 
 
 def _versions_with(name: str) -> list[int]:

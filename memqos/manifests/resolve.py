@@ -292,9 +292,16 @@ def _skipped_checks(manifests: ManifestSet, node: str | None) -> Iterator[Skippe
     if node is None and any(_controller(definitions, item) for item in running):
         # A running pod can differ from its template, for example after a resize.
         yield SkippedCheck("running-pods", MissingInput.NODE_NAME)
-    if _HELM_RELEASE in manifests.unknown_kinds:
-        yield SkippedCheck("helm-releases", MissingInput.RENDERED_RELEASES)
-    if manifests.unknown_kinds:
+    other_kinds = dict(manifests.unknown_kinds)
+    if releases := other_kinds.pop(_HELM_RELEASE, 0):
+        charts = "chart" if releases == 1 else "charts"
+        phrase = f"the {charts} of {counted(releases, 'HelmRelease')}"
+        yield SkippedCheck("helm-releases", MissingInput.RENDERED_RELEASES, phrase=phrase)
+    if other_kinds:
+        kinds = format_names([f"{kind} ({count})" for kind, count in other_kinds.items()])
+        phrase = f"the pods that custom resources of kind {kinds} might create"
+        yield SkippedCheck("unknown-kinds", MissingInput.GENERATED_PODS, phrase=phrase)
+    elif releases:  # A HelmRelease is a custom resource too.
         yield SkippedCheck("unknown-kinds", MissingInput.GENERATED_PODS)
 
 

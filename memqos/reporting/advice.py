@@ -461,10 +461,13 @@ class SkippedCheck:
         check: A stable name that ``memqos explain`` accepts: the code of the rule that was not
             tested, or a name from ``memqos/reporting/rules/pages/skipped-checks.md``.
         needs: The input that was missing.
+        phrase: Words for the check that name the affected objects, instead of its usual ones.
+            Brief output that shows them omits the notes that need the same input.
     """
 
     check: str
     needs: MissingInput
+    phrase: str | None = field(default=None, kw_only=True, eq=False, repr=False)
 
 
 def fix(

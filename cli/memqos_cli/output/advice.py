@@ -200,7 +200,7 @@ def skipped_phrases(skipped: Iterable[SkippedCheck]) -> dict[MissingInput, str]:
     """List in words the checks that each missing input would allow."""
     phrases: dict[MissingInput, list[str]] = {}
     for item in skipped:
-        phrases.setdefault(item.needs, []).append(describe_check(item.check))
+        phrases.setdefault(item.needs, []).append(item.phrase or describe_check(item.check))
     # Even two phrases need a comma, or the second one reads as a part of the first.
     return {
         needs: ", and ".join(checks) if len(checks) == 2 else join_words(checks)

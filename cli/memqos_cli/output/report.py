@@ -16,6 +16,7 @@ from memqos.reporting.findings import (
     AmendedResult,
     Finding,
     Location,
+    Note,
     Report,
     Result,
     Severity,
@@ -93,6 +94,8 @@ def print_result(
     else:
         write(text)
         _note_omitted(report, output, hints)
+    if not output.verbose:
+        notes = _without_described_skips(notes, report.skipped, printed)
     print_notes(notes, hints, printed, verbose=output.verbose)
     status = report.status(output.fail_on)
     # These reports go to a file, so the log of a job would not say why it failed.
@@ -140,9 +143,24 @@ def write_report(
 
 
 def _distinct_skips(report: Report) -> list[SkippedCheck]:
-    """Omit custom resources if all of them are HelmReleases, which have their own entry."""
-    has_others = any(item.needs is MissingInput.GENERATED_PODS for item in report.notes)
-    return [it for it in report.skipped if has_others or it.needs != MissingInput.GENERATED_PODS]
+    """Omit the skipped checks that another part of the report already accounts for."""
+    repeated = set()
+    if not any(item.needs is MissingInput.GENERATED_PODS for item in report.notes):
+        # All custom resources are HelmReleases, which have their own entry.
+        repeated.add(MissingInput.GENERATED_PODS)
+    if any(error.pod for error in report.failures()):
+        # The fix of that error already asks for a valid pod.
+        repeated.add(MissingInput.VALID_WORKLOADS)
+    return [item for item in report.skipped if item.needs not in repeated]
+
+
+def _without_described_skips(
+    notes: Iterable[Note], skipped: Iterable[SkippedCheck], printed: str
+) -> tuple[Note, ...]:
+    """Omit the notes about objects that `printed` already names after "Not checked"."""
+    unwrapped = " ".join(printed.split())
+    described = {item.needs for item in skipped if item.phrase and item.phrase in unwrapped}
+    return tuple(item for item in notes if item.needs not in described)
 
 
 def _note_unchecked(report: Report, hints: Mapping[MissingInput, str]) -> None:

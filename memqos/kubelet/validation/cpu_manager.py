@@ -121,7 +121,8 @@ def unreserved_cpu_errors(config: KubeletConfig) -> Iterator[Finding]:
         {"reservedSystemCPUs": "0"},
         setting="cpuManagerPolicy",
         unless=RESERVED_CPU,
-        instruction="Reserve the CPUs that the node's daemons need in one of those settings.",
+        instruction="Reserve the CPUs that the node's daemons need in reservedSystemCPUs, "
+        "systemReserved or kubeReserved.",
     )
 
 

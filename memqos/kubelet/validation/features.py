@@ -49,7 +49,7 @@ def gate_errors(
         repaired, gated_field_errors(repaired, minor_version), minor_version
     ).findings:
         fields.update(edited_fields(error.advice))
-    repair, _ = describe_gate_repairs(config.feature_gates, minor_version)
+    repair = describe_gate_repairs(config.feature_gates, minor_version)
     explanation = f"{repair} by making the following edit."
     settings = {
         text: f"featureGates.{name}"

@@ -346,7 +346,9 @@ def later_failures(
             return
         explanation = _choose_remedy(inputs, result).explanation
         quoted = _RESERVATIONS if result.reason in RESERVATION_ERRORS else {"reservedMemory"}
-        if not quoted.isdisjoint(applied):  # The explanation has values that are not in the file.
+        has_own_cause = explanation != result.detail
+        if has_own_cause and not quoted.isdisjoint(applied):
+            # The explanation has values that are not in the file.
             explanation = f"{sentence(explanation)} This assumes the corrected settings above."
         yield result, evolve(remedy, explanation=explanation)
         if hidden := hidden_excess(inputs, result):
@@ -575,7 +577,7 @@ def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
 
 def _resolve_config_error(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     fields = repair_config(inputs)
-    explanation = "kubelet rejects its configuration before it reads the checkpoint"
+    explanation = decision.detail
     policy = fields.get("memoryManagerPolicy")
     is_sum_known = inputs.coverage.machine_known or not (
         inputs.config and inputs.config.has_relative_threshold
@@ -594,7 +596,7 @@ def _resolve_config_error(inputs: ValidationInput, decision: ValidationResult) -
                 f"reservedMemory. {explanation}"
             )
     elif decision.reason is Reason.UNKNOWN_POLICY and policy:
-        explanation += f' (did you mean "{policy}"?)'
+        explanation = f'the policy is probably misspelled (did you mean "{policy}"?)'
     if not fields:
         return Remedy(action=Action.INVESTIGATE, explanation=explanation)
     return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)

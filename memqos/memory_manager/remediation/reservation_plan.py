@@ -352,7 +352,7 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
     has_kep = inputs.drift_assumption is not None or uses_kep_6232(inputs)
     report = review_config(config, version, known_hardware(inputs), kep_6232=has_kep).report
     kubelet = f"kubelet 1.{version}{' (assumed)' if inputs.version_assumed else ''}"
-    gate_repair, _ = describe_gate_repairs(effective_gates(config, version), version)
+    gate_repair = describe_gate_repairs(effective_gates(config, version), version)
     errors = []
     for error in report.findings:
         advice = error.advice

@@ -53,6 +53,8 @@ _SET_TOLERANCE = (
 _CHECK_AGAIN = "Run memqos again before you restart kubelet."
 _TOLERANCE_OPTION = "--drift-tolerance"
 _REBASELINE = "rebaseline-checkpoint"
+#: The summary of a fix that consists of edits.
+CORRECT_CONFIG = "Correct the kubelet configuration."
 #: The fields whose kubelet flag is replaced by the same option of ``validate-checkpoint``.
 OPTION_FIELDS = frozenset(
     {"memoryManagerPolicy", "reservedMemory", "systemReserved", "kubeReserved", "evictionHard"}
@@ -245,14 +247,14 @@ def reboot_advice(node: NodeAccess) -> Advice:
             "has started before you reboot the next node."
         )
         return Advice(AdviceType.WORKAROUND, summary)
-    summary = "Prevent this failure with memqos-rebaseline.service."
+    summary = "Prevent this failure before the next reboot."
     return Advice(AdviceType.FIX, summary, (_install_unit(node),))
 
 
 def _configure(remedy: Remedy, node: NodeAccess) -> Advice:
     """Return the advice for a change of settings after which the user resets no checkpoint."""
     distribution = node.distribution
-    summary = "Correct the kubelet configuration."
+    summary = CORRECT_CONFIG
     steps = [_edit_step(remedy)]
     if remedy.fields and not any(map(distribution.can_change, remedy.fields)):
         summary = f"{distribution.name} generates kubelet's configuration."
@@ -302,9 +304,11 @@ def _drain_effects(node: NodeAccess) -> tuple[str, ...]:
         "If kubelet is down, the evicted pods will keep running until it starts again.",
         (
             "The drain will skip DaemonSet and static pods. If Guaranteed ones remain, kubelet "
-            "may kill them or run them unpinned. To remove a static pod, move its manifest out of "
-            f"{manifests}. Restore these pods only after kubelet has started again and "
-            f"'{listing}' no longer lists the old ones."
+            "may kill them or run them unpinned. A deleted DaemonSet pod will return to the "
+            "cordoned node, so give its DaemonSet a nodeSelector that only the other nodes match. "
+            "That edit can also restart its pods on those nodes. To remove a static pod, move its "
+            f"manifest out of {manifests}. Restore these pods only after kubelet has started "
+            f"again and '{listing}' no longer lists the old ones."
         ),
     )
 

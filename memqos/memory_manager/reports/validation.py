@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from attrs import evolve, field, frozen
 
 from memqos.base.quantity import bytes_quantity, format_bytes
-from memqos.base.wording import sentence
+from memqos.base.wording import clause, sentence
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes
 from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates
@@ -38,6 +38,7 @@ from memqos.memory_manager.remediation.advice import (
 from memqos.memory_manager.remediation.changes import TOTAL, Changes, find_changes
 from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal
 from memqos.memory_manager.remediation.steps import (
+    CORRECT_CONFIG,
     OPTION_FIELDS,
     InputNames,
     NodeAccess,
@@ -70,6 +71,7 @@ from memqos.reporting.advice import (
     MissingInput,
     SkippedCheck,
     Step,
+    edited_fields,
     fix,
 )
 from memqos.reporting.findings import Finding, Location, Note, Report
@@ -319,8 +321,8 @@ def report_validation(
         for failed, explained in failures
         for finding in _memory_findings(failed, explained, node)
     }
-    findings = [_with_gate_repair(finding, inputs, access) for finding in distinct.values()]
-    findings += _other_findings(inputs, result, node)
+    findings = [*distinct.values(), *_other_findings(inputs, result, node)]
+    findings = _with_gate_repair(findings, inputs, access)
     if inputs.config is not None:
         is_node = inputs.coverage.is_node or inputs.checkpoint is not None
         findings += misspellings(inputs.config, inputs.minor_version, is_node=is_node)
@@ -351,14 +353,33 @@ def report_validation(
     )
 
 
-def _with_gate_repair(finding: Finding, inputs: ValidationInput, node: NodeAccess) -> Finding:
-    """Add the entry to correct to a finding about the feature gates, unless its step names it."""
-    if finding.rule is not GATE_INVALID or "featureGates" in node.distribution.other_places:
-        return finding
+def _with_gate_repair(
+    findings: list[Finding], inputs: ValidationInput, node: NodeAccess
+) -> list[Finding]:
+    """Name the entries to rename or remove in the fix of rejected feature gates.
+
+    The edit shows only the gates that remain. Every finding that shares the edit gets the same
+    words, so that a screen still prints their fix once.
+    """
+    steps_name_gates = "featureGates" in node.distribution.other_places
+    if steps_name_gates or not any(finding.rule is GATE_INVALID for finding in findings):
+        return findings
     gates = effective_gates(inputs.resolved.config, inputs.minor_version)
-    whole, parts = describe_gate_repairs(gates, inputs.minor_version)
-    diagnosis = f"{finding.evidence['diagnosis']} {parts.get(finding.setting or '', whole)}."
-    return evolve(finding, evidence={**finding.evidence, "diagnosis": diagnosis})
+    repair = sentence(describe_gate_repairs(gates, inputs.minor_version))
+
+    def with_repair(finding: Finding) -> Finding:
+        advice = finding.advice
+        if finding.rule is not GATE_INVALID and "featureGates" not in edited_fields(advice):
+            return finding
+        if advice.explanation == CORRECT_CONFIG:
+            explanation = repair
+        elif advice.undo:  # The choice between the undo and the steps stays first.
+            explanation = f"{advice.explanation} In either case, {clause(repair)}."
+        else:
+            explanation = f"{repair} {advice.explanation}"
+        return evolve(finding, advice=evolve(advice, explanation=explanation))
+
+    return [with_repair(finding) for finding in findings]
 
 
 def _other_findings(
@@ -577,8 +598,8 @@ def _memory_findings(
         if finding.rule is CONFIG_DIR_MISSING:  # no setting or state file corrects it
             yield located
             continue
-        # For an excess reservation, the message and the explanation are the same.
-        yield node.with_remedy(located, remedy, explains=result.excess is None)
+        repeats_message = result.excess is not None or remedy.explanation == result.detail
+        yield node.with_remedy(located, remedy, explains=not repeats_message)
 
 
 def _full_message(message: str, result: ValidationResult) -> str:

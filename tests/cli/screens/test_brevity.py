@@ -13,6 +13,7 @@ from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX, PRESSURE
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.notes import print_notes
 from memqos_cli.output.report import report_text
+from tests.support.cases import load_case
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
 
@@ -294,3 +295,28 @@ def test_only_skipped_input_that_can_hide_a_workload_is_noted_by_default(tmp_pat
     assert ".cache" in line
     assert "LICENSE" in verbose
     assert "tool.yaml" in verbose
+
+
+@pytest.mark.usefixtures("as_root", "workstation")
+@pytest.mark.parametrize(
+    ("case", "fact", "repetition"),
+    [
+        ("validate-checkpoint/fix-turns-eviction-off", "unsupported eviction signal", "Cause:"),
+        ("validate-checkpoint/two-config-errors-two-causes", "Fix: Rename", "Cause: kubelet"),
+        ("validate-checkpoint/k138-gate-panic-log", "Run this on n1", "run memqos on the node"),
+        ("plan-cgroups/diff-ignores-releases", "2 HelmReleases", "did not render"),
+        ("plan-cgroups/anchor-again", "Forwarder.example.com (1)", "unknown kinds"),
+        ("plan-cgroups/apiserver-null-amount", "[invalid-workload]", "one valid pod"),
+        ("doctor/enabling-the-unit-reloads-systemd", "a systemd service", "with memqos-rebase"),
+    ],
+)
+def test_screen_keeps_a_fact_without_repeating_it(
+    case: str, fact: str, repetition: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(REPORTS / case)
+    results = [memqos(*step.run) for step in load_case(REPORTS / case).steps]
+
+    screens = [result.out + result.err for result in results if not result.out.startswith("{")]
+    text = " ".join("".join(screens).split())
+    assert fact in text
+    assert repetition not in text

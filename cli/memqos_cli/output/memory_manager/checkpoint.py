@@ -21,7 +21,7 @@ from memqos.memory_manager.reports.validation import (
 from memqos.memory_manager.startup.prediction import depends_on_version
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_manager.state import memory_map
-from memqos.reporting.advice import no_action
+from memqos.reporting.advice import MissingInput, no_action
 from memqos.reporting.findings import Note
 from memqos_cli.output.advice import advice_text, steps_text
 from memqos_cli.output.headline import problem_headlines
@@ -61,6 +61,7 @@ def validation_screen(
     is_settled = validation.report.is_conclusive and not validation.report.findings
     cautions = state_notes(validation.inputs) if is_settled else []
     assumed, is_detailed = _decisive_version(validation), wide or output.verbose
+    is_logged_failure = validation.inputs is None and bool(validation.report.findings)
     return Screen(
         headline=_headline(validation, output.fail_on),
         assumed=assumed,
@@ -78,6 +79,8 @@ def validation_screen(
             inputs.validation, result, names_version=not (assumed or result.assumption)
         ),
         shown_notes=[*cautions, result.assumption.note] if result.assumption else cautions,
+        # The fix for a failure in a log is to run memqos on the node.
+        requested=[MissingInput.NUMA_TOPOLOGY] if is_logged_failure else [],
     )
 
 

@@ -872,7 +872,7 @@ def test_quiet_output_names_unknown_kinds_if_there_is_no_other_workload() -> Non
     alone = plan(stream(group), "-q", output="text")
 
     assert alone.code == 0
-    assert "WorkerGroup.example.com" in alone.err
+    assert "WorkerGroup.example.com" in alone.out
     assert "WorkerGroup" not in plan(stream(group, pod()), "-q", output="text").err
 
 

@@ -159,3 +159,9 @@ def test_rebaseline_on_a_live_talos_node_works_on_a_copy() -> None:
     steps = plan_steps(remedy, NodeAccess(distribution=TALOS)).steps
 
     assert "'memqos rebaseline-checkpoint --root DIR --write'" in steps[1].description
+
+
+def test_drain_says_how_to_keep_a_daemonset_pod_away() -> None:
+    advice = plan_steps(Remedy(action=Action.RESET, explanation="the policy changed"), LOCAL)
+
+    assert any("nodeSelector" in caution for caution in advice.side_effects)

@@ -79,7 +79,8 @@ def test_each_field_of_a_fix_has_a_finding_with_its_own_cause(
 
     assert [finding.code for finding in (gate, *others)] == ["gate-invalid", *codes]
     assert edited_fields(gate.advice).keys() == {"featureGates", *changed}
-    assert "MemoryQos" in str(gate.evidence["diagnosis"])
+    assert "MemoryQos" in gate.advice.explanation
+    assert gate.evidence["diagnosis"] is None
     assert not any("MemoryQos" in str(finding.evidence) for finding in others)
 
 
@@ -113,3 +114,12 @@ def test_cpu_state_is_compared_with_the_corrected_policy() -> None:
         "reservation-invalid",
         "cpu-manager-state",
     ]
+
+
+def test_shared_fix_names_the_settings_that_reserve_cpus() -> None:
+    node = static_node({"cpuManagerPolicy": "static", "reservedMemory": []})
+
+    memory, _ = validate_checkpoint(node).report.findings
+
+    assert memory.code == "reserved-memory-invalid"
+    assert "reservedSystemCPUs, systemReserved or kubeReserved" in memory.advice.explanation
