@@ -873,7 +873,8 @@ def test_quiet_output_names_unknown_kinds_if_there_is_no_other_workload() -> Non
 
     assert alone.code == 0
     assert "WorkerGroup.example.com" in alone.out
-    assert "WorkerGroup" not in plan(stream(group, pod()), "-q", output="text").err
+    assert "WorkerGroup" in plan(stream(group), "-q", output="json").err
+    assert "WorkerGroup" not in plan(stream(group, pod()), "-q", output="json").err
 
 
 @pytest.mark.parametrize(
