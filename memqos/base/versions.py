@@ -106,6 +106,8 @@ REMOVED_FLAGS = {
     "logtostderr": 26,
     "container-runtime": 27,
     "azure-container-registry-config": 30,
+    "iptables-drop-bit": 31,
+    "iptables-masquerade-bit": 31,
     "keep-terminated-pod-volumes": 31,
     "cloud-config": 34,
     "register-schedulable": 34,

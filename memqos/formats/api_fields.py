@@ -88,7 +88,7 @@ kube-api-content-type kube-api-qps kubeconfig kubelet-cgroups local-storage-capa
 lock-file log-backtrace-at log-cadvisor-usage log-dir log-file log-file-max-size
 log-flush-frequency log-json-info-buffer-size log-json-split-stream log-text-info-buffer-size
 log-text-split-stream logging-format logtostderr machine-id-file make-iptables-util-chains
-manifest-url manifest-url-header master-service-namespace max-open-files max-parallel-image-pulls
+manifest-url manifest-url-header master-service-namespace max-open-files
 max-pods maximum-dead-containers maximum-dead-containers-per-container
 minimum-container-ttl-duration minimum-image-ttl-duration network-plugin network-plugin-mtu node-ip
 node-labels node-status-max-images node-status-update-frequency non-masquerade-cidr one-output

@@ -17,9 +17,10 @@ from attrs import evolve
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.errors import InputError
 from memqos.formats import fields
+from memqos.kubelet.config import FIELDS
 from memqos.kubelet.faults import EditedFlag, FlagFault, FlagProblem, NextStart
+from memqos.kubelet.sources.field_names import flag_spelling
 from memqos.kubelet.sources.flags import (
-    CONFIG_ONLY_FIELDS,
     FLAGS,
     PATH_FLAGS,
     FlagError,
@@ -28,6 +29,7 @@ from memqos.kubelet.sources.flags import (
     has_flag,
     has_joined_flags,
     may_be_vendor_flag,
+    mistaken_field,
     parse_flag,
     similar_flag,
 )
@@ -37,8 +39,8 @@ from memqos.reporting.serialize import pick
 
 
 READ_FLAGS: Final = (*PATH_FLAGS, *FLAGS)
-#: The flags that memqos reads, or knows to be invalid. Any other word can be a secret.
-KNOWN_FLAGS: Final = (*READ_FLAGS, *CONFIG_ONLY_FIELDS, *REMOVED_FLAGS)
+#: The flags that memqos reads, or knows to be removed. Any other word can be a secret.
+KNOWN_FLAGS: Final = (*READ_FLAGS, *REMOVED_FLAGS)
 #: The flags that a checkpoint depends on, and a pattern for the items of each that matter.
 _CHECKPOINT_ITEMS: Final = {
     "config": "/",
@@ -56,7 +58,6 @@ _CHECKPOINT_ITEMS: Final = {
 _NAMES: Final[Mapping[FlagProblem, Collection[str]]] = {
     FlagProblem.VALUE: FLAGS,
     FlagProblem.JOINED: READ_FLAGS,
-    FlagProblem.CONFIG_ONLY: CONFIG_ONLY_FIELDS,
     FlagProblem.REMOVED: REMOVED_FLAGS,
 }
 
@@ -90,7 +91,8 @@ def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagF
     A removed flag is a fault whatever the version is; see `for_version`. A misspelled flag
     raises FlagError, because it could also be a vendor's.
     """
-    removed = (name for name in kubelet_flags(command) if name in REMOVED_FLAGS)
+    passed_to_kubelet = kubelet_flags(command)
+    removed = (name for name in passed_to_kubelet if name in REMOVED_FLAGS)
     faults = [_fault(FlagProblem.REMOVED, name, "", command) for name in removed]
     usable = dict(command.flags)
     for name, values in command.flags.items():
@@ -98,7 +100,7 @@ def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagF
             del usable[name]  # Even a flag that looks like a mistake is then a vendor's.
         elif values == command.running.get(name):
             continue
-        elif name in CONFIG_ONLY_FIELDS:
+        elif name in passed_to_kubelet and mistaken_field(name):
             del usable[name]
             faults.append(_fault(FlagProblem.CONFIG_ONLY, name, "", command))
         elif command.unit is None and (flag := _unrelated_flag_before_space(name)):
@@ -199,11 +201,16 @@ def _fault(problem: FlagProblem, name: str, text: str, command: CommandLine) -> 
 
 
 def flag_setting(name: str) -> str:
-    """Return the field that a flag is meant to set, or an empty string."""
-    return FLAGS[name][0] if name in FLAGS else CONFIG_ONLY_FIELDS.get(name, "")
+    """Return the field that a flag is meant to set, or "" if memqos does not use it."""
+    if name in FLAGS:
+        return FLAGS[name][0]
+    field = (mistaken_field(name) or "").partition(".")[0]
+    return field if field in FIELDS else ""
 
 
 def _affects_checkpoint(name: str, item: str) -> bool:
+    if mistaken_field(name):
+        return flag_spelling(flag_setting(name)) in _CHECKPOINT_ITEMS
     if has_joined_flags(item):
         return any(flag == name or f"--{flag}" in item for flag in _CHECKPOINT_ITEMS)
     pattern = _CHECKPOINT_ITEMS.get(name)
@@ -219,7 +226,8 @@ def locate_flag(name: str, text: str, texts: Mapping[str, str]) -> tuple[str, in
         if not line.lstrip().startswith(("#", ";"))
     ]
     # A list such as kubelet-arg has no dashes.
-    flag = re.compile(r"(?:--{0}(?![\w-])|(?<![\w-]){0}=)".format(name.replace("-", "[-_]")))
+    spelling = "[-_]".join(map(re.escape, name.split("-")))
+    flag = re.compile(rf"--{spelling}(?![\w-])|(?<![\w-]){spelling}=")
     with_text = [item for item in lines if text and text in item[2]]
     with_flag = [item for item in lines if name and flag.search(item[2])]
     found = [item for item in with_flag if text in item[2]] or with_text or with_flag
@@ -269,7 +277,7 @@ def decode_flag_fault(value: object, path: str) -> FlagFault:
     item = fields.mapping(value, path)
     name, line = fields.string(item.get("flag"), path), item.get("line")
     problem = next((kind for kind in FlagProblem if kind == item.get("problem")), None)
-    if problem is None or (problem in _NAMES and name not in _NAMES[problem]):
+    if problem is None or not _can_have_problem(name, problem):
         raise InputError("this version of memqos does not know the rejected flag", path=path)
     return FlagFault(
         problem=problem,
@@ -281,6 +289,12 @@ def decode_flag_fault(value: object, path: str) -> FlagFault:
         is_running=fields.boolean(item.get("isRunning"), path),
         needs_executable=fields.boolean(item.get("needsExecutable", False), path),
     )
+
+
+def _can_have_problem(name: str, problem: FlagProblem) -> bool:
+    if problem is FlagProblem.CONFIG_ONLY:
+        return mistaken_field(name) is not None
+    return problem not in _NAMES or name in _NAMES[problem]
 
 
 def decode_next_start(value: object) -> NextStart:
@@ -307,7 +321,8 @@ def _decode_edit(value: object, path: str) -> EditedFlag:
     item = fields.mapping(value, path)
     name = fields.string(item.get("flag"), path)
     values, line = item.get("values"), item.get("line")
-    if name not in (FLAGS if values else KNOWN_FLAGS):
+    is_known = name in KNOWN_FLAGS or mistaken_field(name)
+    if not is_known or (values and name not in FLAGS):
         raise InputError("this version of memqos does not know the edited flag", path=path)
     return EditedFlag(
         flag=name,

@@ -11,11 +11,13 @@ from typing import Any, Final
 
 from memqos.base._util import parse_int
 from memqos.base.quantity import parse_quantity
+from memqos.base.versions import REMOVED_FLAGS
 from memqos.base.wording import nearest
 from memqos.errors import InputError, UnrenderedError
 from memqos.formats.api_fields import has_known_field
 from memqos.formats.fields import is_field_name, is_template, require_literal
-from memqos.kubelet.config import eviction_threshold_bytes
+from memqos.kubelet.config import FIELDS, eviction_threshold_bytes
+from memqos.kubelet.sources.field_names import flag_spelling, spelled_field
 
 
 #: The values of each flag, by its name without the dashes.
@@ -166,13 +168,11 @@ _FORMS: Final[Mapping[Callable[[str], Any], str]] = {
     _thresholds: "memory.available<100Mi,nodefs.available<10%",
 }
 
-#: Fields that are often mistaken for flags. kubelet exits on an unknown flag.
+#: The fields that memqos uses and that have no flag, by the name that such a flag would have.
 CONFIG_ONLY_FIELDS: Final[Mapping[str, str]] = {
-    "memory-reservation-policy": "memoryReservationPolicy",
-    "memory-swap": "memorySwap",
-    "memory-throttling-factor": "memoryThrottlingFactor",
-    "merge-default-eviction-settings": "mergeDefaultEvictionSettings",
-    "single-process-oom-kill": "singleProcessOOMKill",
+    flag_spelling(field): field
+    for field in FIELDS
+    if spelled_field(field) and flag_spelling(field) not in FLAGS
 }
 
 
@@ -353,6 +353,19 @@ def has_flag(flags: Mapping[str, object]) -> bool:
     return not flags.keys().isdisjoint(FLAGS) or has_known_field("kubelet's other flags", flags)
 
 
+def mistaken_field(name: str) -> str | None:
+    """Return the path of the field that a name spells, unless kubelet has such a flag."""
+    return None if has_flag({name: ""}) else spelled_field(name)
+
+
+def how_to_set(path: str) -> str:
+    """Say in a sentence, without its period, how to set a field that was mistaken for a flag."""
+    flag = flag_spelling(path)
+    if has_flag({flag: ""}) and flag not in REMOVED_FLAGS:
+        return f"To set {path}, use the flag --{flag} instead"
+    return f"Remove the flag, and set {path} in kubelet's configuration file instead"
+
+
 def may_be_vendor_flag(name: str) -> bool:
     """Return whether a name is written like a flag, but is neither known nor a misspelling."""
     is_well_formed = is_field_name(name) and name.islower() and not is_template(name)
@@ -383,11 +396,8 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
                 else "a flag has an invalid name"
             )
             raise FlagError(f"{problem}. Write each flag as NAME=VALUE")
-        if name in CONFIG_ONLY_FIELDS:
-            raise FlagError(
-                f"kubelet has no flag --{name}. Set {CONFIG_ONLY_FIELDS[name]} "
-                "in its configuration file"
-            )
+        if path := mistaken_field(name):
+            raise FlagError(f"kubelet has no flag --{name}. {how_to_set(path)}")
         if name not in FLAGS:
             similar = similar_flag(name)
             if similar or not has_flag(flags):

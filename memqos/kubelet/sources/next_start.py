@@ -30,6 +30,7 @@ from memqos.kubelet.sources.flags import (
     Flags,
     group_flags,
     has_flag,
+    mistaken_field,
     parse_flag,
     split_flags,
 )
@@ -273,7 +274,7 @@ def _find_edits(
     flags = kubelet_flags(command)
     if command.unit and not command.unit.is_direct:  # A semicolon can end a shell's command.
         flags = {name: [text.removesuffix(";") for text in flags[name]] for name in flags}
-    for name in KNOWN_FLAGS:
+    for name in (*KNOWN_FLAGS, *filter(mistaken_field, flags)):
         old, new = running.get(name, []), flags.get(name, [])
         if _is_same(name, running, flags) or not _is_literal(name, command):
             continue

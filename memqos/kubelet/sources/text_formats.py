@@ -17,11 +17,11 @@ from attrs import evolve
 from memqos.errors import InputError
 from memqos.kubelet.sources import distribution_formats
 from memqos.kubelet.sources.flags import (
-    CONFIG_ONLY_FIELDS,
     FLAGS,
     config_paths,
     group_literal_flags,
     has_flag,
+    mistaken_field,
     parse_flags,
     root_dir_flag,
     similar_flag,
@@ -100,7 +100,7 @@ def _parse_arguments(arguments: Sequence[str]) -> ConfigFragment:
 def _parse_kubelet_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
     if "kubelet-arg" in flags:
         return _parse_rancher_flags(flags)
-    is_mistaken = any(name in CONFIG_ONLY_FIELDS or similar_flag(name) for name in flags)
+    is_mistaken = any(mistaken_field(name) or similar_flag(name) for name in flags)
     if not has_flag(flags) and not is_mistaken:
         raise InputError(_NO_KUBELET_FLAGS)
     return ConfigFragment(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault, FlagFault, FlagProblem
-from memqos.kubelet.sources.flags import flag_form
+from memqos.kubelet.sources.flags import flag_form, how_to_set, mistaken_field
 from memqos.kubelet.validation.talos import talos_errors
 from memqos.reporting.advice import MissingInput, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Location, Note, Report
@@ -90,11 +90,8 @@ def _describe(fault: FlagFault) -> tuple[str, str]:
     flag, form = f"--{fault.flag}", flag_form(fault.flag)
     if fault.problem is FlagProblem.REMOVED:
         return f"{flag} was removed in kubelet 1.{REMOVED_FLAGS[fault.flag]}", "Remove the flag."
-    if fault.problem is FlagProblem.CONFIG_ONLY:
-        return (
-            f"it has no flag {flag}",
-            f"Remove the flag, and set {fault.setting} in kubelet's configuration file instead.",
-        )
+    if path := mistaken_field(fault.flag):
+        return f"it has no flag {flag}", f"{how_to_set(path)}."
     if fault.problem is FlagProblem.VALUE:
         return f"it cannot parse the value of {flag}", f"Write your value in the form {form}."
     if fault.problem is FlagProblem.JOINED:

@@ -11,7 +11,7 @@ from memqos.base.wording import join_words, sentence
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import EditedFlag, NextStart
 from memqos.kubelet.sources.command_line import READ_FLAGS, flag_setting
-from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS, flag_form, parse_flag
+from memqos.kubelet.sources.flags import FLAGS, flag_form, how_to_set, mistaken_field, parse_flag
 from memqos.kubelet.sources.next_start import KUBEADM_CONFIG, NO_CONFIG_FLAG
 from memqos.kubelet.validation.decoding import RELOAD_CAUTION
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
@@ -165,11 +165,9 @@ def _edit_warning(edit: EditedFlag) -> Finding:
     advice = fix(FLAG_EDITED.fix.replace("`", ""))
     if edit.values == ():
         problem = f"kubelet runs with {flag}, which its unit no longer passes"
-    elif edit.flag in CONFIG_ONLY_FIELDS:
+    elif path := mistaken_field(edit.flag):
         problem = f"This file adds {flag}, but kubelet has no such flag"
-        advice = fix(
-            f"Remove the flag, and set {setting} in kubelet's configuration file instead."
-        )
+        advice = fix(f"{how_to_set(path)}.")
     elif edit.values is None and edit.flag in FLAGS:
         problem = f"{flag} in this file is not in the form {flag_form(edit.flag)}"
     else:
