@@ -24,6 +24,7 @@ from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import require_kubelet_fields
 from memqos.kubelet.reservations import TALOS_MEMORY, TALOS_RESERVED
 from memqos.kubelet.sources.flags import (
+    FlagError,
     config_paths,
     group_literal_flags,
     list_flags,
@@ -469,6 +470,7 @@ def _talos(document: Field, settings: Field, arguments: Field, notes: list[str])
 
     Source: ``NewKubeletConfiguration`` in controllers/k8s/kubelet_spec.go of Talos.
     """
+    _reject_dashes(arguments)
     machine_type = document.get("machine", "type").value
     config = _unchecked_config(
         settings,
@@ -487,6 +489,24 @@ def _talos(document: Field, settings: Field, arguments: Field, notes: list[str])
     elif not settings.get("systemReserved").value:  # a patch fits either type
         config = evolve(config, added_reservations=("systemReserved",))
     return evolve(reserialize(config), distribution=TALOS, is_pool=not config.is_partial)
+
+
+def _reject_dashes(extra_args: Field) -> None:
+    """Raise FlagError if a key of Talos' ``extraArgs`` starts with a dash.
+
+    Source: ``Args`` in pkg/argsbuilder of Talos, which puts two dashes before every key.
+    """
+    if not isinstance(extra_args.value, dict):
+        return
+    for key in map(str, extra_args.value):
+        if key.startswith("-"):
+            # A key that is more than a name can hold a secret.
+            place = extra_args.get(key) if fields.is_field_name(key) else extra_args
+            raise FlagError(
+                "Talos adds two dashes to each key, so kubelet will reject this flag. "
+                "Remove the leading dashes",
+                path=place.path,
+            )
 
 
 def _talos_workload_resources(document: Field) -> ConfigFragment:

@@ -339,3 +339,11 @@ def test_openshift_resets_the_state_of_the_static_policy_itself() -> None:
     spec = {"kubeletConfig": {"memoryManagerPolicy": "Static"}}
     config = read({"kind": "KubeletConfig", "spec": spec})
     assert (config.source.distribution.name, state_caution(config)) == ("OpenShift", ())
+
+
+@pytest.mark.parametrize("key", ["-v", "--max-pods", "--token=secret"])
+def test_talos_extra_arg_with_dashes_is_refused_without_its_value(key: str) -> None:
+    document = {"apiVersion": "v1alpha1", "kind": "KubeletConfig", "extraArgs": {key: "2"}}
+    with pytest.raises(InputError, match="leading dashes") as error:
+        parse_kubelet(document)
+    assert "secret" not in str(error.value)
