@@ -12,6 +12,8 @@ from typing import Final
 
 from attrs import evolve, field, frozen
 
+from memqos.base.versions import Feature, first_kubelet, kubelet_has
+
 
 class Rollout(Enum):
     """How a changed setting reaches kubelet.
@@ -68,6 +70,7 @@ class Distribution:
         sized_reservation: The reservation that the platform sizes for each node unless it is set.
         other_places: The place of each KubeletConfiguration field that is not set in `place`.
         unavailable: The KubeletConfiguration fields that the platform does not offer.
+        offered_with: The fields that it offers only if kubelet has a feature; see `for_kubelet`.
         hints: Sentences for each field that the platform spells or treats differently.
         rollout: How a change in `place` reaches kubelet.
         rollout_caution: What such a change will cause, in sentences.
@@ -91,6 +94,7 @@ class Distribution:
     sized_reservation: str = ""
     other_places: Mapping[str, str] = field(factory=dict, hash=False)
     unavailable: tuple[str, ...] = ()
+    offered_with: Mapping[str, Feature] = field(factory=dict, hash=False)
     hints: Mapping[str, str] = field(factory=dict, hash=False)
     rollout: Rollout = Rollout.MANUAL
     rollout_caution: str = ""
@@ -120,12 +124,24 @@ class Distribution:
         """Return whether the platform offers a field, or a replacement that its hint names."""
         return setting not in self.unavailable or setting in self.hints
 
+    def for_kubelet(self, minor_version: int | None) -> Distribution:
+        """Return the row with only the fields that it offers for a kubelet version, if known."""
+        if minor_version is None or not self.offered_with:
+            return self
+        row = DISTRIBUTIONS[self.key]  # This one can be for the version before an upgrade.
+        too_new = [
+            name
+            for name, feature in row.offered_with.items()
+            if not kubelet_has(minor_version, feature)
+        ]
+        hints = {name: hint for name, hint in row.hints.items() if name not in too_new}
+        return evolve(row, unavailable=(*row.unavailable, *too_new), hints=hints)
 
+
+_MEMORY_QOS_FIELDS: Final = ("memoryThrottlingFactor", "memoryReservationPolicy")
 #: The fields that neither Bottlerocket nor GKE offers.
 _PLATFORM_FIELDS: Final = (
     "featureGates",
-    "memoryThrottlingFactor",
-    "memoryReservationPolicy",
     "enforceNodeAllocatable",
     "systemReservedCgroup",
     "kubeReservedCgroup",
@@ -176,6 +192,9 @@ TALOS: Final = Distribution(
     reset_guide="read memqos' guide docs/any-node.md before you apply the change",
     boot_service=BootService.UNSUPPORTED,
 )
+_RECENT_VARIANT: Final = (
+    f"a recent variant for kubelet 1.{first_kubelet(Feature.MEMORY_QOS_BETA)} or later"
+)
 BOTTLEROCKET: Final = Distribution(
     key="bottlerocket",
     name="Bottlerocket",
@@ -183,8 +202,14 @@ BOTTLEROCKET: Final = Distribution(
     place="the node's settings.kubernetes",
     sized_reservation="kubeReserved",
     unavailable=_PLATFORM_FIELDS,
-    # The API merges the new entries with the old ones.
-    hints={"reservedMemory": "The entry of any other NUMA node needs 'enabled = false'."},
+    # Source: bottlerocket-os/bottlerocket-settings-sdk#147.
+    offered_with=dict.fromkeys(_MEMORY_QOS_FIELDS, Feature.MEMORY_QOS_BETA),
+    hints={
+        # The API merges the new entries with the old ones.
+        "reservedMemory": "The entry of any other NUMA node needs 'enabled = false'.",
+        "memoryThrottlingFactor": f"The key memory-throttling-factor needs {_RECENT_VARIANT}.",
+        "memoryReservationPolicy": f"The key memory-reservation-policy needs {_RECENT_VARIANT}.",
+    },
     rollout=Rollout.RESTART,
     rollout_caution="New nodes will get the change only if it is also in their user data.",
     boot_service=BootService.UNSUPPORTED,  # Its SELinux policy forbids the service.
@@ -207,7 +232,13 @@ GKE: Final = Distribution(
     name="GKE",
     marker="home/kubernetes/kubelet-config.yaml",
     place="the node pool's system configuration",
-    unavailable=(*_GKE_RESERVATIONS, "reservedMemory", "evictionHard", *_PLATFORM_FIELDS),
+    unavailable=(
+        *_GKE_RESERVATIONS,
+        "reservedMemory",
+        "evictionHard",
+        *_MEMORY_QOS_FIELDS,
+        *_PLATFORM_FIELDS,
+    ),
     hints={
         **dict.fromkeys(
             _GKE_RESERVATIONS,

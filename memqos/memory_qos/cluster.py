@@ -540,7 +540,9 @@ def _place_group(
 ) -> FindingGroup:
     """Aim a group's fix at the settings of the distribution that its first node shows."""
     fields = parse_configz(configz[group.nodes[0]], None).fields or {}
-    site = site_of(None, recognize_config(fields), node.distribution)
+    site = site_of(
+        None, recognize_config(fields), node.distribution, minor_version=node.minor_version
+    )
     report = place(Report(findings=[group.example]), site)
     return evolve(group, example=report.findings[0])
 

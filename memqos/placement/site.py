@@ -57,19 +57,24 @@ def site_of(
     *signs: Distribution,
     files: ConfigFiles | None = None,
     node: str = "",
+    minor_version: int | None = None,
 ) -> Site:
     """Describe a node, and choose among the signs of its distribution.
 
     The configuration decides first, because the fix is about it. Otherwise, the first of the
     `signs` that was recognized decides. They come from a node's files, cgroups, kernel or log.
+    kubelet's `minor_version` can limit the settings that the distribution offers.
     """
     distribution = first_recognized(config.source.distribution if config else UPSTREAM, *signs)
-    return Site(config, distribution, files, node)
+    return Site(config, distribution.for_kubelet(minor_version), files, node)
 
 
-def with_distribution(config: KubeletConfig, *signs: Distribution) -> KubeletConfig:
+def with_distribution(
+    config: KubeletConfig, *signs: Distribution, minor_version: int | None = None
+) -> KubeletConfig:
     """Record the choice of `site_of` in a configuration, so that rules know what it offers."""
-    return with_source(config, distribution=site_of(config, *signs).distribution)
+    site = site_of(config, *signs, minor_version=minor_version)
+    return with_source(config, distribution=site.distribution)
 
 
 def assume_driver(config: KubeletConfig) -> str:

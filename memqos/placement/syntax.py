@@ -6,6 +6,7 @@ import json
 from typing import Any, Final
 
 from memqos.base.distributions import BOTTLEROCKET
+from memqos.kubelet.sources.field_names import flag_spelling
 from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
 from memqos.reporting.advice import (
     KERNEL_COMMAND_LINE,
@@ -25,6 +26,8 @@ _BOTTLEROCKET_FIELDS: Final = (
     "evictionSoftGracePeriod",
     "cpuManagerPolicy",
     "memoryManagerPolicy",
+    "memoryThrottlingFactor",
+    "memoryReservationPolicy",
     "topologyManagerPolicy",
     "topologyManagerScope",
 )
@@ -50,7 +53,7 @@ def edit_lines(edit: Edit) -> list[str]:
 
 
 def _bottlerocket_line(field: str, value: Any) -> str:
-    key = flag_name(field)
+    key = flag_spelling(field)
     if field == "reservedMemory":
         key = "memory-manager-reserved-memory"
         value = {item["numaNode"]: {"enabled": True, **item["limits"]} for item in value}

@@ -103,7 +103,12 @@ def read_audit_input(
 
     is_read = kubelet.host is not None and not (is_replaced or gap)
     signs = (read_distribution(host), tree.distribution, facts.distribution)
-    site = site_of(config, *signs, files=kubelet.config_files if is_read else None)
+    site = site_of(
+        config,
+        *signs,
+        files=kubelet.config_files if is_read else None,
+        minor_version=facts.minor_version,
+    )
     reader = kubelet.with_version(facts.minor_version)
     inputs = AuditInput(
         tree=tree,

@@ -359,7 +359,15 @@ def audit_cgroups(
     report, labels = audit.report, names.labels
     if use_ignores:
         report = suppress_for_pods(report, running or (), rules.CODES, labels=labels)
-    report = place(report, site_of(kubelet, tree.distribution, facts.distribution))
+    report = place(
+        report,
+        site_of(
+            kubelet,
+            tree.distribution,
+            facts.distribution,
+            minor_version=audit.config.minor_version,
+        ),
+    )
     return evolve(audit, report=report, labels=labels)
 
 
@@ -389,8 +397,10 @@ def draft_audit(
     has_config = config is not None
     if config is None:
         config = _GATE_OFF if rollback else KubeletConfig()
-    config = with_distribution(config, tree.distribution, node.distribution)
     minor_version = known_minor_version(kubelet_version, node)
+    config = with_distribution(
+        config, tree.distribution, node.distribution, minor_version=minor_version
+    )
     settings = resolve_config(config, minor_version=minor_version)
     reclaim_root = tree.locate(reclaim_root)
 

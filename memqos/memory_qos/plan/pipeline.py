@@ -136,7 +136,7 @@ def finish_plan(
         locate: Returns the report with the file and line of each finding.
     """
     site = site_of(plan.config.kubelet, files=files)
-    current = site_of(config, site.distribution)
+    current = site_of(config, site.distribution, minor_version=installed_version)
     report = plan.report.with_advice(
         lambda finding: place_finding(
             finding, current if finding.evidence.get("config") == "current" else site

@@ -101,13 +101,14 @@ def draft_plan(
     `plan_cgroups` describes the other arguments and the errors.
     """
     has_config = config is not None
-    kubelet = with_distribution(config or DEFAULT_CONFIG, node.distribution)
+    kubelet = config or DEFAULT_CONFIG
     requested_version = known_minor_version(kubelet_version)
     if node.system == "windows":
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
     minor_version = requested_version or node.minor_version or kubelet.source.minor_version
     if has_config and (problem := unsupported_config(minor_version)):
         raise InputError(problem)
+    kubelet = with_distribution(kubelet, node.distribution, minor_version=minor_version)
     if driver:  # no other file can change it
         kubelet = with_source(kubelet, stated=kubelet.source.stated | {"cgroupDriver"})
     settings = _resolve_settings(kubelet, minor_version)

@@ -83,7 +83,7 @@ def node_wide_fix(config: MemoryQOSConfig) -> Step | None:
     if not config.protects:
         return None
     settings = ["memoryReservationPolicy" if config.has_policy else "featureGates"]
-    if kubelet_has(config.minor_version, Feature.HARD_AND_SOFT):
+    if _offers_soft_policy(config):
         settings.append("featureGates")
         change = (
             f"set memoryReservationPolicy: Soft and enable the alpha {POLICY_GATE} feature gate"
@@ -102,9 +102,15 @@ def node_wide_fix(config: MemoryQOSConfig) -> Step | None:
     )
 
 
+def _offers_soft_policy(config: MemoryQOSConfig) -> bool:
+    """Return whether kubelet has the Soft policy, and its platform can enable the alpha gate."""
+    can_enable_gate = config.kubelet.source.distribution.can_change("featureGates")
+    return kubelet_has(config.minor_version, Feature.HARD_AND_SOFT) and can_enable_gate
+
+
 def use_soft_policy(plan: Plan) -> Advice | None:
-    """Build the fix that replaces memory.min with memory.low, if the kubelet version has it."""
-    if not kubelet_has(plan.config.minor_version, Feature.HARD_AND_SOFT):
+    """Build the fix that replaces memory.min with memory.low, if the node offers it."""
+    if not _offers_soft_policy(plan.config):
         return None
     advice = configure(
         "Use the Soft reservation policy, which protects requests with memory.low. The pod will "

@@ -291,7 +291,7 @@ def test_alternative_for_the_whole_node_has_its_place_on_eks() -> None:
         ("stall-gets-a-limit", "throttled", "memoryThrottlingFactor"),
     ],
 )
-def test_setting_that_bottlerocket_lacks_is_no_alternative(
+def test_setting_that_an_older_bottlerocket_lacks_is_no_alternative(
     case: str, code: str, setting: str
 ) -> None:
     copy_case(case)
@@ -299,6 +299,7 @@ def test_setting_that_bottlerocket_lacks_is_no_alternative(
 
     Path("node/etc").mkdir(exist_ok=True)
     Path("node/etc/os-release").write_text("ID=bottlerocket")
+    Path("node/memqos/kubelet-release").write_text("Kubernetes v1.34.3")
 
     assert setting not in str(findings("doctor", "node")[code]["advice"])
 

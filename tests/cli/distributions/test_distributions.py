@@ -16,6 +16,7 @@ from memqos.adapters.node.distribution import read_distribution
 from memqos.base.distributions import DISTRIBUTIONS
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.cluster import Proposal, cluster_status
+from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.nodes import HEAD, write_files
 from tests.support.program import memqos
@@ -382,11 +383,20 @@ def test_audit_recognizes_talos_by_its_cgroups_or_its_node_object(
     assert place in advice["place"]
 
 
-@pytest.mark.parametrize(("key", "is_offered"), [("bottlerocket", False), ("eks", True)])
+@pytest.mark.parametrize(
+    ("key", "minor", "is_offered"),
+    [
+        ("bottlerocket", 36, False),
+        ("bottlerocket", 37, True),
+        ("gke", 37, False),
+        ("eks", 36, True),
+    ],
+)
 def test_pool_gets_no_edit_of_a_field_that_its_platform_lacks(
-    key: str, is_offered: bool, tmp_path: Path
+    key: str, minor: int, is_offered: bool, tmp_path: Path
 ) -> None:
     root, pool = make_node(tmp_path, key), tmp_path / "cluster.yaml"
+    (root / "memqos/kubelet-release").write_text(f"Kubernetes v1.{minor}.0\n")
     (root / "var/lib/kubelet/memory_manager_state").unlink()
     pool.write_text(
         "apiVersion: eksctl.io/v1alpha5\nkind: ClusterConfig\n"
@@ -659,3 +669,23 @@ def test_more_rejected_gates_read_no_more_files(
     assert len(report("validate-checkpoint", "--root", one)["findings"]) == 1
     assert len(report("validate-checkpoint", "--root", three)["findings"]) == 3
     assert roots.count(str(one)) == roots.count(str(three)) > 0
+
+
+@pytest.mark.parametrize("command", [("plan-cgroups",), ("audit-cgroups", "-f")])
+@pytest.mark.parametrize(
+    ("version", "is_offered"), [("1.36", False), ("1.37", True), ("1.38", True)]
+)
+def test_bottlerocket_offers_the_reservation_policy_as_an_alternative_since_1_37(
+    command: tuple[str, ...], version: str, is_offered: bool, tmp_path: Path
+) -> None:
+    case, config = CASES / "plan-cgroups/bottlerocket-offers-memory-qos", tmp_path / "config.yaml"
+    config.write_text((case / "next.yaml").read_text() + "featureGates: {MemoryQoS: true}\n")
+
+    findings = report(
+        *(*command, case / "pods.json", "--root", case / "node.tar.gz"),
+        *("--kubelet-config", config, "--kubelet-version", version),
+    )["findings"]
+
+    (advice,) = (str(item["advice"]) for item in findings if item["code"] == "min-equals-max")
+    assert ("memory-reservation-policy" in advice) is is_offered
+    assert "gate" not in advice  # Soft needs one, which Bottlerocket cannot enable.

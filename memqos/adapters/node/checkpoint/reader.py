@@ -268,7 +268,12 @@ def read_node_inputs(
         version_source=_version_source(kubelet, validation) if validation else "",
         notes=notes,
         machine_source=_machine_source(host, options.machine_info) if has_machine else "",
-        site=site_of(config, read_distribution(host), files=kubelet.config_files),
+        site=site_of(
+            config,
+            read_distribution(host),
+            files=kubelet.config_files,
+            minor_version=kubelet.version,
+        ),
     )
 
 
