@@ -271,6 +271,9 @@ K3S: Final = Distribution(
 DISTRIBUTIONS: Final = {
     row.key: row for row in (OPENSHIFT, TALOS, BOTTLEROCKET, EKS, GKE_COS, GKE, RKE2, K3S)
 }
+#: The fields that k0s sets before it decodes a worker profile over them.
+#: Source: ``buildProfile`` in pkg/component/controller/workerconfig/reconciler.go of k0s.
+K0S_PRESETS: Final = {"kubeReservedCgroup": "system.slice"}
 _TALOS_CONFIG: Final = "etc/kubernetes/kubelet.yaml"
 #: The paths whose existence `recognize` needs to know.
 MARKERS: Final = (_TALOS_CONFIG, *(row.marker for row in DISTRIBUTIONS.values() if row.marker))

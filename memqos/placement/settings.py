@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from attrs import evolve
 
-from memqos.base.distributions import UPSTREAM, Distribution
+from memqos.base.distributions import K0S_PRESETS, UPSTREAM, Distribution
 from memqos.base.wording import join_words
 from memqos.kubelet.config import FIELDS, KubeletConfig
 from memqos.kubelet.sources.flags import flag_name
@@ -33,6 +33,7 @@ _RANCHER_PLACE = (
     "kubelet-arg of the cluster's configuration in Rancher, which rewrites 50-rancher.yaml"
 )
 _K0S_FILE = re.compile(r"run/k0s/kubelet/config\.yaml$|var/lib/k0s/kubelet-config\.yaml$")
+_K0S_ROOT_DIR = "/var/lib/k0s/kubelet"
 _K0S_PLACE = "the node's worker profile, from which k0s generates kubelet's file at each start"
 _FLAGS = "kubelet's flags"
 _RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHard")
@@ -206,6 +207,8 @@ def place_edits(advice: Advice, site: Site) -> Advice:
             steps.append(step)
             continue
         values = step.edit.fields
+        if config and config.source.is_k0s:
+            values = _clear_k0s_presets(values)
         if values.get("reservedMemory"):
             values = {**_sized_reservation(site), **values}
         if place := _place_of_removed_gates(values, site):
@@ -216,6 +219,9 @@ def place_edits(advice: Advice, site: Site) -> Advice:
         elif distribution.generates_config:
             for edit in _file_and_flag_edits(values, config):
                 steps += _platform_steps(edit, distribution)
+        elif config and config.source.is_k0s:
+            for edit in _file_and_flag_edits(values, config):
+                steps.append(evolve(step, edit=edit) if edit.as_flags else _k0s_step(edit))
         else:
             steps += [evolve(step, edit=edit) for edit in _file_and_flag_edits(values, config)]
     effects = list(advice.side_effects)
@@ -233,6 +239,23 @@ def place_edits(advice: Advice, site: Site) -> Advice:
         steps=tuple(steps),
         side_effects=tuple(dict.fromkeys(effects)),
     )
+
+
+def shows_k0s(main_file: str, root_dir: str | None = None) -> bool:
+    """Return whether the path of kubelet's file, or its ``--root-dir``, is one that k0s uses."""
+    return bool(_K0S_FILE.search(main_file)) or root_dir == _K0S_ROOT_DIR
+
+
+def _k0s_step(edit: Edit) -> Step:
+    return Step(introduce_edit(_K0S_PLACE), edit=evolve(edit, target=_K0S_PLACE))
+
+
+def _clear_k0s_presets(fields: Mapping[str, object]) -> dict[str, object]:
+    """Remove a preset with an empty string, because null in a worker profile keeps it."""
+    return {
+        name: "" if value is None and name in K0S_PRESETS else value
+        for name, value in fields.items()
+    }
 
 
 def _place_of_removed_gates(fields: Mapping[str, object], site: Site) -> str | None:
@@ -262,11 +285,12 @@ def _file_steps(
         is_input = content.is_pool or bool(content.talos_sections)
     if distribution.generates_config and not is_input:
         return
+    is_k0s_node = site.config and site.config.source.is_k0s and not files.is_given
     for edit, file in _locate_edits(fields, content, files.main):
         if _RANCHER_FILE.search(edit.target):
             yield Step(introduce_edit(_RANCHER_PLACE), edit=evolve(edit, target=_RANCHER_PLACE))
-        elif _K0S_FILE.search(edit.target):
-            yield Step(introduce_edit(_K0S_PLACE), edit=evolve(edit, target=_K0S_PLACE))
+        elif shows_k0s(edit.target) or (is_k0s_node and edit.target == files.main):
+            yield _k0s_step(edit)
         elif edit.target == _FLAGS and distribution.accepts_flags:
             yield from _platform_steps(edit, distribution)
         elif file and files.copy_root and file.startswith(files.copy_root):

@@ -12,7 +12,7 @@ from typing import Any, Final, Optional
 
 from attrs import evolve, frozen
 
-from memqos.base.distributions import EKS, OPENSHIFT, TALOS, recognize_config
+from memqos.base.distributions import EKS, K0S_PRESETS, OPENSHIFT, TALOS, recognize_config
 from memqos.base.quantity import NANO, bytes_quantity, nearest_quantity
 from memqos.errors import InputError
 from memqos.formats import fields
@@ -50,6 +50,10 @@ EKS_RESERVATIONS: Final = ("kubeReserved", "evictionHard")
 _OPENSHIFT_GATES_NOTE: Final = (
     "OpenShift will not apply a KubeletConfig that has featureGates. Move them to "
     f"{OPENSHIFT.place_of('featureGates')}"
+)
+_K0S_NOTE: Final = (
+    "for fields that the worker profile does not set, this result assumes the kubeReservedCgroup "
+    "that k0s presets, and otherwise kubelet's defaults"
 )
 #: Files and units that can replace the configuration of kubelet.
 _KUBELET_PATH: Final = r"kubelet|kubeadm[\w-]{0,20}\.ya?ml|node-sizing"
@@ -380,7 +384,12 @@ def _eksctl(document: Field) -> ConfigFragment | None:
 def _k0s(document: Field) -> ConfigFragment | None:
     profiles = document.get("spec", "workerProfiles").elements()
     pools = [reserialize(_config(profile.get("values"))) for profile in profiles]
-    return _node_pool("worker profile", *pools) if pools else None
+    if not pools:
+        return None
+    pool = _node_pool("worker profile", *pools)
+    # With defaults, a profile without values would count as a kubelet configuration.
+    defaults = K0S_PRESETS if pool.fields else {}
+    return evolve(pool, defaults=defaults, notes=(_K0S_NOTE,), is_k0s=True)
 
 
 def _k3s(document: Field) -> ConfigFragment | None:

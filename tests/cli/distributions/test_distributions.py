@@ -689,3 +689,19 @@ def test_bottlerocket_offers_the_reservation_policy_as_an_alternative_since_1_37
     (advice,) = (str(item["advice"]) for item in findings if item["code"] == "min-equals-max")
     assert ("memory-reservation-policy" in advice) is is_offered
     assert "gate" not in advice  # Soft needs one, which Bottlerocket cannot enable.
+
+
+def test_snapshot_of_k0s_clears_the_reserved_cgroup_in_the_worker_profile(tmp_path: Path) -> None:
+    root, saved = tmp_path / "node", tmp_path / "saved"
+    case = CASES / "validate-checkpoint/k0s-keeps-its-reserved-cgroup"
+    root.mkdir()
+    subprocess.run(["tar", "-xf", case / "node.tar.gz", "-C", root], check=True)
+    os.renames(root / "var/lib/kubelet", root / "var/lib/k0s/kubelet")
+    unit = "[Service]\nExecStart=/bin/k0s worker --kubelet-root-dir=/var/lib/k0s/kubelet\n"
+    (root / "etc/systemd/system/k0sworker.service").write_text(unit)
+    memqos("snapshot", "--root", root, "--no-cgroups", saved)
+
+    text = screen("validate-checkpoint", "--root", saved)
+
+    assert "worker profile" in text
+    assert 'kubeReservedCgroup: ""' in text

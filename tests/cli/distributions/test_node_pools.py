@@ -245,14 +245,15 @@ def test_static_cpu_policy_without_reserved_cpu_fails_a_pool_that_adds_none(name
     assert [result.code for result in results] == [FAIL if fails else OK] * 2
     for result in results if fails else ():
         assert not advised_fields(result)  # Only the operator knows how many CPUs to reserve.
-    assert codes(write(name, settings | {"reservedSystemCPUs": "0"})) == [OK, OK]
+    reserved_cpus = {"reservedSystemCPUs": "0", "kubeReservedCgroup": ""}
+    assert codes(write(name, settings | reserved_cpus)) == [OK, OK]
 
 
 @pytest.mark.parametrize(
     ("name", "settings", "code"),
     [
         ("k0s", {"kubeReserved": {"cpu": "10m"}}, OK),
-        ("k0s", {"reservedSystemCPUs": "0"}, OK),
+        ("k0s", {"reservedSystemCPUs": "0", "kubeReservedCgroup": ""}, OK),
         ("k0s", {"systemReserved": {"cpu": "0"}}, FAIL),
         ("talos", {}, OK),
     ],
@@ -261,6 +262,19 @@ def test_static_cpu_policy_accepts_any_amount_above_zero(
     name: str, settings: Settings, code: int
 ) -> None:
     assert codes(write(name, {"cpuManagerPolicy": "static", **settings})) == [code, code]
+
+
+@pytest.mark.parametrize(
+    ("name", "cgroup", "advised"),
+    [("k0s", None, ""), ("k0s", "/kube", ""), ("eksctl", "/kube", None)],
+)
+def test_only_k0s_needs_an_empty_string_to_clear_the_reserved_cgroup(
+    name: str, cgroup: str | None, advised: str | None
+) -> None:
+    settings = {"reservedSystemCPUs": "0", "kubeReservedCgroup": cgroup}
+    for fields in map(advised_fields, check(write(name, settings))):
+        assert fields["kubeReservedCgroup"] == advised
+        assert codes(write(name, settings | fields)) == [OK, OK]
 
 
 @pytest.mark.parametrize("has_unit", [False, True])

@@ -15,6 +15,7 @@ from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cpus import read_hardware
 from memqos.adapters.node.distribution import read_distribution, read_talos_version
+from memqos.adapters.node.kubelet.flags import read_recorded_root_dir
 from memqos.adapters.node.kubelet.sources import (
     SourceFinder,
     find_malformed_file,
@@ -47,7 +48,7 @@ from memqos.kubelet.sources.overrides import (
 from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.review import review_config
-from memqos.placement.settings import main_file_fields
+from memqos.placement.settings import main_file_fields, shows_k0s
 from memqos.placement.site import ConfigFiles, site_of, with_distribution
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note
@@ -156,10 +157,12 @@ class KubeletReader:
         parsed = self._parse(source, config)
         is_node = self._given is None or read_node_files(self.host)
         in_main_file = main_file_fields(config, source) if config and is_node else frozenset()
+        has_k0s_paths = shows_k0s(source, read_recorded_root_dir(self.host))
         return parsed and with_source(
             with_distribution(parsed, read_distribution(self.host)),
             may_hide_reserved_cpu=not parsed.source.shows_flags,
             main_file_fields=in_main_file,
+            is_k0s=parsed.source.is_k0s or has_k0s_paths,
         )
 
     def _merge(self, host: Host, find: SourceFinder) -> tuple[str, ConfigFragment | None]:
