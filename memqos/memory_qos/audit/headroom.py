@@ -319,7 +319,7 @@ def _describe_shortage(memory: NodeMemory, node: AuditedNode, names: CgroupNames
     if _is_kubepods_full(node) and not _is_low(memory, node, "MemAvailable"):
         advice = _lower_reservation(memory, node) or _MOVE_PODS
         return _Shortage("the pods are at their combined limit", details, pods, advice)
-    if _shrink_daemons(memory, node):
+    if _shrink_daemons(memory, node, _estimated_pods_excess(memory)):
         details = ""  # The pods are not the cause.
     return _Shortage("the node is short of memory", details, pods, _free_memory(memory, node))
 
@@ -600,9 +600,7 @@ def _free_memory_first(
     pods_excess = sum(max(0, pod.working_set - pod.request) for pod in pods if pod.is_listed)
     if daemons_excess + pods_excess <= gap_bytes:
         return None
-    if pods_excess >= daemons_excess:
-        return _MOVE_PODS
-    return _shrink_daemons(memory, node) or _free_memory(memory, node)
+    return _shrink_daemons(memory, node, pods_excess) or _MOVE_PODS
 
 
 def _hugepage_remedy(node: AuditedNode) -> str:
@@ -622,7 +620,7 @@ def _free_memory(memory: NodeMemory, node: AuditedNode) -> Advice:
     used = capacity - available
     pods = sum(filter(None, sizes))
     if pods > used / 2:
-        return _shrink_daemons(memory, node) or _MOVE_PODS
+        return _shrink_daemons(memory, node, _estimated_pods_excess(memory)) or _MOVE_PODS
     advice = fix("Find what uses the memory outside kubepods.")
     if memory.daemons_fix and (memory.daemons_bytes or 0) > (used - pods) / 2:
         advice = memory.daemons_fix
@@ -630,13 +628,18 @@ def _free_memory(memory: NodeMemory, node: AuditedNode) -> Advice:
     return evolve(advice, explanation=f"{share} {advice.explanation}")
 
 
-def _shrink_daemons(memory: NodeMemory, node: AuditedNode) -> Advice | None:
+def _estimated_pods_excess(memory: NodeMemory) -> int:
+    """Return the bytes that pods use above their requests, including pods that are not listed."""
+    return sum(size for _, size in memory.pod_excess)
+
+
+def _shrink_daemons(memory: NodeMemory, node: AuditedNode, pods_excess: int) -> Advice | None:
     """Point to the daemons if they exceed their reservation more than pods do their requests."""
     if memory.daemons_bytes is None or memory.reserved_bytes is None:
         return None
     excess = memory.daemons_bytes - memory.reserved_bytes
     daemons = _daemons(node)
-    if not daemons or excess <= sum(size for _, size in memory.pod_excess):
+    if not daemons or excess <= pods_excess:
         return None
     leak = _stop_leak(_largest_daemons(daemons, node)[0], memory, node)
     return evolve(
