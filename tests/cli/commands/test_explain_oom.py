@@ -338,3 +338,20 @@ def test_only_the_latest_burst_of_each_victim_is_shown_unless_the_output_is_wide
     assert bursts == [("02:00:00", "db"), ("02:50:00", "agent")]
     assert "29 earlier events" in text
     assert wide.count("Memory, including page cache") == 31
+
+
+def storm_screen(*later_mebibytes: int) -> str:
+    """Explain a kill of db on a full node, followed by one kill of agent per second."""
+    records = action(0, 0, program="db")
+    for number, size in enumerate(later_mebibytes, start=1):
+        records += action(number, number, qos_memory_current={"1": size << 20})
+    return " ".join(memqos("explain-oom", "-", stdin=records.encode()).out.split())
+
+
+def test_first_kill_of_a_storm_is_explained_before_a_more_frequent_bystander() -> None:
+    assert re.findall(r"error\[talos-pressure\] (\w+)", storm_screen(300, 300)) == ["db", "agent"]
+
+
+def test_burst_says_whose_figures_it_shows_if_its_records_differ() -> None:
+    assert "first of these records" in storm_screen(300, 200)
+    assert "first of these records" not in storm_screen(300, 300)

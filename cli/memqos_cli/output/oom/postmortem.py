@@ -209,7 +209,10 @@ def _bursts_text(analysis: OOMAnalysis) -> str:
         if first.node:
             heading += f" on {first.node}"
         heading += f": Talos {_burst_outcome(burst)}"
-        texts.append(paragraph(heading, hanging=4) + _classes_text(first.action))
+        figures = _classes_text(first.action)
+        if any(_classes_text(item.event.action) != figures for item in burst):
+            heading += ". The first of these records shows:"
+        texts.append(paragraph(heading, hanging=4) + figures)
     return sections(*texts)
 
 
@@ -302,8 +305,8 @@ def _cause_texts(groups: Sequence[KillGroup], log: str, *, verbose: bool) -> Ite
 
     Without `verbose`, a cause of small groups is described only if its code has not been shown.
     """
-    # Real victims come first, so that they get the advice to which the others refer.
-    ranked = sorted(groups, key=lambda group: not _has_victim(group))
+    # Real victims and the first kill of a storm come first, because the others refer to their fix.
+    ranked = sorted(groups, key=lambda group: (not _has_victim(group), group.example.is_aftermath))
     advised: dict[Advice, str] = {}
     said: set[object] = set()
     codes = set()
