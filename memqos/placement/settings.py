@@ -23,7 +23,7 @@ from memqos.reporting.advice import (
     Step,
     edited_fields,
 )
-from memqos.reporting.findings import Finding
+from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules.kubelet import DECODING_ERRORS, FLAG_INVALID, INSTALLER_CAUTION
 from memqos.reporting.rules.memory_qos import RESET_LEFTOVERS
 
@@ -256,6 +256,38 @@ def _clear_k0s_presets(fields: Mapping[str, object]) -> dict[str, object]:
         name: "" if value is None and name in K0S_PRESETS else value
         for name, value in fields.items()
     }
+
+
+def locate_field(name: str, value: object, site: Site) -> list[Edit]:
+    """Return the edits that set only this field, with the file of a flag if it is known.
+
+    The result is empty if the platform does not offer the field.
+    """
+    fields, distribution, files = {name: value}, site.distribution, site.files
+    flag_location = site.config.source.flag_locations.get(name) if site.config else None
+    if flag_location and files and files.content and files.content.is_flags_only:
+        # Several files can add to the flags, and the one that has this flag overrides the others.
+        site = evolve(site, files=evolve(files, main=flag_location.file))
+    edits = [step.edit for step in _file_steps(fields, site, distribution) if step.edit]
+    if not edits:
+        edits = _file_and_flag_edits(fields, site.config)
+        if distribution.generates_config:
+            steps = (step for edit in edits for step in _platform_steps(edit, distribution))
+            return [step.edit for step in steps if step.edit]
+        if site.config and site.config.source.is_k0s:
+            edits = [edit if edit.as_flags else evolve(edit, target=_K0S_PLACE) for edit in edits]
+    return [
+        _with_flag_file(edit, flag_location, distribution) if edit.target == _FLAGS else edit
+        for edit in edits
+    ]
+
+
+def _with_flag_file(edit: Edit, location: Location | None, distribution: Distribution) -> Edit:
+    """Aim an edit of kubelet's flags at the file that has them, if that is known."""
+    if distribution.flags_file:
+        target = f"kubelet-arg of {location.file}" if location else distribution.place
+        return evolve(edit, target=target, flag_prefix="")
+    return evolve(edit, target=f"{_FLAGS} in {location.file}") if location else edit
 
 
 def _place_of_removed_gates(fields: Mapping[str, object], site: Site) -> str | None:

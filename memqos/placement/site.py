@@ -18,12 +18,15 @@ class ConfigFiles:
         content: What the files and flags set, or None if that is unknown.
         is_given: Whether the user named the files.
         copy_root: What precedes the node's paths in these names, if the node is not this machine.
+        in_archive: The files inside an archive that has not merged them. An `Edit` cannot target
+            them, but an undo can name them.
     """
 
     main: str
     content: ConfigFragment | None
     is_given: bool = False
     copy_root: str | None = None
+    in_archive: ConfigFiles | None = None
 
 
 @frozen

@@ -10,6 +10,7 @@ from memqos.placement import talos
 from memqos.placement.reservations import place_reservation
 from memqos.placement.settings import place_alternative, place_edits, place_mistake, place_setting
 from memqos.placement.site import Site
+from memqos.placement.undo import place_undo
 from memqos.reporting.advice import Advice, Reservation, edited_fields
 from memqos.reporting.findings import Finding, Report
 from memqos.reporting.rules.kubelet import GATE_INVALID
@@ -38,6 +39,7 @@ def place_advice(advice: Advice, site: Site) -> Advice:
         advice = evolve(advice, alternative=place_alternative(advice.alternative, site))
     if is_talos:
         advice = talos.without_shell(advice.on_talos or advice, site.node)
+    advice = place_undo(advice, site)
     if isinstance(advice.setting, Reservation):
         advice = place_reservation(advice, advice.setting, site)
     elif advice.setting:

@@ -251,22 +251,46 @@ class Reservation:
 
 
 @frozen
-class Undo:
-    """Earlier settings to restore. A program would apply an `Edit` of them, and then drain.
+class UndoStep:
+    """One instruction of an `Undo`.
 
     Attributes:
-        introduction: The clause that introduces them.
-        values: Each setting and its value.
+        text: What to do, in complete sentences. It ends with a colon if there are `lines`.
+        lines: The lines to paste, which a screen must not wrap.
+        settings: The KubeletConfiguration fields that `text` names, until the advice is placed.
+    """
+
+    text: str
+    lines: tuple[str, ...] = ()
+    settings: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        """Return the step as sentences, with each line in quotation marks."""
+        quoted = " and ".join(f"'{line}'" for line in self.lines)
+        return f"{self.text} {quoted}." if quoted else self.text
+
+
+@frozen(kw_only=True)
+class Undo:
+    """Settings to restore. This is not an `Edit`, which a program would apply and then drain.
+
+    Attributes:
+        introduction: The clause that introduces the steps.
+        fields: The KubeletConfiguration fields whose earlier values are known. Placing the advice
+            turns them into the first steps.
+        steps: What to restore, and where.
         follow_up: What else to do, in complete sentences; may be empty.
     """
 
     introduction: str
-    values: tuple[str, ...]
+    fields: Mapping[str, object] = field(hash=False)
+    steps: tuple[UndoStep, ...]
     follow_up: str
 
     def __str__(self) -> str:
         """Join the parts into one paragraph."""
-        return f"{self.introduction}: {'; '.join(self.values)}. {self.follow_up}".rstrip()
+        steps = " ".join(map(str, self.steps))
+        return f"{self.introduction}: {steps} {self.follow_up}".rstrip()
 
 
 @frozen

@@ -248,12 +248,12 @@ def test_undo_of_a_lost_policy_starts_kubelet_and_keeps_the_pinning(node: Standa
 
     screen = node.shell("memqos validate-checkpoint || true")
     undo, _, _ = screen.partition("If you meant the change")
-    (policy,) = re.findall(r"memoryManagerPolicy: (\w+)", undo)
-    shares = re.findall(r"(\d+Mi) on NUMA node (\d)", undo)
-    (total_mib,) = re.findall(r"(\d+)Mi in total", undo)
+    (policy,) = re.findall(r"memoryManagerPolicy: (.*)", undo)
+    (reserved,) = re.findall(r"reservedMemory: (.*)", undo)
+    (total_mib,) = re.findall(r"(\d+)Mi\s+in\s+total", undo)
     node.start_kubelet(
-        memoryManagerPolicy=policy,
-        reservedMemory=[{"numaNode": int(at), "limits": {"memory": size}} for size, at in shares],
+        memoryManagerPolicy=json.loads(policy),
+        reservedMemory=json.loads(reserved),
         kubeReserved=None,
         systemReserved={"memory": f"{int(total_mib) - 100}Mi"},  # evictionHard has the rest.
     )

@@ -163,12 +163,12 @@ def explanation_text(advice: Advice, indent: int, prefix: str = "", hanging: int
     if undo is None:
         return _paragraph(prefix + advice.explanation, indent, hanging)
     before, _, after = advice.explanation.partition(str(undo))
-    lines = (
-        _paragraph(f"{prefix}{before}{undo.introduction}:", indent, hanging),
-        *(_paragraph(value, inner + 2) for value in undo.values),
-        _paragraph(undo.follow_up, inner, hanging=0),
-        _paragraph(after.lstrip(), indent, hanging),  # The other choice is not part of this one.
-    )
+    lines = [_paragraph(f"{prefix}{before}{undo.introduction}:", indent, hanging)]
+    for step in undo.steps:
+        lines.append(_paragraph(f"- {step.text}", inner))
+        lines += [" " * (inner + 4) + escape(line) for line in step.lines]
+    lines.append(_paragraph(undo.follow_up, inner, hanging=0))
+    lines.append(_paragraph(after.lstrip(), indent, hanging))  # This is the other choice.
     return "\n".join(filter(str.strip, lines))
 
 

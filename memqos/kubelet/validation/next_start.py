@@ -200,25 +200,37 @@ def explain_failures(report: Report, config: KubeletConfig | None) -> Report:
 
 
 def lost_flags(config: KubeletConfig | None, state_files: Collection[str]) -> dict[str, str]:
-    """Return each flag that kubelet's next start has lost, and where to find its value.
+    """Return each flag that kubelet's next start has lost, and a sentence on restoring it.
 
     Some differences count only if the fix would replace these `state_files`.
     """
+    if config is None:
+        return {}
     unrecorded = _CPU_FLAGS if CPU_CHECKPOINT in state_files else ()
     flags = {
-        f"--{edit.flag}": "as the running kubelet has it"
+        f"--{edit.flag}": _restore_running_flag(edit, config)
         for edit in _checked_edits(config)
         if edit.flag in (READ_FLAGS if edit.is_deleted else unrecorded)
     }
-    if config and state_files and NO_CONFIG_FLAG in config.notes:
-        flags["--config"] = KUBEADM_CONFIG
-    if config and (start := config.source.next_start) and start.replacing_file:
-        flags["--config"] = (
-            f"as kubelet's unit has it without {start.replacing_file}"
-            if start.replacing_file.endswith(".conf")
-            else "with the rest of kubeadm's drop-in, 10-kubeadm.conf"
-        )
+    start = config.source.next_start
+    replacing_file = start.replacing_file if start else None
+    if replacing_file and replacing_file.endswith(".conf"):
+        flags["--config"] = f"Restore --config as kubelet's unit has it without {replacing_file}."
+    elif replacing_file:
+        flags["--config"] = "Restore --config with the rest of kubeadm's drop-in, 10-kubeadm.conf."
+    elif state_files and NO_CONFIG_FLAG in config.notes:
+        flags["--config"] = f"Add --config={KUBEADM_CONFIG} to the command in kubelet's unit."
     return flags
+
+
+def _restore_running_flag(edit: EditedFlag, config: KubeletConfig) -> str:
+    if config.source.distribution.flags_file:
+        flag, place = edit.flag, "kubelet-arg"
+    elif edit.is_deleted:  # No file shows where it was.
+        flag, place = f"--{edit.flag}", "kubelet's unit or its environment file"
+    else:
+        flag, place = f"--{edit.flag}", edit.file
+    return f"Restore {flag} in {place}, as the running kubelet has it."
 
 
 def _checked_edits(config: KubeletConfig | None) -> tuple[EditedFlag, ...]:

@@ -6,30 +6,32 @@ policies, and only the effect of others, such as the total of the reservations.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
-from typing import Final, NamedTuple
+from collections.abc import Mapping
+from typing import Final
 
 from attrs import evolve, field, frozen
 
 from memqos.base.quantity import bytes_quantity, is_hugepages
 from memqos.base.wording import join_words
-from memqos.errors import InputError
+from memqos.errors import InputError, redact
 from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, unknown_reservations
-from memqos.kubelet.validation.choices import CPU_POLICIES, MEMORY_POLICIES
-from memqos.kubelet.validation.cpu_manager import unreserved_cpu_errors
-from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
+from memqos.kubelet.validation.choices import MEMORY_POLICIES
 from memqos.memory_manager.policy.config import node_reservation, recorded_reservations
 from memqos.memory_manager.policy.machine import Machine, SystemReserved
 from memqos.memory_manager.remediation.advice import Remedy, remaining_remedies
+from memqos.memory_manager.remediation.cpu_changes import changed_cpu_policy, restore_reserved_cpus
 from memqos.memory_manager.remediation.numa_split import configured_reservations, nonzero_amounts
 from memqos.memory_manager.startup.prediction import predict_startup, startup_uncertainty
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map
+from memqos.reporting.advice import UndoStep
 
 
 #: The checkpoint records only the sum of these.
-TOTAL: Final = "systemReserved + kubeReserved + evictionHard"
+_PARTS: Final = ("systemReserved", "kubeReserved", "evictionHard")
+#: Keys of `Changes.steps`.
+TOTAL: Final = " + ".join(_PARTS)
+RESERVED_CPUS: Final = "reserved CPUs"
 _POOL = "/sys/devices/system/node/node{}/hugepages/hugepages-{}kB/nr_hugepages"
 
 
@@ -39,71 +41,100 @@ class Changes:
 
     Attributes:
         config: The configuration that was compared, or None if it is unknown.
-        recorded: The value that the checkpoints record for each setting that differs, in words.
-        remaining: What kubelet still needs with those values, or None if that is unknown.
+        fields: The recorded value of each KubeletConfiguration field that differs.
+        steps: How to restore each other setting that differs, by its name in messages.
+        remaining: What kubelet still needs once all are restored, or None if that is unknown.
         is_node: Whether an existing node was read.
-        resizes_pools: Whether `recorded` has a hugepage pool.
+        resizes_pools: Whether `steps` has a hugepage pool.
     """
 
     config: KubeletConfig | None = None
-    recorded: Mapping[str, str] = field(factory=dict)
+    fields: Mapping[str, object] = field(factory=dict)
+    steps: Mapping[str, UndoStep] = field(factory=dict)
     remaining: tuple[Remedy, ...] | None = None
     is_node: bool = False
     resizes_pools: bool = False
 
-
-class _Setting(NamedTuple):
-    """A setting that differs, its recorded value in words, and the fields that restore it."""
-
-    name: str
-    value: str
-    fields: Mapping[str, object]
+    @property
+    def names(self) -> list[str]:
+        """The names of all settings that differ."""
+        return [*self.fields, *self.steps]
 
 
 def find_changes(inputs: ValidationInput) -> Changes:
     """Compare a node with what its checkpoints record, and check it again with those values."""
-    config, recorded = inputs.config, {}
+    config = inputs.config
+    fields: dict[str, object] = {}
+    steps: dict[str, UndoStep] = {}
     if config is not None:
-        for setting in (*_memory_settings(inputs, config), *_cpu_settings(inputs, config)):
-            recorded[setting.name] = setting.value
-            config = config.with_fields(setting.fields)
-    lacks_cpus = "cpuManagerPolicy" in recorded and config and any(unreserved_cpu_errors(config))
-    if lacks_cpus:  # The checkpoint does not record them.
-        recorded["reserved CPUs"] = "as before, because that policy requires some"
-    machine, pools = _restore_pools(inputs.machine, inputs.resolved.stored_state)
-    recorded |= pools
-    # The real kubelet must start, and it does not have a simulated tolerance.
-    restored = evolve(inputs, config=config, machine=machine, drift_tolerance=None)
+        fields = _memory_fields(inputs, config) | changed_cpu_policy(inputs, config)
+        config = config.with_fields(fields)
+        totals = _recorded_totals(inputs)
+        if totals and _has_other_totals(inputs, config, totals):
+            steps[TOTAL] = _total_step(config, totals)
+            config = config.with_fields(_total_fields(config, totals))
+        if cpu_step := restore_reserved_cpus(inputs, config):
+            steps[RESERVED_CPUS] = cpu_step
+    machine, pool_steps = _restore_pools(inputs.machine, inputs.resolved.stored_state)
+    steps |= pool_steps
+
+    remaining = None
+    if (fields or steps) and RESERVED_CPUS not in steps:  # The earlier CPUs are unknown.
+        # The real kubelet must start, and it does not have a simulated tolerance.
+        restored = evolve(inputs, config=config, machine=machine, drift_tolerance=None)
+        remaining = _check_again(restored)
     return Changes(
         config=inputs.config,
-        recorded=recorded,
-        remaining=_check_again(restored) if recorded and not lacks_cpus else None,
+        fields=fields,
+        steps=steps,
+        remaining=remaining,
         is_node=inputs.coverage.is_node,
-        resizes_pools=bool(pools),
+        resizes_pools=bool(pool_steps),
     )
 
 
-def _memory_settings(inputs: ValidationInput, config: KubeletConfig) -> Iterator[_Setting]:
+def _memory_fields(inputs: ValidationInput, config: KubeletConfig) -> dict[str, object]:
+    """Return the Memory Manager's recorded policy and ``reservedMemory``, where they differ."""
+    fields: dict[str, object] = {}
     policy = inputs.resolved.content.policy_name
     if policy in MEMORY_POLICIES and policy != config.memory_manager_policy:
-        yield _Setting("memoryManagerPolicy", policy, {"memoryManagerPolicy": policy})
-    reserved = recorded_reservations(inputs.resolved.loaded)
-    if policy != "Static" or not nonzero_amounts(reserved):
-        return
-    if nonzero_amounts(reserved) != nonzero_amounts(configured_reservations(config)):
-        yield _reserved_memory(reserved)
+        fields["memoryManagerPolicy"] = policy
+    reserved = _static_reservations(inputs)
+    amounts = nonzero_amounts(reserved)
+    if amounts and amounts != nonzero_amounts(configured_reservations(config)):
+        fields["reservedMemory"] = [
+            {"numaNode": node, "limits": _quantities(sizes)}
+            for node, sizes in sorted(reserved.items())
+            if any(sizes.values())
+        ]
+    return fields
+
+
+def _static_reservations(inputs: ValidationInput) -> SystemReserved:
+    is_static = inputs.resolved.content.policy_name == "Static"
+    return recorded_reservations(inputs.resolved.loaded) if is_static else {}
+
+
+def _recorded_totals(inputs: ValidationInput) -> dict[str, int]:
+    """Return the bytes of each resource that the checkpoint reserves on all NUMA nodes."""
     totals: dict[str, int] = {}
-    for _, resource, size in nonzero_amounts(reserved):
+    for _, resource, size in nonzero_amounts(_static_reservations(inputs)):
         totals[resource] = totals.get(resource, 0) + size
-    if _has_other_totals(inputs, config, totals):
-        yield _Setting(TOTAL, f"{_describe(totals)} in total", _total_fields(config, totals))
+    return totals
 
 
-def _reserved_memory(reserved: SystemReserved) -> _Setting:
-    used = {node: sizes for node, sizes in sorted(reserved.items()) if any(sizes.values())}
-    shares = [f"{_describe(sizes)} on NUMA node {node}" for node, sizes in used.items()]
-    entries = [{"numaNode": node, "limits": _quantities(sizes)} for node, sizes in used.items()]
-    return _Setting("reservedMemory", ", ".join(shares), {"reservedMemory": entries})
+def _total_step(config: KubeletConfig, totals: Mapping[str, int]) -> UndoStep:
+    """Ask for the recorded total. The current parts follow, because no file shows a default."""
+    system = redact(config.system_reserved.get(MEMORY, "0"))
+    kube = redact(config.kube_reserved.get(MEMORY, "0"))
+    threshold = redact(config.memory_available or "0")
+    if config.memory_available and MEMORY_AVAILABLE not in (config.eviction_hard or {}):
+        threshold = f"kubelet's default of {threshold}"
+    return UndoStep(
+        f"Make {join_words(_PARTS)} reserve {_describe(totals)} in total. "
+        f"They now reserve {system}, {kube}, and {threshold}.",
+        settings=_PARTS,
+    )
 
 
 def _has_other_totals(
@@ -142,21 +173,11 @@ def _describe(sizes: Mapping[str, int]) -> str:
     return join_words([size if name == MEMORY else f"{size} of {name}" for name, size in amounts])
 
 
-def _cpu_settings(inputs: ValidationInput, config: KubeletConfig) -> Iterator[_Setting]:
-    if config.source.is_partial and config.source.is_unset("cpuManagerPolicy"):
-        return
-    with suppress(InputError):  # A missing or damaged file records nothing.
-        state = parse_cpu_state(inputs.cpu_checkpoint or b"", inputs.minor_version)
-        is_trusted = state.has_valid_checksum and state.policy in CPU_POLICIES
-        if is_trusted and state.policy != config.cpu_manager_policy:
-            yield _Setting("cpuManagerPolicy", state.policy, {"cpuManagerPolicy": state.policy})
-
-
-def _restore_pools(machine: Machine, state: MachineState) -> tuple[Machine, dict[str, str]]:
+def _restore_pools(machine: Machine, state: MachineState) -> tuple[Machine, dict[str, UndoStep]]:
     """Return the machine with the recorded hugepages, and how to restore each pool."""
     nodes = []
-    shrinking: dict[str, str] = {}
-    growing: dict[str, str] = {}
+    shrinking: dict[str, UndoStep] = {}
+    growing: dict[str, UndoStep] = {}
     for node in machine.nodes:
         pools = []
         for pool in node.hugepages or ():
@@ -166,7 +187,8 @@ def _restore_pools(machine: Machine, state: MachineState) -> tuple[Machine, dict
             if pages != pool.pages:
                 path = _POOL.format(node.id, pool.page_size_kib)
                 writes = shrinking if pages < pool.pages else growing
-                writes[f"{pool.resource} on NUMA node {node.id}"] = f"write {pages} to {path}"
+                name = f"{pool.resource} on NUMA node {node.id}"
+                writes[name] = UndoStep(f"Write {pages} to {path} to restore {name}.")
             pools.append(evolve(pool, pages=pages))
         nodes.append(evolve(node, hugepages=tuple(pools)) if pools else node)
     # One pool may need the memory that another frees.

@@ -16,9 +16,10 @@ from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.changes import Changes
 from memqos.memory_manager.remediation.steps import NodeAccess, rebaseline_command
 from memqos.memory_manager.remediation.talos import Method
-from memqos.reporting.advice import Advice, Undo
+from memqos.reporting.advice import Advice, Undo, UndoStep
 
 
+_FILE_FLAGS = ("--config", "--config-dir")
 _UNSEEN_SOURCE = (
     "If nobody removed a flag, check 'systemctl cat' for kubelet's unit and "
     "'systemctl show-environment' for a source that memqos cannot see."
@@ -55,18 +56,21 @@ def guard_advice(advice: Advice, remedy: Remedy, changes: Changes, node: NodeAcc
     # Without all of a node's files, memqos advises an investigation in place of a reset.
     may_replace = remedy.state_files or is_rollout or remedy.action is Action.INVESTIGATE
     if not may_replace:
-        changes = Changes(config=changes.config)
+        changes = Changes(config=changes.config, is_node=changes.is_node)
     flags = lost_flags(changes.config, remedy.state_files)
-    if not (flags or changes.recorded):
+    if not flags.keys().isdisjoint(_FILE_FLAGS):
+        # The comparison lacked the files that these flags name, which may have every setting.
+        changes = Changes(config=changes.config, is_node=changes.is_node)
+    if not (flags or changes.names):
         return advice
     introduction, follow_up = _describe_undo(
         changes, flags, node, avoids_drain=remedy.needs_drain or is_rollout
     )
-    settings = {**flags, **changes.recorded}
     undo = Undo(
-        f"If you did not mean this change, {introduction}",
-        tuple(f"{name}: {value}" for name, value in settings.items()),
-        " ".join(filter(None, (follow_up, _UNSEEN_SOURCE if flags else ""))),
+        introduction=f"If you did not mean this change, {introduction}",
+        fields=changes.fields,
+        steps=(*map(UndoStep, flags.values()), *changes.steps.values()),
+        follow_up=" ".join(filter(None, (follow_up, _UNSEEN_SOURCE if flags else ""))),
     )
     is_statement = advice.explanation.startswith(node.distribution.name)
     rest = f"note that {advice.explanation}" if is_statement else f"{clause(advice.explanation)}."
@@ -74,7 +78,7 @@ def guard_advice(advice: Advice, remedy: Remedy, changes: Changes, node: NodeAcc
         advice,
         explanation=f"{undo} If you meant the change, {rest}",
         undo=undo,
-        condition=f"The change of {join_words(list(settings))} was meant.",
+        condition=f"The change of {join_words([*flags, *changes.names])} was meant.",
     )
 
 
@@ -89,11 +93,10 @@ def _describe_undo(
     if node.distribution.rollout_resets_checkpoints and changes.is_node and not node.is_draft:
         action = f"undo the edit on the node itself to {action}"
     follow_up = _CHECK_POOLS if changes.resizes_pools else ""
-    # The second check lacked the lost flags, and the files that they name.
-    if remaining is None or flags.keys() & {"--config", "--config-dir"}:
+    if remaining is None:
         return action, follow_up or _CHECK_AGAIN
     if not all(_is_repair(remedy, node) for remedy in remaining):
-        return action, _CHECK_AGAIN if flags else _NOT_ENOUGH
+        return action, (follow_up or _CHECK_AGAIN) if flags else _NOT_ENOUGH
     if remaining:
         action += " and then repair a drift"
         command = rebaseline_command(remaining[0], node)

@@ -404,7 +404,7 @@ def _with_sources(finding: Finding, result: ValidationResult, changes: Changes) 
     config = changes.config
     if config is None or result.reason not in WRONG_TOTAL:
         return finding
-    if changes.recorded.keys() == {TOTAL} and "reservedMemory" not in config.source.flag_fields:
+    if changes.names == [TOTAL] and "reservedMemory" not in config.source.flag_fields:
         # The file with reservedMemory still matches the checkpoint, so point at a flag instead.
         lines = (at for at in total_flags(config).values() if at and at.line)
         finding = evolve(finding, location=next(lines, None))

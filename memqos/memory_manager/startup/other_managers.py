@@ -208,6 +208,13 @@ def _check_with_config(
         return _stale(f"lists CPUs {format_cpu_list(overlap)} as both shared and exclusive")
     if online is None:
         return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.CPU_TOPOLOGY)
+    return compare_cpus(state, config, online)
+
+
+def compare_cpus(
+    state: CPUState, config: KubeletConfig, online: frozenset[int]
+) -> Finding | SkippedCheck | None:
+    """Check the CPUs in a checkpoint of the static policy against the online and reserved ones."""
     if config.reserved_system_cpus:
         return _compare_reserved_cpus(state, config, online)
     return _compare_cpu_count(state, config, online)

@@ -205,7 +205,7 @@ def test_fix_first_questions_that_a_flag_was_deleted(tmp_path: Path, command: st
     screen = " ".join(memqos(command, "--root", root).out.split())
 
     undo, _, steps = screen.partition("If you meant the change")
-    assert "restore these settings: --system-reserved: " in undo
+    assert "restore these settings: - Restore --system-reserved in " in undo
     assert "'systemctl show-environment'" in undo
     assert "kubectl drain" in steps
 

@@ -27,6 +27,7 @@ from memqos.memory_manager.remediation.talos import TalosNode
 from memqos.memory_manager.startup.validate import ValidationInput, is_draft
 from memqos.placement.site import site_of
 from memqos.placement.steps import place_advice
+from memqos.placement.undo import place_undo
 
 
 def plan_node_reservation(
@@ -85,4 +86,7 @@ def _place_advice(
         shows_flags=config is not None and config.source.shows_flags,
     )
     advice = reservation_advice(plan.reservation, plan.rollout, inputs, access)
+    if advice and advice.undo:  # It restores the node's own settings, not those that were passed.
+        files = KubeletReader(host).config_files
+        advice = place_undo(advice, evolve(site, config=inputs.coverage.own_config, files=files))
     return evolve(plan, advice=advice and place_advice(advice, site))

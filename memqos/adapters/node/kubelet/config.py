@@ -192,7 +192,10 @@ class KubeletReader:
         elif config is None:
             source = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
         elif host.is_archive and not config.flags_setting:  # A snapshot merges files and flags.
-            source, config = _NODE_CONFIG, evolve(config, fields_by_file={})
+            may_be_merged = all(path.endswith(KUBELET_CONFIG) for path in config.node_files)
+            files = None if may_be_merged else ConfigFiles(source, config, copy_root=root)
+            merged = evolve(config, fields_by_file={})
+            return ConfigFiles(_NODE_CONFIG, merged, copy_root=root, in_archive=files)
         return ConfigFiles(source, config, is_given=bool(self.files), copy_root=root)
 
     def config_or_gap(self) -> tuple[KubeletConfig | None, Note | None]:

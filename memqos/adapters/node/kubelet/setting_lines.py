@@ -17,6 +17,8 @@ from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding, Location
 
 
+#: k3s and RKE2 write these files again at each start, so an edit of them is lost.
+_RANCHER_DEFAULTS = ("/00-k3s-defaults.conf", "/00-rke2-defaults.conf")
 #: The setting to point to if a field that it requires is absent.
 _REQUIRED_BY = {
     "reservedMemory": "memoryManagerPolicy",
@@ -34,9 +36,11 @@ def read_setting_sources(
         source, config = find_node_config(host) or ("", ConfigFragment())
     except MemqosError:  # a file changed after it was validated
         return {}, ()
-    paths = list(config.node_files)
+    paths = [path for path in config.node_files if not path.endswith(_RANCHER_DEFAULTS)]
     if source.startswith(root := host.display("")):
-        paths.append(source.removeprefix(root))
+        # A missing setting is located in the first file. On k3s and RKE2, it belongs in the flags.
+        position = 0 if config.distribution.flags_file else len(paths)
+        paths.insert(position, source.removeprefix(root))
     return {host.display(path): host.find_text(path) for path in paths}, config.flags
 
 

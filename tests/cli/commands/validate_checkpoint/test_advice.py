@@ -495,4 +495,4 @@ def test_earlier_total_is_offered_only_if_it_starts_kubelet(
     result = memqos("validate-checkpoint", "--root", root, "-o", "json")
 
     assert result.code == 1
-    assert bool(re.search(r"without a drain[^.]* 300Mi in total", result.out)) is is_offered
+    assert bool(re.search(r"without a drain.* 300Mi in total", result.out)) is is_offered

@@ -116,7 +116,7 @@ def test_boot_service_gets_a_tolerance_without_a_kernel_size(tmp_path: Path) -> 
 def test_undo_and_repair_start_kubelet(iomem: str | None, tmp_path: Path) -> None:
     unpack("undo-is-offered-after-a-reboot", tmp_path, iomem)
     explanation = first_fix(validate(tmp_path))["explanation"]
-    (command,) = re.findall(r"600Mi in total\. That repair is '(.*?)'", explanation)
+    (command,) = re.findall(r"600Mi in total\..* That repair is '(.*?)'", explanation)
 
     configure(tmp_path / CONFIG, systemReserved={"memory": "200Mi"})
     assert validate(tmp_path)["kubeletStarts"] is False

@@ -1,16 +1,16 @@
 """Tests for the rule that the undo, or the fix of kubelet's unit, comes before a drain."""
 
 import json
+import re
 from typing import Any
 
 import pytest
 from attrs import evolve
 
 from memqos import Advice, ValidationInput, validate_checkpoint
-from memqos.base.distributions import OPENSHIFT, TALOS
+from memqos.base.distributions import BOTTLEROCKET, EKS, GKE, K3S, OPENSHIFT, TALOS, Distribution
 from memqos.kubelet.config import with_source
 from memqos.kubelet.faults import EditedFlag, NextStart
-from memqos.memory_manager.remediation.changes import TOTAL
 from memqos.memory_manager.remediation.reservation_plan import plan_reservation
 from memqos.memory_manager.startup.validate import with_coverage
 from tests.support.static_node import GIB, MIB, machine, reserved_memory, static_node
@@ -22,13 +22,11 @@ OTHER_POOL = RAISED | {"reservedMemory": reserved_memory("2Gi")}
 LOST = dict.fromkeys(("memoryManagerPolicy", "systemReserved", "reservedMemory"))
 CPU_STATIC = {"cpuManagerPolicy": "static", "reservedSystemCPUs": "0"}
 DRIFT = machine((8 * MIB, -8 * MIB))
-POOL = (
-    "hugepages-2Mi on NUMA node {0}: write 512 to "
-    "/sys/devices/system/node/node{0}/hugepages/hugepages-2048kB/nr_hugepages"
-)
-POLICY = "memoryManagerPolicy: Static"
-RESERVED = "reservedMemory: 1Gi on NUMA node 0"
-SUM = f"{TOTAL}: 1Gi in total"
+POOL = "Write 512 to /sys/devices/system/node/node{}/hugepages/hugepages-2048kB/nr_hugepages"
+POLICY = 'memoryManagerPolicy: "Static"'
+RESERVED = 'reservedMemory: [{"numaNode": 0, "limits": {"memory": "1Gi"}}]'
+SUM = "1Gi in total"
+STRICT = {"cpuManagerPolicyOptions": {"strict-cpu-reservation": "true"}}
 UNIT_MISTAKES = [
     NextStart(missing_file="/etc/broken"),
     NextStart(rejected_file="/etc/broken"),
@@ -55,6 +53,14 @@ def first_advice(inputs: ValidationInput) -> Advice:
     return validate_checkpoint(inputs).report.findings[0].advice
 
 
+def restored(advice: Advice) -> list[str]:
+    """Return the lines to paste, the totals and the hugepage pools of an undo."""
+    values: list[str] = []
+    for step in advice.undo.steps if advice.undo else ():
+        values += step.lines or re.findall(r"\w+ in total|Write \d+ to \S+", step.text)
+    return values
+
+
 def programs(advice: Advice) -> list[str]:
     """Return the first two words of each command, apart from the paths of mv."""
     return ["mv" if item.argv[0] == "mv" else " ".join(item.argv[:2]) for item in advice.commands]
@@ -68,8 +74,8 @@ def programs(advice: Advice) -> list[str]:
         (OTHER_POOL, {}, [RESERVED, SUM], True),
         (LOST, {}, [POLICY, RESERVED, SUM], True),
         ({}, {"machine": machine(pages=256)}, [POOL.format(0), POOL.format(1)], True),
-        ({"reservedSystemCPUs": "0"}, cpu_state("static"), ["cpuManagerPolicy: static"], True),
-        (CPU_STATIC | POLICY_NONE, cpu_state("none"), [POLICY, "cpuManagerPolicy: none"], True),
+        ({"reservedSystemCPUs": "0"}, cpu_state("static"), ['cpuManagerPolicy: "static"'], True),
+        (CPU_STATIC | POLICY_NONE, cpu_state("none"), [POLICY, 'cpuManagerPolicy: "none"'], True),
         (POLICY_NONE, {"machine": DRIFT}, [POLICY], True),
         (POLICY_NONE, {"machine": machine((-GIB, 0))}, [POLICY], False),
         (POLICY_NONE, {"cpu_checkpoint": b"{"}, [POLICY], False),
@@ -82,7 +88,7 @@ def test_recorded_values_come_before_the_drain(
     advice = first_advice(static_node(fields, **changes))
 
     assert advice.undo is not None
-    assert list(advice.undo.values) == values
+    assert restored(advice) == values
     assert ("without a drain" in advice.explanation) is is_promised
     assert ("rebaseline-checkpoint --write" in str(advice.undo)) is (DRIFT in changes.values())
     assert advice.explanation.startswith(f"{advice.undo} If you meant the change, ")
@@ -94,8 +100,55 @@ def test_recorded_values_come_before_the_drain(
 def test_static_cpu_policy_without_its_reservation_gets_no_promise() -> None:
     advice = first_advice(static_node(**cpu_state("static")))
 
-    assert "cpuManagerPolicy: static; reserved CPUs" in advice.explanation
+    assert restored(advice) == ['cpuManagerPolicy: "static"']
+    assert "reservedSystemCPUs" in str(advice.undo)
     assert "without a drain" not in advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("fields", "recorded_cpus", "setting"),
+    [
+        ({}, "1-3", "strict-cpu-reservation"),
+        ({"reservedSystemCPUs": "2-3"}, "0-1", "strict-cpu-reservation"),
+        (STRICT, "0-3", "strict-cpu-reservation"),
+        (STRICT, "2-3", "reservedSystemCPUs"),
+        (STRICT, "1-2", "reservedSystemCPUs"),
+        (STRICT | {"reservedSystemCPUs": "", "kubeReserved": {"cpu": "2"}}, "1-3", "kubeReserved"),
+    ],
+)
+def test_changed_cpu_reservation_is_named_without_a_value_or_a_promise(
+    fields: dict[str, Any], recorded_cpus: str, setting: str
+) -> None:
+    advice = first_advice(static_node(CPU_STATIC | fields, **cpu_state("static", recorded_cpus)))
+
+    assert setting in str(advice.undo)
+    assert advice.condition
+    assert restored(advice) == []
+    assert "without a drain" not in advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("distribution", "flags", "place", "line"),
+    [
+        (TALOS, [], "the machine configuration", POLICY),
+        (TALOS, ["memoryManagerPolicy"], "extraArgs", 'memory-manager-policy: "Static"'),
+        (BOTTLEROCKET, [], "settings.kubernetes", 'memory-manager-policy = "Static"'),
+        (K3S, ["memoryManagerPolicy"], "kubelet-arg", "memory-manager-policy=Static"),
+        (EKS, ["memoryManagerPolicy"], "kubelet's flags", "--memory-manager-policy=Static"),
+        (GKE, ["memoryManagerPolicy"], "kubelet's flags", "--memory-manager-policy=Static"),
+        (OPENSHIFT, [], "the KubeletConfiguration", POLICY),
+    ],
+)
+def test_value_has_the_place_and_form_of_the_platform(
+    distribution: Distribution, flags: list[str], place: str, line: str
+) -> None:
+    inputs = static_node(POLICY_NONE)
+
+    advice = first_advice(on_node(inputs, distribution=distribution, flag_fields=frozenset(flags)))
+
+    assert place in str(advice.undo)
+    assert restored(advice) == [line]
+    assert not advice.edits
 
 
 @pytest.mark.parametrize(
@@ -105,6 +158,8 @@ def test_static_cpu_policy_without_its_reservation_gets_no_promise() -> None:
         ({}, {"machine": machine((-GIB, 0))}),
         ({}, {"checkpoint": b"{"}),
         (RAISED, {"checkpoint": None}),
+        (CPU_STATIC, cpu_state("static", shared="0-7")),  # The machine has lost CPUs.
+        (CPU_STATIC, cpu_state("static", shared="0-1")),  # It has gained CPUs.
         ({"reservedMemory": reserved_memory("2Gi")}, {}),  # The fix itself restores the value.
     ],
 )
@@ -152,7 +207,7 @@ def test_running_flag_is_the_undo_of_a_setting_that_no_checkpoint_records(
 
     assert "--cpu-manager-policy-options" in (advice.condition or "")
     assert "systemctl show-environment" in str(advice.undo)
-    assert first_advice(on_node(inputs)).condition is None
+    assert "--cpu-manager-policy-options" not in first_advice(on_node(inputs)).explanation
 
 
 def test_rollout_of_a_platform_comes_after_the_undo_on_the_node() -> None:
@@ -161,7 +216,7 @@ def test_rollout_of_a_platform_comes_after_the_undo_on_the_node() -> None:
     advice = first_advice(on_node(inputs, distribution=OPENSHIFT))
 
     assert advice.undo is not None
-    assert advice.undo.values == (RESERVED,)
+    assert restored(advice) == [RESERVED]
     assert "on the node" in advice.undo.introduction
     assert advice.edits
 
@@ -178,16 +233,14 @@ def test_drift_is_promised_a_repair_only_on_a_talos_that_can_reach_the_file(
     assert ("without a drain" in advice.explanation) is is_promised
 
 
-@pytest.mark.parametrize(("fields", "values"), [({}, None), (RAISED, (SUM,))])
-def test_options_of_a_reservation_are_meant(
-    fields: dict[str, Any], values: tuple[str, ...] | None
-) -> None:
+@pytest.mark.parametrize(("fields", "values"), [({}, []), (RAISED, [SUM])])
+def test_options_of_a_reservation_are_meant(fields: dict[str, Any], values: list[str]) -> None:
     options = {"kubeReserved": {"memory": "1Gi"}}
 
     advice = plan_reservation(on_node(static_node(fields)), reservations=options).advice
 
     assert advice is not None
-    assert (advice.undo and advice.undo.values) == values
+    assert restored(advice) == values
     assert "kubectl drain" in programs(advice)
 
 

@@ -1,0 +1,122 @@
+"""Say where each setting of an undo takes effect, and write it in the form of that place.
+
+A flag overrides its field, and a platform overwrites the files that it generates. A setting that
+is restored in the wrong place therefore changes nothing, and leaves the operator with a drain.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+
+from attrs import evolve
+
+from memqos.base.distributions import BOTTLEROCKET, TALOS, UPSTREAM
+from memqos.base.wording import join_words
+from memqos.kubelet.config import with_source
+from memqos.kubelet.sources.flags import flag_name, format_flag
+from memqos.placement.settings import locate_field
+from memqos.placement.site import Site
+from memqos.placement.syntax import edit_lines
+from memqos.reporting.advice import Advice, Edit, UndoStep
+
+
+_TALOS_LIST = "Do not use 'talosctl patch', which will append to an existing reservedMemory list."
+
+
+def place_undo(advice: Advice, site: Site) -> Advice:
+    """Add the places to `Advice.undo` and to the explanation. A second call changes nothing."""
+    undo = advice.undo
+    if undo is None:
+        return advice
+    if site.files and site.files.in_archive:
+        site = evolve(site, files=site.files.in_archive)
+    if site.distribution.rollout_resets_checkpoints:
+        # A rollout would drain the node, so the undo edits the files that have the change.
+        config = site.config and with_source(site.config, distribution=UPSTREAM)
+        site = evolve(site, config=config, distribution=UPSTREAM)
+    edits = _edits_by_place(undo.fields, site)
+    steps = [step for edit in edits for step in _value_steps(edit, site)]
+    named_target = edits[0].target if len(edits) == 1 else None
+    steps += [_place_sentence(step, site, named_target) for step in undo.steps]
+    placed = evolve(undo, fields={}, steps=tuple(steps))
+    explanation = advice.explanation.replace(str(undo), str(placed), 1)
+    return evolve(advice, explanation=explanation, undo=placed)
+
+
+def _edits_by_place(fields: Mapping[str, object], site: Site) -> list[Edit]:
+    """Return one edit for each place in which some of the fields take effect."""
+    edits: dict[str, Edit] = {}
+    for name, value in fields.items():
+        for edit in locate_field(name, value, site):
+            earlier = edits.get(edit.target, edit)
+            edits[edit.target] = evolve(edit, fields={**earlier.fields, **edit.fields})
+    return list(edits.values())
+
+
+def _value_steps(edit: Edit, site: Site) -> Iterator[UndoStep]:
+    """Yield the step with the lines to paste, and then the platform's hints for them."""
+    # kubelet adds up repeated --reserved-memory flags, so appending a line is not enough.
+    text = f"In {_describe_place(edit, site)}, add or replace:"
+    yield UndoStep(text, lines=tuple(_lines_to_paste(edit, site)))
+    if site.distribution == TALOS and edit.fields.get("reservedMemory") and not edit.as_flags:
+        yield UndoStep(_TALOS_LIST)
+    for name in edit.fields:
+        if hint := site.distribution.hints.get(name):
+            yield UndoStep(hint)
+
+
+def _lines_to_paste(edit: Edit, site: Site) -> list[str]:
+    if site.distribution == TALOS:
+        if edit.as_flags:  # extraArgs is a map, whose keys have no dashes.
+            flags = (format_flag(name, value).split("=", 1) for name, value in edit.fields.items())
+            return [f"{flag}: {json.dumps(text)}" for flag, text in flags]
+        return edit_lines(evolve(edit, accepts_null=False))
+    is_json = edit.target.endswith(".json") or ".json.d/" in edit.target
+    if is_json and not edit.as_flags:
+        members = (f'"{name}": {json.dumps(value)}' for name, value in edit.fields.items())
+        return ",\n".join(members).splitlines()
+    return edit_lines(edit)
+
+
+def _place_sentence(step: UndoStep, site: Site, named_target: str | None) -> UndoStep:
+    """Spell the settings of a sentence as their places do, and say where they are.
+
+    `named_target` is the only place that the undo has named so far, if there is one.
+    """
+    text = step.text
+    # The value is unknown. Any string selects the last file, which overrides the others.
+    edits = _edits_by_place(dict.fromkeys(step.settings, ""), site)
+    for edit in edits:
+        for name in edit.fields:
+            text = text.replace(name, _spell(name, edit, site))
+    for edit in edits:
+        place = _describe_place(edit, site)
+        if len(edits) > 1:
+            names = join_words([_spell(name, edit, site) for name in edit.fields])
+            text += f" The place for {names} is {place}."
+        elif edit.target == named_target:
+            text += " Make the change in the same place as above."
+        else:
+            text += f" Make the change in {place}."
+    return evolve(step, text=text, settings=())
+
+
+def _spell(field: str, edit: Edit, site: Site) -> str:
+    """Return the name that a KubeletConfiguration field has in the target of an edit."""
+    if edit.as_flags:
+        prefix = "" if site.distribution == TALOS else edit.flag_prefix
+        return f"{prefix}{flag_name(field)}"
+    if edit.target == BOTTLEROCKET.place:
+        return flag_name(field) or field
+    return field
+
+
+def _describe_place(edit: Edit, site: Site) -> str:
+    """Return the target of an edit, with the node's own path if memqos read a copy of the file."""
+    if site.distribution == TALOS and edit.as_flags:
+        return f"kubelet's extraArgs in {TALOS.place}"
+    root = site.files.copy_root if site.files else None
+    if root and root in edit.target:
+        return f"{edit.target} (on the node, /{edit.target.partition(root)[2]})"
+    return edit.target
