@@ -183,11 +183,8 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         remedy = evolve(remedy, needs_recheck=False, precautions=cautions + remedy.precautions)
         node = evolve(node, unit=None)
     effects = remedy.precautions + remedy.side_effects
-    is_rolled_out = (
-        remedy.fields or node.is_draft
-    ) and node.distribution.rollout_resets_checkpoints
     if remedy.instructions and (
-        remedy.action is Action.CONFIGURE or is_rolled_out or node.is_talos
+        remedy.action is Action.CONFIGURE or is_rolled_out(remedy, node) or node.is_talos
     ):
         summary = " ".join((*remedy.instructions, _CHECK_AGAIN))
         steps = [_edit_step(remedy)] if remedy.fields else []
@@ -198,7 +195,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         steps = [recheck] if remedy.needs_recheck and node.recheck_helps else []
         if remedy.fields:
             steps.append(_edit_step(remedy))
-    elif remedy.action is Action.CONFIGURE or is_rolled_out:
+    elif remedy.action is Action.CONFIGURE or is_rolled_out(remedy, node):
         return _configure(remedy, node)
     elif node.is_talos and node.talos.method(remedy) is Method.RESTORE:
         return Advice(AdviceType.WORKAROUND, _TALOS_RESTORE)
@@ -219,6 +216,12 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         if node.is_talos:
             effects += ("These steps have not been tried on Talos.",)
     return Advice(remedy.type, summary, tuple(steps), effects)
+
+
+def is_rolled_out(remedy: Remedy, node: NodeAccess) -> bool:
+    """Return whether a platform applies the remedy by draining the node and resetting it."""
+    changes_settings = bool(remedy.fields) or node.is_draft
+    return changes_settings and node.distribution.rollout_resets_checkpoints
 
 
 def flag_check(flags: Mapping[str, Any], names: InputNames, node: NodeAccess) -> Advice:

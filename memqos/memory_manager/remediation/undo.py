@@ -1,11 +1,12 @@
 """Offer to restore the earlier settings before any advice that replaces a checkpoint.
 
+A new checkpoint usually costs a drain, which the *undo* of an accidental change avoids.
 memqos cannot know whether a change was meant, so it never asks how a setting came to change.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from enum import Enum, auto
 
 from attrs import evolve
 
@@ -14,7 +15,7 @@ from memqos.kubelet.validation.next_start import after_unit_fix, lost_flags, uni
 from memqos.kubelet.validation.rejections import describe_changes
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.changes import Changes
-from memqos.memory_manager.remediation.steps import NodeAccess, rebaseline_command
+from memqos.memory_manager.remediation.steps import NodeAccess, is_rolled_out, rebaseline_command
 from memqos.memory_manager.remediation.talos import Method
 from memqos.reporting.advice import Advice, Undo, UndoStep
 
@@ -27,6 +28,15 @@ _UNSEEN_SOURCE = (
 _CHECK_AGAIN = "Then run memqos again."
 _NOT_ENOUGH = "That alone will not start kubelet, so run memqos again afterward."
 _CHECK_POOLS = "The kernel can allocate fewer hugepages than you write, so check each number."
+
+
+class _Outcome(Enum):
+    """What kubelet will do once the settings are restored."""
+
+    STARTS = auto()
+    STARTS_AFTER_REPAIR = auto()  # of a drift
+    STILL_FAILS = auto()
+    UNKNOWN = auto()
 
 
 def without_reset(remedy: Remedy, changes: Changes) -> Remedy:
@@ -50,59 +60,49 @@ def guard_advice(advice: Advice, remedy: Remedy, changes: Changes, node: NodeAcc
     if unit_mistakes(changes.config):
         is_drift = remedy.action is Action.REBASELINE and not remedy.state_files
         return after_unit_fix(advice if is_drift else None, changes.config)
-    is_rollout = node.distribution.rollout_resets_checkpoints and bool(
-        remedy.fields or node.is_draft
-    )
-    # Without all of a node's files, memqos advises an investigation in place of a reset.
-    may_replace = remedy.state_files or is_rollout or remedy.action is Action.INVESTIGATE
-    if not may_replace:
-        changes = Changes(config=changes.config, is_node=changes.is_node)
     flags = lost_flags(changes.config, remedy.state_files)
-    if not flags.keys().isdisjoint(_FILE_FLAGS):
-        # The comparison lacked the files that these flags name, which may have every setting.
+    # Without its files, a configuration differs in settings that nobody has changed.
+    has_lost_files = not flags.keys().isdisjoint(_FILE_FLAGS)
+    if has_lost_files or not _may_replace_checkpoint(remedy, node):
         changes = Changes(config=changes.config, is_node=changes.is_node)
-    if not (flags or changes.names):
+    names = [*flags, *changes.names]
+    if not names:
         return advice
-    introduction, follow_up = _describe_undo(
-        changes, flags, node, avoids_drain=remedy.needs_drain or is_rollout
-    )
+
+    outcome = _predict_outcome(changes, node, has_lost_flags=bool(flags))
+    follow_up = _describe_follow_up(outcome, changes, node)
+    if flags:
+        follow_up.append(_UNSEEN_SOURCE)
     undo = Undo(
-        introduction=f"If you did not mean this change, {introduction}",
+        introduction=_introduce(outcome, remedy, changes, node),
         fields=changes.fields,
         steps=(*map(UndoStep, flags.values()), *changes.steps.values()),
-        follow_up=" ".join(filter(None, (follow_up, _UNSEEN_SOURCE if flags else ""))),
+        follow_up=" ".join(follow_up),
     )
-    is_statement = advice.explanation.startswith(node.distribution.name)
-    rest = f"note that {advice.explanation}" if is_statement else f"{clause(advice.explanation)}."
     return evolve(
         advice,
-        explanation=f"{undo} If you meant the change, {rest}",
+        explanation=f"{undo} {_describe_meant_change(advice, node)}",
         undo=undo,
-        condition=f"The change of {join_words([*flags, *changes.names])} was meant.",
+        condition=f"The change of {join_words(names)} was meant.",
     )
 
 
-def _describe_undo(
-    changes: Changes, flags: Mapping[str, str], node: NodeAccess, *, avoids_drain: bool
-) -> tuple[str, str]:
-    """Return the clause before the settings, and the sentences after them.
+def _may_replace_checkpoint(remedy: Remedy, node: NodeAccess) -> bool:
+    if remedy.state_files or is_rolled_out(remedy, node):
+        return True
+    # Without all of a node's files, memqos advises an investigation in place of a reset.
+    return remedy.action is Action.INVESTIGATE
 
-    The clause promises a start only if at most the repair of a drift remains.
-    """
-    action, remaining = "restore these settings", changes.remaining
-    if node.distribution.rollout_resets_checkpoints and changes.is_node and not node.is_draft:
-        action = f"undo the edit on the node itself to {action}"
-    follow_up = _CHECK_POOLS if changes.resizes_pools else ""
-    if remaining is None:
-        return action, follow_up or _CHECK_AGAIN
-    if not all(_is_repair(remedy, node) for remedy in remaining):
-        return action, (follow_up or _CHECK_AGAIN) if flags else _NOT_ENOUGH
-    if remaining:
-        action += " and then repair a drift"
-        command = rebaseline_command(remaining[0], node)
-        follow_up += f" That repair is '{command}'. Run memqos again for its steps."
-    benefit = "without a drain" if avoids_drain else "with its checkpoint"
-    return f"kubelet will start {benefit} once you {action}", follow_up.lstrip()
+
+def _predict_outcome(changes: Changes, node: NodeAccess, *, has_lost_flags: bool) -> _Outcome:
+    if changes.remaining is None:
+        return _Outcome.UNKNOWN
+    if not changes.remaining:
+        return _Outcome.STARTS
+    if all(_is_repair(remedy, node) for remedy in changes.remaining):
+        return _Outcome.STARTS_AFTER_REPAIR
+    # The check of the restored settings lacked the lost flags, which may fix what remains.
+    return _Outcome.UNKNOWN if has_lost_flags else _Outcome.STILL_FAILS
 
 
 def _is_repair(remedy: Remedy, node: NodeAccess) -> bool:
@@ -110,3 +110,38 @@ def _is_repair(remedy: Remedy, node: NodeAccess) -> bool:
     if node.is_talos and (not node.talos.version or node.talos.method(remedy) is Method.UPGRADE):
         return False
     return remedy.action is Action.REBASELINE
+
+
+def _introduce(outcome: _Outcome, remedy: Remedy, changes: Changes, node: NodeAccess) -> str:
+    """Return the clause before the steps, with a promise only if kubelet is known to start."""
+    action = "restore these settings"
+    if node.distribution.rollout_resets_checkpoints and changes.is_node and not node.is_draft:
+        action = "undo the edit on the node itself to restore these settings"
+    if outcome in (_Outcome.STILL_FAILS, _Outcome.UNKNOWN):
+        return f"If you did not mean this change, {action}"
+    if outcome is _Outcome.STARTS_AFTER_REPAIR:
+        action += " and then repair a drift"
+    avoids_drain = remedy.needs_drain or is_rolled_out(remedy, node)
+    benefit = "without a drain" if avoids_drain else "with its checkpoint"
+    return f"If you did not mean this change, kubelet will start {benefit} once you {action}"
+
+
+def _describe_follow_up(outcome: _Outcome, changes: Changes, node: NodeAccess) -> list[str]:
+    """Return the sentences that say what to do after the steps."""
+    if outcome is _Outcome.STILL_FAILS:
+        return [_NOT_ENOUGH]
+    if outcome is _Outcome.UNKNOWN:
+        return [_CHECK_POOLS if changes.resizes_pools else _CHECK_AGAIN]
+    sentences = [_CHECK_POOLS] if changes.resizes_pools else []
+    if changes.remaining:
+        command = rebaseline_command(changes.remaining[0], node)
+        sentences.append(f"That repair is '{command}'. Run memqos again for its steps.")
+    return sentences
+
+
+def _describe_meant_change(advice: Advice, node: NodeAccess) -> str:
+    """Word the usual advice as the alternative to the undo."""
+    # Advice is an instruction, unless it states a platform's limit, as in "GKE generates ...".
+    if advice.explanation.startswith(node.distribution.name):
+        return f"If you meant the change, note that {advice.explanation}"
+    return f"If you meant the change, {clause(advice.explanation)}."
