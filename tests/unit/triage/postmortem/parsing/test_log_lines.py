@@ -221,3 +221,9 @@ def test_cgroup_statistics_with_a_prefix_on_their_first_line_are_complete() -> N
     (kill,) = explain(*report[:4], "\n".join(report[4:7]), *report[7:], prefix=TALOS_KERNEL)
 
     assert certain_causes(kill) == ["tmpfs"]
+
+
+def test_talos_messages_that_a_web_page_has_joined_are_split() -> None:
+    text = " ".join(f"[ {second}.000000] [talos] {talos_kill_line()}" for second in (1, 9))
+
+    assert [kill.event.when for kill in explain_text(text).events] == ["1.000000", "9.000000"]
