@@ -17,14 +17,19 @@ Node = celpy.Expression[Any]
 
 MAX_LENGTH: Final = 4096
 
-# Runs in linear time. celpy's lexer takes exponential time on an unterminated string.
+# A `// comment`, triple quotes, `r"\pL"`, `"a"`, or the lone quote of an unterminated string.
+# This runs in linear time. celpy's lexer takes exponential time on an unterminated string.
 _STRING_OR_COMMENT = re.compile(
     r"""//.*|"{3}|'{3}|\b[bB]?[rR](?:"[^"\r\n]*"(?!")|'[^'\r\n]*'(?!'))"""
     r"""|"(?:[^"\\\r\n]|\\.)*"|'(?:[^'\\\r\n]|\\.)*'|["']"""
 )
+# A supported escape such as `\n`. For any other, such as `\101`, the group is its first character.
 _ESCAPE = re.compile(r"""\\(?:[abfnrtv"'\\]|x[0-9a-fA-F]{2}|u(?![dD])[0-9a-fA-F]{4}|(.))""")
+# The comma in `[1,]`, or the question mark in `a[?b]`.
 _TRAILING_COMMA_OR_OPTIONAL_INDEX = re.compile(r",(?=\s*[]}])|(?<=\[)\s*\?")
+# An optional field or element, as in `{"a": 1}.?a` or `[1, ?a]`, or a field name in backticks.
 _UNSUPPORTED_SYNTAX = re.compile(r"(?:(?<![0-9])\.|[,{])\s*\?|\.\s*`")
+# `&&`, `<=` or another operator of two characters, or else any single character.
 _OPERATOR = re.compile(r"&&|\|\||[<>=!]=|in\b|\S")
 _BINARY_RULES = {"conditionalor", "conditionaland", "relation", "addition", "multiplication"}
 _PRECEDENCE_RULES = {"expr", "unary", "member", *_BINARY_RULES}
