@@ -1,4 +1,4 @@
-"""Decode the JSON records in a log of kubelet or of the kernel.
+"""Find the messages in the decoded JSON of a log of kubelet or of the kernel.
 
 A pod writes its probe output and its termination message, which kubelet copies into its log and
 into API objects. This module therefore tells three kinds of objects apart:
@@ -27,7 +27,8 @@ from memqos.formats.log_fragments import (
 from memqos.formats.timestamps import format_timestamp
 
 
-#: The fields that hold the message, in order of preference. kubelet's values can have the others.
+#: The fields that hold the message, in order of preference. `msg` is first, because kubelet's
+#: record can also have a pod's text in `message` or `output`.
 MESSAGE_FIELDS = (
     *("msg", "message", "_msg", "short_message", "textpayload"),
     *("log", "_raw", "line", "output", "contents"),
@@ -36,9 +37,11 @@ MESSAGE_FIELDS = (
 USERSPACE = "user"
 #: The names of the programs that are kubelet or embed it.
 RUNS_KUBELET = re.compile(r"kubelet|kubelite|kubenswrapper|hyperkube|k3[sd]|rke2|k0s|microshift")
-#: The words that precede a probe's output in an Event.
+#: The words that precede a probe's output in an Event, as in `Liveness probe failed: `.
 PROBE_EVENT = re.compile(r"[Pp]robe (?:failed|errored|warning)")
 
+# What journald and the log services call each fact, in order of preference. Like those of the
+# message, these names are normalized by `field_name`.
 _TIME_FIELDS = (
     *("timestamp", "@timestamp", "__realtime_timestamp", "talos-time"),
     *("time", "_time", "date", "ts"),
@@ -48,14 +51,20 @@ _PROGRAM_FIELDS = (
     *("container_name", "syslog_identifier", "ident", "appname", "program"),
     *("_comm", "_systemd_unit"),
 )
+# The programs that the journal names instead of kubelet if they start it.
 _LAUNCHERS = ("sh", "bash", "docker", "podman", "ctr")
-_FIELDS = frozenset(
+_KNOWN_FIELDS = frozenset(
     (*MESSAGE_FIELDS, *_TIME_FIELDS, *_NODE_FIELDS, *_PROGRAM_FIELDS, "_transport", "reason")
 )
+# Any of these keys identifies an API object, also if jq has selected only a part of it.
 _API_FIELDS = frozenset(
     ("apiVersion", "spec", "involvedObject", "regarding", "reason", "lastTransitionTime")
 ) | {"containerStatuses", "terminated", "waiting", "exitCode", "probeType", "lastTimestamp"}
-_EPOCH = re.compile(r"([0-9]{10}(?:[0-9]{3}){0,3})(?:\.[0-9]+)?")  # Seconds to nanoseconds.
+# A pod chooses the names of its containers, so it could pose as the kernel or as `USERSPACE`.
+# Docker's name for a container also has the pod's name: `k8s_app_kubelet-0_shop_5f0c_0`.
+_MISLEADING_CONTAINER = re.compile(r"/?k8s_|(?:kernel|user)$")
+# Seconds, milliseconds, microseconds or nanoseconds: `1700000000.5` or `1797508800000000`.
+_EPOCH = re.compile(r"([0-9]{10}(?:[0-9]{3}){0,3})(?:\.[0-9]+)?")
 _NANOSECOND_DIGITS = 19
 
 
@@ -73,7 +82,8 @@ class LogRecord(NamedTuple):
 
     def as_klog(self) -> str:
         """Return the message and its values as kubelet's text format has them."""
-        # A collector can add fields before those that kubelet writes first.
+        # The parsers expect the error and the subject right after the message, as kubelet writes
+        # them. A collector can add its own fields before those.
         subjects = ("pod", "pods", "object", "resourceName")
         keys = sorted(self.values, key=lambda key: (key != "err", key not in subjects))
         pairs = "".join(f" {key}={_format_value(self.values[key])}" for key in keys)
@@ -101,50 +111,67 @@ def has_record_or_object(document: object) -> bool:
 
 def message_text(envelope: Mapping[str, object]) -> str:
     """Return the text in an envelope's own message field, without decoding it further."""
-    return _message(_scalar_fields(envelope))
+    return _message(_known_fields(envelope))
 
 
 def _records_and_objects(document: object) -> Iterator[LogRecord | dict[str, Any]]:
+    """Yield each log message as a `LogRecord` and each API object as it is, in document order."""
+    # A stack of values, each with the envelope around it. Hostile nesting rules out recursion.
     pending = [(document, LogRecord())]
     while pending:
         value, outer = pending.pop()
         if isinstance(value, list):
-            pending += [(child, outer) for child in reversed(value)]
+            pending += [(item, outer) for item in reversed(value)]
         elif not isinstance(value, dict):
             continue
         elif _is_structured_klog(value):
             yield _read_record(value, outer)
         elif _API_FIELDS.isdisjoint(value):
-            record = _read_record(value, outer)
-            children = [
-                child
-                for key, child in value.items()
-                if key != "annotations" and not isinstance(child, str)
-            ]
-            if record.text:
-                # An API response may have a status message next to its list of records.
-                children = list(filter(_is_record_list, children))
-                prefix, nested = split_record(record.text)
-                if not prefix and _has_message(nested):
-                    children.append(nested)
-                elif record.program or not _continues_value(record.text):
-                    yield record
-            pending += [(child, record) for child in reversed(children)]
-        elif not outer.text:
+            envelope = _read_record(value, outer)
+            children = _children_to_search(value, has_message=bool(envelope.text))
+            if nested := _nested_record(envelope.text):
+                children.append(nested)
+            elif _is_own_message(envelope):
+                yield envelope
+            pending += [(child, envelope) for child in reversed(children)]
+        elif not outer.text:  # This is an API object, and no log message merely quotes it.
             yield value
 
 
-def _continues_value(text: str) -> bool:
-    """Return whether a text is a line of a multi-line value of klog, or ends a JSON string."""
-    return text.startswith("\t") or bool(CUT_STRING.match(text))
+def _children_to_search(envelope: Mapping[str, object], *, has_message: bool) -> list[object]:
+    """Return the values of an envelope that can hold further records."""
+    children = [
+        child
+        for key, child in envelope.items()
+        if key != "annotations" and not isinstance(child, str)  # A pod chooses its annotations.
+    ]
+    if has_message:
+        # A log service can respond with {"message": "OK", "data": [RECORD, ...]}.
+        return list(filter(_is_record_list, children))
+    return children
+
+
+def _nested_record(message: str) -> dict[str, object] | None:
+    """Decode a message that is itself a record, as when Docker wraps kubelet's JSON."""
+    prefix, record = split_record(message)
+    if prefix or not isinstance(record, dict):
+        return None
+    return record if _first_value(_known_fields(record), MESSAGE_FIELDS) else None
+
+
+def _is_own_message(envelope: LogRecord) -> bool:
+    """Return whether an envelope has a message, rather than the rest of an earlier one."""
+    if not envelope.text:
+        return False
+    if envelope.program:
+        return True
+    # Without a program, the rest of a probe's output could pass for a message of the kernel.
+    is_line_of_klog_value = envelope.text.startswith("\t")
+    return not (is_line_of_klog_value or CUT_STRING.match(envelope.text))
 
 
 def _is_structured_klog(record: Mapping[str, object]) -> bool:
     return "msg" in record and ("caller" in record or "ts" in record)
-
-
-def _has_message(value: object) -> bool:
-    return isinstance(value, dict) and bool(_first(_scalar_fields(value), MESSAGE_FIELDS))
 
 
 def _is_record_list(value: object) -> bool:
@@ -152,19 +179,19 @@ def _is_record_list(value: object) -> bool:
 
 
 def _read_record(record: Mapping[str, object], outer: LogRecord) -> LogRecord:
-    fields = _scalar_fields(record)
+    fields = _known_fields(record)
     is_structured = _is_structured_klog(record)
-    # A value of kubelet's that is named "host" can be the target of a probe.
-    node = (
-        fields.get("_hostname")
-        if is_structured
-        else _first(fields, _NODE_FIELDS) or _node_in_labels(record)
-    )
+    if is_structured:
+        text = field_text(record["msg"])
+        node = fields.get("_hostname")  # kubelet's value "host" can be the target of a probe.
+    else:
+        text = _message(fields)
+        node = _first_value(fields, _NODE_FIELDS) or _node_in_labels(record)
     keys = (key for key in record if key not in ("msg", "caller", "ts", "v"))
     return LogRecord(
-        text=field_text(record["msg"]) if is_structured else _message(fields),
+        text=text,
         node=node or outer.node,
-        when=_format_time(_first(fields, _TIME_FIELDS)) or outer.when,
+        when=_format_time(_first_value(fields, _TIME_FIELDS)) or outer.when,
         program=outer.program or _program(fields),
         values={key: record[key] for key in keys} if "msg" in record else {},
         is_structured=is_structured,
@@ -173,45 +200,51 @@ def _read_record(record: Mapping[str, object], outer: LogRecord) -> LogRecord:
 
 def _message(fields: Mapping[str, str]) -> str:
     """Return the message, or "" for a probe's result or an Event other than OOMKilling."""
-    message = _first(fields, MESSAGE_FIELDS)
+    message = _first_value(fields, MESSAGE_FIELDS)
     if message.startswith(("Liveness probe ", "Readiness probe ", "Startup probe ")):
         return ""
     # Log services rename the fields of an Event, for example to Reason or event.reason.
     is_event = "reason" in fields and "_transport" not in fields
-    return "" if is_event and fields["reason"] != "OOMKilling" else message
+    if is_event and fields["reason"] != "OOMKilling":  # That Event quotes the kernel.
+        return ""
+    return message
 
 
 def _program(fields: Mapping[str, str]) -> str:
     """Return the program that wrote a record, without letting a process pose as the kernel."""
-    program = _first(fields, _PROGRAM_FIELDS)
-    # A pod chooses the names of its containers. Docker's name for one also has the pod's name.
-    if re.match(r"/?k8s_|(?:kernel|user)$", fields.get("container_name", "")):
+    program = _first_value(fields, _PROGRAM_FIELDS)
+    if _MISLEADING_CONTAINER.match(fields.get("container_name", "")):
         return "container"
     if program in _LAUNCHERS and fields.get("_systemd_unit") == "kubelet.service":
         return "kubelet"
-    transport = fields.get("_transport", "kernel")
     # A process chooses its own identifier, but journald sets the transport.
-    if program in ("", "kernel") and transport != "kernel":
-        return transport if program else USERSPACE
-    return program
+    transport = fields.get("_transport")
+    if transport is None or transport == "kernel":
+        return program
+    if program == "kernel":
+        return transport  # such as "syslog", in place of the false name
+    return program or USERSPACE
 
 
 def _node_in_labels(record: Mapping[str, object]) -> str:
-    labels = (
-        _scalar_fields(value)
-        for value in record.values()
-        if isinstance(value, dict) and not _is_structured_klog(value)
-    )
-    return next(filter(None, (_first(each, _NODE_FIELDS) for each in labels)), "")
+    """Find the node one level down, as in Grafana's ``{"fields": {"hostname": "a"}}``."""
+    for labels in record.values():
+        if not isinstance(labels, dict) or _is_structured_klog(labels):
+            continue
+        if node := _first_value(_known_fields(labels), _NODE_FIELDS):
+            return node
+    return ""
 
 
-def _scalar_fields(record: Mapping[str, object]) -> dict[str, str]:
+def _known_fields(record: Mapping[str, object]) -> dict[str, str]:
+    """Return the text of each field that memqos reads, by its normalized name."""
     fields = {
         name: text
         for name, value in zip(map(field_name, record), record.values())
-        if name in _FIELDS and (text := field_text(value))
+        if name in _KNOWN_FIELDS and (text := field_text(value))
     }
-    if "output" in record:  # This is a probe's output. EC2 names that of a console "Output".
+    # EC2 returns a node's console in "Output". In lowercase, the field is a probe's output.
+    if "output" in record:
         fields.pop("output", None)
     if isinstance(host := record.get("host"), dict):
         fields["host"] = field_text(host.get("name"))
@@ -222,12 +255,12 @@ def _scalar_fields(record: Mapping[str, object]) -> dict[str, str]:
 
 @lru_cache(maxsize=256)  # Each record repeats the same names.
 def field_name(key: str) -> str:
-    """Normalize a name such as ``jsonPayload.MESSAGE`` or ``host.name``."""
+    """Normalize a key: ``jsonPayload.MESSAGE`` is ``message``, and ``host.name`` is ``host``."""
     name = str(key).lower().removesuffix(".name")
     return name.rpartition(".")[2]
 
 
-def _first(fields: Mapping[str, str], names: Sequence[str]) -> str:
+def _first_value(fields: Mapping[str, str], names: Sequence[str]) -> str:
     return next(filter(None, map(fields.get, names)), "")
 
 

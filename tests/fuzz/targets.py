@@ -140,7 +140,9 @@ def explain_export(data: bytes) -> None:
 def decode_json_log(source: str) -> None:
     """Decode the records of a log, and pass the log to both of its readers."""
     for _, part in log_documents.split_documents(source):
-        for record in log_envelope.unwrap(part):
+        if not isinstance(part, log_documents.Decoded):
+            continue
+        for record in log_envelope.unwrap(part.data):
             record.as_klog()
     list(startup_lines(source))
     explain_text(source)

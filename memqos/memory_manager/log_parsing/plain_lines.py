@@ -1,4 +1,10 @@
-"""Convert kubelet's log to plain text."""
+"""Convert kubelet's log from any format to lines of plain text.
+
+The log can be text, JSON records, text with a record on each line, or the YAML of Cloud Logging.
+Each record is rewritten as journalctl would print kubelet's text format, so that one parser serves
+them all: a *prefix* (``w7 kubelet[]: ``), the *header* of kubelet's logger klog, and the message.
+Text that may come from inside a value is dropped, because a pod controls some of those values.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +12,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from memqos.formats.documents import parse_documents
-from memqos.formats.log_documents import split_documents
+from memqos.formats.log_documents import Decoded, LogPart, PlainText, split_documents
 from memqos.formats.log_envelope import RUNS_KUBELET, USERSPACE, LogRecord, unwrap
 from memqos.formats.log_fragments import is_in_json_string, split_record
 from memqos.formats.long_logs import (
@@ -20,80 +26,123 @@ from memqos.memory_manager.log_parsing.patterns import (
 )
 
 
-# klog indents the lines of a value with a tab, which then follows the separator of any prefix.
-_VALUE_AFTER_PREFIX = re.compile(r"""(?:\S[ \t=]|,"?|"=>")(?:\t|#011)|^ #011""")
+# klog indents the lines of a multi-line value with a tab, which rsyslog writes as #011.
+# A collector puts its own prefix before each of those lines.
+_VALUE_AFTER_PREFIX = re.compile(
+    r"(?:\S[ \t=]"  # `08:14:07.1Z <tab>` or `MESSAGE=<tab>`
+    r'|,"?'  # CSV: `w7,"<tab>`
+    r'|"=>")'  # Fluent Bit: `"MESSAGE"=>"<tab>`
+    r"(?:\t|#011)"
+    r"|^ #011"  # the message in a JSON record of rsyslog
+)
+# What talosctl prints before a record: `10.0.0.1: `.
+_TALOS_PREFIX = re.compile(r"([^\s[]+): ")
+# A record has no klog header. This is enough of one for `MESSAGE_START` to match.
+_PLACEHOLDER_HEADER = "kubelet.go:0] "
+# `\"` or `\\\"`, as in an error that quotes another error.
 _ESCAPED_QUOTE = re.compile(r'(?<!\\)\\+"')
 _TYPOGRAPHIC_QUOTES = str.maketrans("“”„", '"""')
 
 
 def plain_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Yield each line with its number, after converting JSON records to text."""
-    for first, part in _split_log(text):
-        if isinstance(part, str):
-            for number, raw in numbered_lines(blank_quoted_objects(part), first):
-                yield from ((number, line) for line in _convert_line(raw.removesuffix("\r")))
-        else:
-            yield from ((first, line) for line in _convert_records("", part))
+    """Yield each line with its number. All records of a document get that of its first line."""
+    for first_number, part in _split_log(text):
+        if isinstance(part, PlainText):
+            for number, raw in numbered_lines(blank_quoted_objects(part.text), first_number):
+                for line in _convert_line(raw.removesuffix("\r")):
+                    yield number, line
+        elif isinstance(part, Decoded):
+            for line in _convert_records(part.data):
+                yield first_number, line
 
 
-def _split_log(text: str) -> Iterable[tuple[int, object]]:
+def _split_log(text: str) -> Iterable[tuple[int, LogPart]]:
     if not is_cloud_logging_yaml(text):
         return split_documents(text)
     documents = parse_documents(text.encode(errors="replace"), "")
-    return [(each.line, each.data) for each in documents if not isinstance(each.data, str)]
+    return [
+        (each.line, Decoded(each.data)) for each in documents if not isinstance(each.data, str)
+    ]
 
 
 def _convert_line(line: str) -> Iterator[str]:
-    """Yield a line as plain text. Drop it if it continues a value or only quotes JSON."""
-    value = _VALUE_AFTER_PREFIX.search(line) if "\t" in line or "#011" in line else None
-    if value and not MESSAGE_START.search(line, 0, value.end()):
-        return
+    """Yield a line as plain text. Drop it if it continues a value or has incomplete JSON."""
+    if "\t" in line or "#011" in line:
+        indentation = _VALUE_AFTER_PREFIX.search(line)
+        # After a header, a tab is only part of the message.
+        if indentation and not MESSAGE_START.search(line, 0, indentation.end()):
+            return
+
     prefix, document = split_record(line)
-    if document and not MESSAGE_START.search(prefix):
-        yield from _convert_records(prefix, document)
+    if document and not MESSAGE_START.search(prefix):  # After a header, JSON is only a value.
+        yield from _convert_records(document, prefix)
         return
-    line = line if line.isascii() else line.translate(_TYPOGRAPHIC_QUOTES)
+
+    if not line.isascii():
+        line = line.translate(_TYPOGRAPHIC_QUOTES)
     if not has_json(line):
         yield _ESCAPED_QUOTE.sub('"', line) if "\\" in line else line
 
 
-def _convert_records(prefix: str, document: object) -> Iterator[str]:
-    if talos_node := re.fullmatch(r"([^\s[]+): ", prefix):
+def _convert_records(document: object, prefix: str = "") -> Iterator[str]:
+    """Yield kubelet's messages in a document. `prefix` is the text before it on its line."""
+    if talos_node := _TALOS_PREFIX.fullmatch(prefix):
         prefix = f"{talos_node[1]} kubelet[]: "
     for record in unwrap(document):
         if record.program in ("", USERSPACE) or RUNS_KUBELET.search(record.program):
             for line in _convert_message(record):
-                # A line of syslog names its own node and program.
-                needs_node = record.node and (record.program or not JOURNAL_PREFIX.match(line))
-                yield (prefix or (f"{record.node} kubelet[]: " if needs_node else "")) + line
+                yield (prefix or _node_prefix(record, line)) + line
+
+
+def _node_prefix(record: LogRecord, line: str) -> str:
+    """Return the prefix that names a record's node, or an empty string if none is needed."""
+    if not record.node:
+        return ""
+    if not record.program and JOURNAL_PREFIX.match(line):
+        return ""  # The record wraps a line of syslog, which names its own node and program.
+    return f"{record.node} kubelet[]: "
 
 
 def _convert_message(record: LogRecord) -> Iterator[str]:
+    """Yield the text of a record, which has either a message with values or a whole log line."""
     if record.is_structured or (record.values and not MESSAGE_START.search(record.text)):
         if error := record.values.get("err"):
             record = record._replace(values={"err": error})
-        yield _ESCAPED_QUOTE.sub('"', f"kubelet.go:0] {record.as_klog()}")
-    else:
-        # A header on a later line belongs to a value.
-        first = record.text.partition("\n")[0]
-        yield from _convert_line(record.text.rstrip() if MESSAGE_START.search(first) else first)
+        yield _ESCAPED_QUOTE.sub('"', _PLACEHOLDER_HEADER + record.as_klog())
+        return
+
+    first_line = record.text.partition("\n")[0]
+    if MESSAGE_START.search(first_line):
+        yield from _convert_line(record.text.rstrip())
+    else:  # A header on a later line belongs to a value, and must not count as the message's own.
+        yield from _convert_line(first_line)
 
 
 def has_json(line: str) -> bool:
     """Return whether a line has JSON, or a fragment of it, outside a message in plain text."""
-    header = MESSAGE_START.search(line)
-    if header is None and STARTUP_MESSAGE.match(line):
-        return is_in_json_string(line, 0)
-    return is_in_json_string(line, header.start() if header else len(line))
+    if header := MESSAGE_START.search(line):
+        message_start = header.start()
+    elif STARTUP_MESSAGE.match(line):
+        message_start = 0
+    else:
+        message_start = len(line)
+    return is_in_json_string(line, message_start)
 
 
 def has_json_fragment(text: str) -> bool:
     """Return whether a log has JSON that is not part of a complete record."""
-    parts = (part for _, part in split_documents(text) if isinstance(part, str))
-    lines = (line for part in parts for _, line in numbered_lines(part))
-    return any(has_json(line) and not split_record(line)[1] for line in lines)
+    for _, part in split_documents(text):
+        if not isinstance(part, PlainText):
+            continue
+        for _, line in numbered_lines(part.text):
+            if has_json(line):
+                _, record = split_record(line)
+                if not record:
+                    return True
+    return False
 
 
 def is_cloud_logging_yaml(text: str) -> bool:
     """Return whether a log is from ``gcloud logging read``, which folds long messages."""
+    # Each entry starts like `---<newline>insertId: a`.
     return re.match(r"\s*(?:---\s+)?insertId: ", text) is not None

@@ -1,4 +1,8 @@
-"""Find the order of a log, and the period that it covers."""
+"""Find the order of a log, and the period that its kernel messages cover.
+
+The parsers need the oldest line first. And a log without a kill proves nothing about the time
+before its first kernel message, so a report needs to know when that was.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +15,16 @@ from memqos.triage.postmortem.parsing.log_times import seconds_between
 from memqos.triage.postmortem.parsing.unrelated_lines import ORDER_SAMPLE_SIZE
 
 
-# The timestamps of dmesg, dmesg -T and dmesg -H. Any program may write the ISO format.
+# The timestamps that only dmesg prints: `123.456789`, `Thu Dec 17 12:00:00 2026` (-T) and
+# `Dec17 12:00` (-H). Any program may write the ISO format.
 _KERNEL_TIME = re.compile(r"[0-9]{1,9}\.[0-9]+|.* [0-9]{4}|[A-Z][a-z]{2} ?[0-9]+ [0-9:]{5}")
-# Kernel messages that have the time since the epoch.
+# Kernel messages with the seconds since the epoch: `audit: type=2000 audit(1767225000.192:1)` and
+# `rtc_cmos 00:00: setting system clock to 2026-01-01T00:56:40 UTC (1767229000)`.
 _CLOCK_MESSAGE = re.compile(
     r"(?:audit: type=[0-9]+ audit|\S+ \S+: setting system clock to [0-9: T-]+UTC )"
     r"\(([0-9]{10})[.)]"
 )
+# Seconds since boot: `123.456789`. Seconds since the epoch have ten digits.
 _UPTIME = re.compile(r"[0-9]{1,9}\.[0-9]+")
 
 
@@ -25,14 +32,24 @@ def is_newest_first(lines: Sequence[LogLine]) -> bool:
     """Detect a reversed log, such as the output of ``journalctl -r``."""
     times = list(dict.fromkeys(line.when for line in lines))[:ORDER_SAMPLE_SIZE]
     steps = [step for pair in zip(times, times[1:]) if (step := seconds_between(*pair))]
-    if len(steps) > 2:
-        return sum(step < 0 for step in steps) > len(steps) * 3 / 4
-    # Without usable times, check whether the first victim is killed before it is chosen.
+    if len(steps) <= 2:  # The times are too few to show the order.
+        return _kill_precedes_choice(lines)
+    backward_steps = sum(step < 0 for step in steps)
+    return backward_steps > len(steps) * 3 / 4
+
+
+def _kill_precedes_choice(lines: Sequence[LogLine]) -> bool:
+    """Return whether the first victim is killed before the kernel has chosen it.
+
+    The kernel logs ``oom-kill:...,task=app,pid=7,uid=0``, and then ``Killed process 7``.
+    """
     messages = [line.text for line in lines if line.may_be_kernel]
     for position, message in enumerate(messages):
         if killed := KILLED_PROCESS.match(message):
-            is_choice = [f",pid={killed['pid']},uid=" in other for other in messages]
-            return any(is_choice[position + 1 :]) and not any(is_choice[:position])
+            choice = f",pid={killed['pid']},uid="
+            is_chosen_before = any(choice in other for other in messages[:position])
+            is_chosen_after = any(choice in other for other in messages[position + 1 :])
+            return is_chosen_after and not is_chosen_before
     return False
 
 
@@ -45,10 +62,10 @@ def is_from_kernel(line: LogLine) -> bool:
 
 def kernel_starts(lines: Sequence[LogLine]) -> dict[str, str]:
     """Return when each node's kernel log starts, as epoch time if a clock message dates it."""
-    starts = {line.node: line.when for line in reversed(lines)}
+    starts = {line.node: line.when for line in reversed(lines)}  # A node's first line wins.
     for line in lines:
         clock = _CLOCK_MESSAGE.match(line.text)
-        if clock and all(map(_UPTIME.fullmatch, (starts[line.node], line.when))):
+        if clock and _UPTIME.fullmatch(starts[line.node]) and _UPTIME.fullmatch(line.when):
             elapsed = float(line.when) - float(starts[line.node])
             starts[line.node] = f"{float(clock[1]) - elapsed:.6f}"
     return starts
@@ -59,6 +76,8 @@ def starts_at_boot(lines: Sequence[LogLine]) -> bool:
     boots = [line.when for line in lines if line.text.startswith("Linux version ")]
     if len(boots) != 1:
         return False
-    # The version is not always the first message, for example on arm64.
+    # The version is not always the first message, for example on arm64, so allow one second.
     elapsed = seconds_between(lines[0].when, boots[0])
-    return lines[0].when == boots[0] if elapsed is None else 0 <= elapsed <= 1
+    if elapsed is None:
+        return lines[0].when == boots[0]
+    return 0 <= elapsed <= 1

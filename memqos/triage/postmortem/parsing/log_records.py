@@ -9,7 +9,7 @@ from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
-from memqos.formats.log_documents import split_documents
+from memqos.formats.log_documents import Decoded, LogPart, split_documents
 from memqos.formats.log_envelope import (
     MESSAGE_FIELDS,
     RUNS_KUBELET,
@@ -24,25 +24,31 @@ from memqos.triage.postmortem.parsing.log_lines import KLOG_HEADER, LogLine, str
 from memqos.triage.postmortem.parsing.text_log import parse_text_log, split_message
 
 
+# The normalized name of a column with messages, such as `message` or `syslogmessage`.
 _CSV_MESSAGE = re.compile("|".join((r"@?\w*message", "logentry", *MESSAGE_FIELDS)))
-# What talosctl and container runtimes put before a record.
+# What talosctl and container runtimes put before a record: `10.0.0.1: ` or `stderr F `.
 _RECORD_PREFIX = re.compile(r"(?:(?P<node>[\w.:-]{1,253}): |std(?:out|err) F )?")
+# A key of an API object, of Cloud Logging or of Talos' OOM action, such as `apiVersion: v1`.
 _YAML_KEY = re.compile(
     r"^(?:(?:- )?(?:apiVersion|insertId|jsonPayload)| {2,4}triggerContext):\s", re.MULTILINE
 )
+# `# Notes`, `---`, a list item, or a key such as `kind: `.
 _YAML_START = re.compile(r"\s*(?:#|---|- |\w+:\s)")
+# A kill that is not indented as a YAML value would be: `[ 1.0] app invoked oom-killer`.
 _KERNEL_REPORT = re.compile(r"^\S.{0,300}(?:invoked oom-killer|Killed process )", re.MULTILINE)
+# `_HOSTNAME=node-a`, which the verbose format indents.
 _JOURNAL_FIELD = re.compile(r"(?: {4})?([A-Z0-9_]{1,64})=(.*)")
+# A name without `=`, such as `MESSAGE`.
 _BINARY_FIELD = re.compile(r"[A-Z_][A-Z0-9_]{0,63}")
+# The first field, possibly after `-- Logs begin --` and `Tue 2024-03-05 10:12:13 UTC [s=1;i=2]`.
 _JOURNAL_START = re.compile(r"\n*(?:-- .*\n)?(?:[^\n[]*\[s=.*\n)?(?: {4})?[A-Z_]{1,64}=")
 
 
-def parse_records(text: str) -> Iterable[tuple[int | None, object]]:
+def parse_records(text: str) -> Iterable[tuple[int | None, LogPart]]:
     """Decode JSON, YAML, or journalctl's verbose and export formats.
 
     Returns:
-        The decoded documents, and any plain text as strings. Each comes with the number of its
-        first line, if that is known.
+        The parts of the log, each with the number of its first line, if that is known.
 
     Raises:
         InputError: The text is CSV, malformed YAML, or a journal export with binary fields.
@@ -54,10 +60,10 @@ def parse_records(text: str) -> Iterable[tuple[int | None, object]]:
             if _KERNEL_REPORT.search(text):  # These are notes that quote a manifest.
                 return split_documents(text)
             raise
-        return [(None, each.data) for each in documents if not isinstance(each.data, str)]
+        return [(None, Decoded(each.data)) for each in documents if not isinstance(each.data, str)]
     is_journal = _JOURNAL_START.match(text) and "MESSAGE" in text  # Not /etc/os-release.
     if is_journal:
-        return [(None, record) for record in _parse_journal_fields(text)]
+        return [(None, Decoded(record)) for record in _parse_journal_fields(text)]
     if _is_csv(text):  # As plain text, its quoted rows could hide a kill.
         raise InputError(
             "CSV is not supported; pass the log as plain text or JSON Lines, or the output of "
@@ -89,6 +95,7 @@ def _parse_journal_fields(text: str) -> list[dict[str, str]]:
 
 
 def _is_csv(text: str) -> bool:
+    """Recognize a header such as ``TimeGenerated [UTC],Computer,SyslogMessage``."""
     columns = text.partition("\n")[0].replace('"', "").rstrip().split(",")
     is_header = all(re.fullmatch(r"[\w@. /[\]-]*", column) for column in columns)
     has_message = any(_CSV_MESSAGE.fullmatch(field_name(column)) for column in columns)

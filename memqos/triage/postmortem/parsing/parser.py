@@ -1,4 +1,9 @@
-"""Turn a log, or a list of Pods or Events, into OOM events."""
+"""Turn a log, or a list of Pods or Events, into OOM events.
+
+One input can mix the logs of several nodes with API objects. Finding no event in it is an answer
+only if it could have shown one. Text that mentions a kill, but that no parser understands, is
+therefore counted as *unparsed*, and an input that proves nothing is refused.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +16,7 @@ from attrs import evolve, field, frozen
 
 from memqos.base.distributions import TALOS, UPSTREAM, Distribution
 from memqos.errors import InputError
+from memqos.formats.log_documents import Fragment, PlainText
 from memqos.formats.log_envelope import PROBE_EVENT, RUNS_KUBELET, find_api_objects
 from memqos.formats.quoted_objects import blank_quoted_objects
 from memqos.reporting.advice import MissingInput, SkippedCheck
@@ -44,27 +50,34 @@ from memqos.triage.postmortem.parsing.unrelated_lines import skip_unrelated
 from memqos.triage.postmortem.parsing.userspace_log import UserspaceLogParser
 
 
-# kubectl prints the items of a list before its kind, and the API server after it.
-# A match is too long for the name of a process, which can have a line break.
+# The start of a list or a pod: `{"apiVersion": "v1", "items":` from kubectl, or
+# `{"kind": "PodList", "` from the API server. A process can put a line break into its name, but
+# cannot forge this, because every match is longer than the 15 characters of a name.
 _OBJECT_START = re.compile(
     r'(?m)^\{\s*(?:"apiVersion": ?"v1",\s*"items":'
     r'|(?:"apiVersion": ?"v1",\s*)?"kind": ?"(?:\w*List|Pod)",\s*")'
 )
+# `[talos] service started`, or the release of the kernel, as in `Linux version 6.12.0-talos `.
 _TALOS_MESSAGE = re.compile(r"\[talos\] |(?:CPU: |Linux version ).{0,200}[0-9]-talos ")
+# The cgroups of Talos' own services. systemd has `/system.slice` instead.
 _TALOS_CGROUP = re.compile(r"/(?:podruntime|system)(?:/|$)")
+# The words with which the kernel, Talos and kubelet report a kill, such as `Killed process 7`.
 _KILL_PHRASE = re.compile(
     r"Kill(?:ed)? process [0-9]|invoked oom-killer|oom-kill:constraint|Sending SIGKILL to cgroup"
     r"|is evicted successfully"
 )
-# Unlike a search term that sudo or cron logs, a forwarded message continues after the phrase.
+# The same with more of the message, such as `Killed process 7 (`. A program that forwards a
+# kill has that, but sudo's record of `grep 'invoked oom-killer'` does not.
 _FORWARDED_KILL = re.compile(
     r"Kill(?:ed)? process [0-9]+ \(|invoked oom-killer: |oom-kill:constraint=\w+,"
     r"|Sending SIGKILL to cgroup|manager: pod (?:\S+ )?is evicted successfully"
 )
+# `NodeHasInsufficientMemory`, or `attempting to reclaim" resourceName="memory"`.
 _PRESSURE_NOTICE = re.compile(
     r"HasInsufficientMemory|Failed to admit pod.{0,400}MemoryPressure"
     r"|(?:[Aa]ttempting|pod\(s\)) to reclaim\W+(?:resourceName\W+)?memory"
 )
+# The programs that kill for lack of memory, as in `systemd-oomd[9]`.
 _USERSPACE_KILLER = re.compile(r"(?:kubelet|earlyoom|nohang|systemd-oomd|memqos)\b")
 
 
@@ -102,26 +115,42 @@ def parse_log(text: str) -> ParsedLog:
         InputError: The format is unsupported, or the input cannot show whether a kill occurred.
     """
     text = skip_unrelated(text)
-    lines, objects, unread = _split_input(text)
+    lines, objects, unparsed = _split_input(text)
     if is_newest_first(lines):
         lines.reverse()
-    log = _parse_lines(lines)
-    statuses = parse_api_objects(objects)
+    log = _with_api_events(_parse_lines(lines), objects)
     log = evolve(
         log,
-        events=(*(item for item in statuses if item.killer is not Killer.UNKNOWN), *log.events),
-        exits=tuple(item for item in statuses if item.killer is Killer.UNKNOWN),
-        unparsed_lines=log.unparsed_lines + _count_kill_phrases(unread),
-        hosts=log.hosts | {item.node for item in statuses if item.action and item.node},
+        unparsed_lines=log.unparsed_lines + _count_kill_phrases(unparsed),
         has_pressure=bool(_PRESSURE_NOTICE.search(text)),
     )
     if log.events or log.failures:
         return log
+    return _confirm_no_kills(log, text, lines, objects)
+
+
+def _with_api_events(log: ParsedLog, objects: list[Any]) -> ParsedLog:
+    """Add what Pods, Events and Talos' OOM actions report."""
+    events = parse_api_objects(objects)
+    kills = tuple(event for event in events if event.killer is not Killer.UNKNOWN)
+    exits = tuple(event for event in events if event.killer is Killer.UNKNOWN)
+    # An OOM action is a node's own record, like a log line. A pod only mentions its node.
+    action_hosts = {event.node for event in events if event.action and event.node}
+    return evolve(log, events=kills + log.events, exits=exits, hosts=log.hosts | action_hosts)
+
+
+def _confirm_no_kills(
+    log: ParsedLog, text: str, lines: Sequence[LogLine], objects: list[Any]
+) -> ParsedLog:
+    """Return a log without events if it could have shown some. Otherwise, raise InputError."""
+    # First, nothing in the input may hint at a kill that memqos could not read.
     reject_describe_output(text)
     if log.unparsed_lines:
         raise InputError(f"the input mentions a kill in an unsupported format; {USE_KERNEL_LOG}")
-    if not log.exits:
+    if not log.exits:  # Exit code 137 is a symptom too, but the report explains these exits.
         reject_symptoms(text, lines)
+
+    # Second, the input must come from something that records kills.
     if log.kernel_starts:
         return log
     if any(map(_is_from_userspace_killer, lines)) or has_pod_history(objects) or log.exits:
@@ -132,28 +161,35 @@ def parse_log(text: str) -> ParsedLog:
 
 
 def _split_input(text: str) -> tuple[list[LogLine], list[Any], list[object]]:
-    """Return the log messages, the API objects, and the documents that contain neither."""
+    """Return the log messages, the API objects, and the data that is neither."""
     lines: list[LogLine] = []
     objects: list[Any] = []
-    unread = []
+    unparsed: list[object] = []
     for number, part in parse_records(text):
-        if isinstance(part, str):
-            if _OBJECT_START.search(part):
+        if isinstance(part, PlainText):
+            if _OBJECT_START.search(part.text):  # A complete object would have been decoded.
                 raise InputError(
                     "the input has a JSON list or pod that is truncated or invalid; check that "
                     "the command that wrote it succeeded"
                 )
-            lines += text_messages(blank_quoted_objects(part), number or 1)
-        elif messages := document_messages(part, number):
+            lines += text_messages(blank_quoted_objects(part.text), number or 1)
+        elif isinstance(part, Fragment):
+            unparsed.append(part.text)
+        elif messages := document_messages(part.data, number):
             lines += messages
-            objects += filter(quotes_kernel, find_api_objects(part))
-        elif is_api_object(part):
-            objects.append(part)
-        elif events := list(filter(quotes_kernel, find_api_objects(part))):
+            objects += _wrapped_kernel_events(part.data)
+        elif is_api_object(part.data):
+            objects.append(part.data)
+        elif events := _wrapped_kernel_events(part.data):
             objects += events
         else:
-            unread.append(part)
-    return lines, objects, unread
+            unparsed.append(part.data)
+    return lines, objects, unparsed
+
+
+def _wrapped_kernel_events(document: object) -> list[Mapping[str, Any]]:
+    """Return the Events that quote a kill by the kernel, from the export of a log service."""
+    return list(filter(quotes_kernel, find_api_objects(document)))
 
 
 def _count_kill_phrases(documents: Sequence[object]) -> int:
@@ -169,31 +205,13 @@ def _count_kill_phrases(documents: Sequence[object]) -> int:
 
 
 def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
-    kernel: dict[str, KernelLogParser] = defaultdict(KernelLogParser)
-    userspace: dict[str, UserspaceLogParser] = defaultdict(UserspaceLogParser)
-    unread = []
-    in_value = False
-    for position, line in enumerate(lines):
-        # klog indents the further lines of a value, each of which can get its own timestamp.
-        is_indented = line.text.startswith("\t")
-        if line.has_prefix and not is_indented:
-            in_value = line.text.endswith("=<")
-        if kernel[line.node].feed(line, position) or userspace[line.node].feed(line, position):
-            continue
-        # kubelet quotes what pods print. In any other line, the kill may be real.
-        is_from_kubelet = (in_value and is_indented) or RUNS_KUBELET.search(line.program)
-        if not is_from_kubelet and _mentions_kill(line):
-            unread.append(line)
-    events = [event for parser in kernel.values() for event in parser.events()]
-    events += [event for parser in userspace.values() for event in parser.events()]
-    events.sort(key=lambda event: event.position)
-    talos_nodes = {
-        line.node
-        for line in lines
-        if line.is_talos or (not line.program.endswith("]") and _TALOS_MESSAGE.match(line.text))
-    }
-    talos_nodes.update(event.node for event in events if _TALOS_CGROUP.match(event.cgroup))
-    located = (
+    """Find the events in the messages of a log, and what it shows about its nodes."""
+    events, failures, unparsed = _run_parsers(lines)
+    if events:  # Next to a kill that was read, a userspace program probably only repeats it.
+        unparsed = [line for line in unparsed if line.may_be_kernel]
+
+    talos_nodes = _find_talos_nodes(lines, events)
+    located_events = tuple(
         evolve(
             event,
             line=lines[event.position].number,
@@ -201,24 +219,61 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
         )
         for event in events
     )
-    failures = (failure for parser in userspace.values() for failure in parser.failures)
-    ends = {line.node: line.when for line in lines}
+    last_time_by_node = {line.node: line.when for line in lines}
     kernel_lines = list(filter(is_from_kernel, lines))
     return ParsedLog(
-        tuple(located),
-        # Next to a kill that was read, another program probably only repeats it.
-        sum(line.may_be_kernel or not events for line in unread),
+        events=located_events,
+        unparsed_lines=len(unparsed),
         failures=tuple(failures),
-        hosts=frozenset(filter(None, kernel)),
+        hosts=frozenset(node for node in last_time_by_node if node),
         kernel_starts=kernel_starts(kernel_lines),
         kubelet_ends={
-            line.node: (line.when, ends[line.node])
+            line.node: (line.when, last_time_by_node[line.node])
             for line in lines
             if line.program.startswith("kubelet")
         },
         distribution=TALOS if talos_nodes else UPSTREAM,
         starts_at_boot=starts_at_boot(kernel_lines),
     )
+
+
+def _run_parsers(
+    lines: Sequence[LogLine],
+) -> tuple[list[OOMEvent], list[HandlerFailure], list[LogLine]]:
+    """Return the events in log order, the failures of Talos' handler, and the unparsed kills."""
+    # Each node has its own parsers, because the lines of several reports can be interleaved.
+    kernel: dict[str, KernelLogParser] = defaultdict(KernelLogParser)
+    userspace: dict[str, UserspaceLogParser] = defaultdict(UserspaceLogParser)
+    unparsed = []
+    in_value = False
+    for position, line in enumerate(lines):
+        # kubelet opens a multi-line value with `output=<`, and indents its lines with a tab.
+        # A collector can give each of them a timestamp, without naming kubelet.
+        is_indented = line.text.startswith("\t")
+        if line.has_prefix and not is_indented:
+            in_value = line.text.endswith("=<")
+
+        if kernel[line.node].feed(line, position) or userspace[line.node].feed(line, position):
+            continue
+        # kubelet quotes what pods print. In any other line, the kill may be real.
+        is_from_kubelet = (in_value and is_indented) or RUNS_KUBELET.search(line.program)
+        if not is_from_kubelet and _mentions_kill(line):
+            unparsed.append(line)
+
+    events = [event for parser in kernel.values() for event in parser.events()]
+    events += [event for parser in userspace.values() for event in parser.events()]
+    events.sort(key=lambda event: event.position)
+    failures = [failure for parser in userspace.values() for failure in parser.failures]
+    return events, failures, unparsed
+
+
+def _find_talos_nodes(lines: Sequence[LogLine], events: Sequence[OOMEvent]) -> set[str]:
+    nodes = {event.node for event in events if _TALOS_CGROUP.match(event.cgroup)}
+    for line in lines:
+        # Talos has no journal, so a process in one can only imitate its messages.
+        if line.is_talos or (_TALOS_MESSAGE.match(line.text) and not line.names_process):
+            nodes.add(line.node)
+    return nodes
 
 
 def _mentions_kill(line: LogLine) -> bool:

@@ -1,4 +1,8 @@
-"""Explain why an input without OOM events is inconclusive."""
+"""Explain why an input without OOM events is inconclusive, and what to pass instead.
+
+People often pass what they saw first, such as ``OOMKilled`` or exit code 137. Such a *symptom*
+hints at a kill without showing its cause, so "no kill was found" would be a false answer.
+"""
 
 from __future__ import annotations
 
@@ -13,30 +17,43 @@ from memqos.triage.postmortem.parsing.userspace_log import RUNTIME_KILLED
 
 USE_KERNEL_LOG = "pass the node's kernel log (dmesg or journalctl -k, as root)"
 _USE_OBJECTS = "pass the output of 'kubectl get pods -o yaml'"
+# The first two lines of kubectl describe, such as `Name:       web` and `Namespace:  shop`.
+# For a node, the second key is `Roles`.
 _DESCRIBE_OUTPUT = re.compile(
     r"^Name: {2,99}(\S+)\r?\n(Namespace|Roles|Labels): +(\S*)", re.MULTILINE
 )
-_RUNTIME_NOTICE = re.compile(f'(?<!"){RUNTIME_KILLED}')  # runc quotes a command's name.
+# runc's `container init was OOM-killed`. In quotes, it is only the name of a pod's command.
+_RUNTIME_NOTICE = re.compile(f'(?<!"){RUNTIME_KILLED}')
+# `Mar 11 08:14:07 w7 kernel: Out of memory: Kill`, or the same from dmesg. The parser skips such
+# a line if the quotes in the lines around it make it look like part of a JSON string.
 _KERNEL_KILL_LINE = re.compile(
     r"\n(?:\w[\w .:+-]{1,300} kernel: |(?=\[))(?:\[[\w .:+]{1,40}\] )?"
     r"(?:Memory cgroup out|Out) of memory: Kill"
 )
+# A row of talosctl get oomactions: `192.0.2.1 runtime OOMAction 3 1`.
 _ACTION_TABLE = re.compile(r" runtime +OOMAction +[0-9]")
 # What Kubernetes, container runtimes and systemd report after the kernel has killed a process.
+# For example, `Reason:  OOMKilled`, but not `"OOMKilled": false`.
 _KILL_NOTICE = re.compile(
     r"OOMKilled\b(?!\"?: *false)|System OOM encountered|Created an OOM event|Got sys oom event"
     r"|TaskOOM\b|/tasks/oom\b|container oom [0-9a-f]{12}|by the OOM killer|result 'oom-kill'"
     rf"|Container killed due to memory|{_RUNTIME_NOTICE.pattern}"
 )
+# `exit code 137`, `"exitCode": 137` or `containerExitCode=137`
 _EXIT_137 = re.compile(r"[Ee]xit[ _]?(?:[Cc]ode|status)\"?[:= ] *137\b")
+# A pod's status, as in `web-1   0/1   Evicted`, or kubelet's words about an eviction.
 _EVICTION_NOTICE = re.compile(
     r"Evicted\b|The node was low on resource|pods evicted|failed to evict"
 )
-_RUNTIME_ERROR = re.compile(r"MemoryError\b|heap out of memory|runtime: out of memory")
+# `java.lang.OutOfMemoryError`, and the equivalents of Python, Node.js and Go.
+_HEAP_ERROR = re.compile(r"MemoryError\b|heap out of memory|runtime: out of memory")
 
 
 def reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
-    """Raise InputError if an input without OOM events still hints at a kill or an eviction."""
+    """Raise InputError if an input without OOM events still hints at a kill or an eviction.
+
+    An input can have several symptoms. The most specific ones come first, and choose the advice.
+    """
     if any(_RUNTIME_NOTICE.search(line.text) for line in lines):
         raise InputError(
             "the input says that the container runtime was OOM-killed, which suggests that a "
@@ -54,6 +71,7 @@ def reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
         )
     if _KILL_NOTICE.search(text):
         raise InputError(f"the input reports an OOM kill but not its cause; {USE_KERNEL_LOG}")
+    # If the input has the kernel's log, the lack of a kill in it is the answer.
     if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):
         raise InputError(
             "exit code 137 can come from any SIGKILL, for example after a failed probe; "
@@ -70,11 +88,11 @@ def reject_describe_output(text: str) -> None:
     if described := _DESCRIBE_OUTPUT.findall(text):
         raise InputError(
             "kubectl describe output is not supported; pass the output of "
-            f"'kubectl get {_get_arguments(described)} -o yaml'"
+            f"'kubectl get {_kubectl_get_arguments(described)} -o yaml'"
         )
 
 
-def _get_arguments(described: Sequence[tuple[str, str, str]]) -> str:
+def _kubectl_get_arguments(described: Sequence[tuple[str, str, str]]) -> str:
     """Return the arguments of ``kubectl get`` for the pods in `_DESCRIBE_OUTPUT` matches."""
     name, key, value = described[0]
     if len(described) == 1 and is_object_name(name):
@@ -87,7 +105,7 @@ def _get_arguments(described: Sequence[tuple[str, str, str]]) -> str:
 
 def unsupported_input_error(text: str) -> InputError:
     """Return the error for an input that is no log of the kernel or of another killer."""
-    if _RUNTIME_ERROR.search(text):
+    if _HEAP_ERROR.search(text):
         return InputError(
             "the program was not OOM-killed, but reached its own limit (such as Java's -Xmx); "
             "raise that limit"

@@ -43,22 +43,30 @@ _STARTS = (
     # A further prefix: a thread's ID or a time. "app[7]: segfault" has neither.
     r"|\[[TC][0-9]|.{0,80}\](?<=[0-9Z>]\])(?!: segfault )"
 )
+# An unrelated message, such as `Link is up`. The samples of related ones are in
+# tests/data/inputs/oom/related-messages.txt.
 _MESSAGE = rf"(?!{_STARTS}).*(?<!KB)(?<!KB\s)(?<!\s\s)\n"  # A row of slab caches ends with KB.
 
 _UPTIME = r"\[ *[0-9]{1,9}\.[0-9]{6}\]"
+# `[  100.000000]` or `[Wed Mar 11 08:00:00 2026]`
 _DMESG_TIME = rf"(?:{_UPTIME}|\[\w{{3}} \w{{3}} [ 0-9]{{2}} [0-9:]{{8}} [0-9]{{4}}\])"
 # These messages name a program or date the log, or matter only if no line names the kernel.
+# Examples are `w8 kernel: up`, `audit: type=1 audit(1700000000.1:2)` and `exit code 137`.
 _DMESG_RELATED = r"audit: |.*(?:kernel:|kubelet:|nohang:|\]:|\{|system clock|xit)"
+# Captures the time of a run's first line and, in a journal, its host: `Mar 11 08:00:00 w7 `.
 _FIRST_PREFIX = rf"(?P<time>{JOURNAL_TIME}(?=(?P<host> [\w.-]{{1,253}} ))|{_DMESG_TIME})"
+# `Mar 11 08:00:00 w7 kernel: ` if the run has a host, and otherwise `[  100.000000] `.
 _KERNEL_PREFIX = (
     rf"(?(host){JOURNAL_TIME}(?P=host)kernel: (?:{_UPTIME} |)"
     rf"|{_DMESG_TIME} (?!{_DMESG_RELATED}))"
 )
 # These programs can be kubelet or an OOM handler. The symptoms matter if no line is the kernel's.
+# Examples are `kubelet[900]: `, and any line with `exit code 137`.
 _OTHER_RELATED = (
     rf"[\w.-]*(?:{RUNS_KUBELET.pattern})|nohang|memqos|(?:docker|podman|sh|bash)\["
     r"|.*xit[ _]?(?:[Cc]ode|status)\W*137"
 )
+# Another program on the same host: `Mar 11 08:00:00 w7 containerd[812]: `.
 _OTHER_PREFIX = rf"{JOURNAL_TIME}(?P=host)(?!{_OTHER_RELATED})[\w.-]{{1,64}}\[[0-9]+\]: "
 _UNESCAPED_QUOTE = re.compile(r'(?<!\\)"')
 

@@ -1,4 +1,8 @@
-"""Parse the log messages of kubelet's eviction manager and of userspace OOM handlers."""
+"""Parse the log messages of kubelet's eviction manager and of userspace OOM handlers.
+
+The handlers are those of Talos and memqos, systemd-oomd, earlyoom and nohang. Each kind of message
+is recognized only by its start, where a pod cannot place text.
+"""
 
 from __future__ import annotations
 
@@ -23,53 +27,67 @@ from memqos.triage.postmortem.events import (
 from memqos.triage.postmortem.parsing.log_lines import KLOG_HEADER, LogLine
 
 
-# Patterns are matched at the start of a message, where a pod cannot place text.
+# What can precede a message of Talos: `[talos] `, or a level such as `INFO `.
 _TALOS = r"(?:\[talos\] |[A-Z]{4,5}\s+)?"
 _TALOS_TRIGGER = re.compile(rf"{_TALOS}OOM controller triggered")
 _TALOS_NO_VICTIM = re.compile(rf"{_TALOS}no eligible cgroup to kill")
+# `victim processes: []` or `victim processes: {"processes": null}`
 _TALOS_EMPTY = re.compile(rf'{_TALOS}victim processes:.{{0,999}}?(?:\[\]|"processes": ?null)')
+# The group is the start of the text in a later `"error": "..."`.
 _TALOS_FAILURE = re.compile(
     rf"{_TALOS}cannot evaluate OOM trigger expression"
     r'(?:.{0,999}?"error": ?"((?:[^"\\]|\\.){1,200}))?'
 )
 _CGROUP_KILLS = {
+    # `Sending SIGKILL to cgroup {"cgroup": "/a"}`
     # The Talos dashboard wraps long lines within the path.
     Killer.TALOS: re.compile(
         rf"{_TALOS}Sending SIGKILL to cgroup.{{0,999}}?(/[^\s\"'}}]+(?:\s+[^\s\"'}}]+(?=\"))?)"
     ),
+    # `Marked /a for killing due to memory pressure`
     Killer.OOMD: re.compile(r"(?:Killed|Marked) (/\S+) (?:for killing )?due to (?:memory|swap)"),
+    # `memqos: trigger fired: killed /a (score 1)`
     Killer.MEMQOS: re.compile(
         r"(?:memqos: |[0-9TZ:.-]{8,30} )?trigger fired: (?:partly-)?killed (/\S+) "
     ),
 }
+# `sending SIGTERM to process 7 uid 0 "app": badness 1`
 _EARLYOOM_KILL = re.compile(
     r'sending SIG(?:TERM|KILL) to process ([0-9]{1,10}) (?:uid [0-9]+ )?"(.{0,99}?)":'
 )
+# `PID: 7, name: app, badness: 1`, and on a later line `Sending SIGTERM to the victim`.
 _NOHANG_CHOICE = re.compile(r"\s*PID: ([0-9]{1,10}), [Nn]ame: (.{0,99}?), badness: ")
 _NOHANG_KILL = re.compile(r"\s*Send(?:ing)? SIG(?:TERM|KILL) to the victim")
 
+# `"Eviction manager: attempting to reclaim" resourceName="memory"`, or from an older kubelet
+# `eviction manager: attempting to reclaim memory`.
 _RECLAIMING = re.compile(
     r'"?[Ee]viction manager: [\w ()]{1,40} to reclaim(?:" resourceName="| )([\w-]+)'
 )
+# The groups are `shop/web`, or a `_LEGACY_POD`.
 _EVICTED = re.compile(
     r'"Eviction manager: pod is evicted successfully" pod="([^"]+)"'
     r"|eviction manager: pod (\S+) is evicted successfully"
 )
 # kubelet logs this also if the kill timed out, instead of "is evicted successfully".
+# `eviction manager: pods b_a(1) evicted, waiting for pod to be cleaned up`
 _PODS_EVICTED = re.compile(
     r'"Eviction manager: pods evicted, [a-z ]+" pods="?\[([^]]+)\]'
     r"|eviction manager: pods (.{1,9999}) evicted, waiting"
 )
+# How older kubelets name the pod shop/web: `web_shop(UID)`.
 _LEGACY_POD = re.compile(r"([^\s_]{1,253})_([^\s(]{1,63})\([^\s)]{1,99}\)")
+# `"Evicting pod" pod="shop/web" podUID="a" message="The node was low on resource: memory.`
 _EVICTING = re.compile(
     r'(?:"Evicting pod" pod|"Event occurred" object)="(?P<pod>[^"]+)"'
     r'(?: \w+="?[^"\s]*"?){0,9}? message="(?P<message>.*)'
 )
-# A row of "kubectl get events".
+# A row of kubectl get events: `a 5m Warning Evicted pod/b The node was low on resource: memory.`
 _EVENT_ROW = re.compile(
     r"(?:(?P<namespace>[a-z0-9-]+) +)?[0-9]\w*(?: \([\w ]+\))? +Warning +"
     r"(?P<reason>\w+) +[Pp]od/(?P<name>\S+) +(?P<message>.*)"
 )
+# `"Error syncing pod, skipping" err="container init was OOM-killed ..." pod="a/b"`
 _SYNC_ERROR = re.compile(
     r'"Error syncing pod, skipping" err="(?P<message>(?:[^"\\]|\\.){0,9999})" pod="(?P<pod>[^"]+)"'
 )
@@ -90,6 +108,7 @@ _RUNTIME_WRAPPERS = (
     r"container_linux\.go:[0-9]+: starting container process caused: ",
     r"unable to start container process: ",
 )
+# `runc create failed: container init was OOM-killed (memory limit too low?)`
 _RUNTIME_KILL = re.compile(
     rf"\[?(?:{'|'.join(_RUNTIME_WRAPPERS)}){{0,20}}{RUNTIME_KILLED} \(memory limit too low\?\)"
     # kubelet lists the errors of several containers.
@@ -100,12 +119,17 @@ _START_FAILURES = (
     *("Failed", "FailedCreatePodSandBox"),
     *("StartError", "ContainerCannotRun", "RunContainerError", "CreateContainerError"),
 )
+# `The node was low on resource: memory.`
 _LOW_ON_RESOURCE = re.compile(r"The node was low on resource: \[?([\w-]+)")
+# `Container web was using 3180Mi, request is 256Mi`
 _CONTAINER_USAGE = re.compile(
     r"Container ([a-z0-9-]{1,63}) was using (\w+), .{0,30}?request (?:is|of) (\w+)"
 )
 # Older kubelets put only "Pod " before the reason.
+# `Pod was rejected: The node had condition: [MemoryPressure].`
 _REJECTION_PREFIX = re.compile(r"^Pod (?:was rejected: |(?=The node had condition))")
+# `The node had condition: [DiskPressure]` or
+# `Usage of EmptyDir volume "cache" exceeds the limit "1Gi"`
 _OTHER_REASON = re.compile(
     r"The node had condition: \[[\w ]{1,99}\]"
     r"|Usage of EmptyDir volume .{1,99}? exceeds the limit [^.]{1,99}"
@@ -157,9 +181,11 @@ class UserspaceLogParser:
     def __init__(self) -> None:
         self.failures: list[HandlerFailure] = []
         self._events: list[OOMEvent] = []
-        self._evicted_pods: set[str] = set()
-        self._reclaimed_resource: str | None = None
-        self._evicting_pod: str | None = None
+        # kubelet evicts one pod at a time, and logs it up to three times: "Evicting pod", "pod is
+        # evicted successfully" and "pods evicted". Only the first that is seen becomes an event.
+        self._evicting_pod: str | None = None  # seen in the first message
+        self._evicted_pods: set[str] = set()  # seen in the second message
+        self._reclaimed_resource: str | None = None  # the cause, which the last two omit
         self._nohang_choice: KilledProcess | None = None
         self._signaled: set[KilledProcess] = set()
 
@@ -169,11 +195,12 @@ class UserspaceLogParser:
         # A container that logs to the journal can imitate a klog header, but not the program.
         if (header and line.may_be_kubelet) or line.program.startswith("kubelet"):
             found = self._parse_kubelet(line.text[header.end() :] if header else line.text)
-        elif line.program.endswith("]"):
-            # Talos has no journal, and a program that embeds kubelet writes klog headers.
+        elif line.names_process:
+            # This process of the journal can only be a handler such as earlyoom. It is not Talos,
+            # which has no journal, and a program that embeds kubelet would write a klog header.
             event = self._parse_handler(line.text)
             found = [event] if event and event.killer is not Killer.TALOS else []
-        else:
+        else:  # The prefix rules out none of the programs.
             self._parse_talos_details(line)
             event = self._parse_handler(line.text)
             found = [event] if event else self._parse_kubelet(line.text)
@@ -230,6 +257,7 @@ class UserspaceLogParser:
         return OOMEvent(killer=killer, processes=(process,))
 
     def _parse_kubelet(self, text: str) -> list[OOMEvent | None]:
+        """Return an event for each pod in a message, with None for a repeated or invalid one."""
         if match := _EVICTING.match(text):
             return [self._start_eviction(match["pod"], match["message"])]
         if match := _EVENT_ROW.match(text):
@@ -252,7 +280,6 @@ class UserspaceLogParser:
         return []
 
     def _start_eviction(self, pod: str, message: str) -> OOMEvent | None:
-        # kubelet evicts one pod at a time, and logs each eviction up to three times.
         eviction = parse_eviction_message(message)
         if eviction is None or pod == self._evicting_pod or not is_pod_reference(pod):
             return None
