@@ -137,6 +137,7 @@ TRIGGER_FUNCTIONS: Final = {
 
 
 def _environment(names: Mapping[str, Variable], *, legacy_cel: bool) -> Environment:
+    """Declare what an expression may use. `names` is `TRIGGER_NAMES` or `RANKING_NAMES`."""
     is_trigger = names is TRIGGER_NAMES
     other_names = RANKING_NAMES if is_trigger else TRIGGER_NAMES
     other_field = "cgroupRankingExpression" if is_trigger else "triggerExpression"

@@ -22,11 +22,14 @@ from memqos.errors import InputError
 # Kernel images are tens of MiB. A span above this limit indicates a stray entry.
 _IMPLAUSIBLE_BYTES = 1024 * 1024 * 1024
 
-_NAMES = ("Kernel code", "Kernel data", "Kernel bss")
+_CODE, _DATA, _BSS = "Kernel code", "Kernel data", "Kernel bss"
+_NAMES = (_CODE, _DATA, _BSS)
 _HOW_TO_REVEAL = "Run memqos as root on the node, or in a privileged container"
 _HOW_TO_COPY = "Save the file on the node with 'cat /proc/iomem > FILE' or 'memqos snapshot'"
 _CRASH_KERNEL = ("Crash kernel", "Crash kernel (low)")
+# The start of any entry, such as `00100000-7fffffff : System RAM`.
 _RANGE = r"(?m)^[ \t]*[0-9a-fA-F]+-[0-9a-fA-F]+ : "
+# What precedes an entry on its line, such as `node-1: ` or `/proc/iomem:12:  `.
 _BEFORE_RANGE = r"(?m)^.*?\b(?=[0-9a-f]{8,16}-[0-9a-f]{8,16} : )"
 _HEX = re.compile(r"[0-9a-fA-F]+")
 
@@ -184,7 +187,7 @@ def parse_iomem(text: str) -> KernelImage:
         segment for line in text.split("\n") if (segment := _parse_segment(line)) is not None
     ]
     segments = tuple(entry for entry in entries if entry.name in _NAMES)
-    code = [segment for segment in segments if segment.name == _NAMES[0]]
+    code = [segment for segment in segments if segment.name == _CODE]
     ends = {segment.end for segment in code}
     kernels = sum(segment.start - 1 not in ends for segment in code)  # adjacent ranges are one
     if kernels > 1:  # the combined span would be meaningless
@@ -221,9 +224,11 @@ def _is_truncated(text: str, names: set[str]) -> bool:
 
     Every kernel lists code and data. arm64 lists neither bss nor rodata.
     """
+    # In the whole file, System RAM precedes the kernel. Without it, someone picked the lines by
+    # hand, and they are taken as given.
     if ": System RAM" not in text:
         return False
-    return not names.issuperset(_NAMES if ": Kernel rodata" in text else _NAMES[:2])
+    return not names.issuperset(_NAMES if ": Kernel rodata" in text else (_CODE, _DATA))
 
 
 def _parse_segment(line: str) -> Segment | None:

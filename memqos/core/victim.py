@@ -71,7 +71,7 @@ class Eligibility(StrEnum):
     """The reason why a candidate can or cannot be the victim.
 
     Attributes:
-        ELIGIBLE: The candidate can be killed.
+        ELIGIBLE: The candidate can be killed, and no lower QoS class must be killed first.
         LIMITED: The ranking spares the candidate because it has a memory limit.
         NOT_POSITIVE: The candidate's score is not above 0 for another reason.
         CLASS_IGNORED: This Talos release does not rank the candidate's class.
@@ -152,6 +152,9 @@ def select_victim(candidates: Iterable[Candidate], policy: OOMPolicy | None = No
     ``strictCgroupClassOrdering``, a lower QoS class is killed first, so the victim comes from the
     lowest class that has a positive score. Talos breaks ties at random. memqos picks the less
     important class, then the larger memory.current, then the first path.
+
+    Without strict ordering, older Talos releases also kill a cgroup that scores 0 or less.
+    `OOMPolicy.kills_zero_scores` says whether that applies.
 
     Source: ``RankCgroups`` and ``SelectVictim`` in the Talos OOM controller.
 

@@ -9,6 +9,7 @@ from memqos.base._util import parse_int
 from memqos.errors import InputError
 
 
+# `3` or `0-7`
 _CPU_RANGE = re.compile(r"\+?([0-9]{1,4})(?:-([0-9]{1,4}))?")  # Linux supports 8,192 CPUs
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
-from contextlib import suppress
 from io import BytesIO
 from itertools import islice
 from typing import Any
@@ -21,8 +20,9 @@ from memqos.formats.text_stream import Stream, TextStream
 # Kubernetes supports 150,000 pods. A list can also have their controllers, and finished pods.
 _MAX_ITEMS = 500_000
 _LARGE_JSON_BYTES = 1 << 20
+# `{"` or `[{"`
 _JSON_START = r'[\s\[]*\{\s*"'
-# The text before the first item of an array, or of a Kubernetes list.
+# The text before the first item: `[`, or `{"apiVersion": "v1", "items": [` for a Kubernetes list.
 _LIST_START = r'(?s)\[|\{.*?"items"\s*:\s*\['
 _MAX_LIST_START = 4096
 #: What to do about the common syntax errors, by libyaml's message.
@@ -206,8 +206,11 @@ def _split_json(values: JSONStream, detach: Detach) -> Iterator[Document]:
         items_path = "$" if start == "[" else "$.items"
         for index, item in enumerate(values.items()):
             path = f"{items_path}[{index}]"
+            # Splitting has begun, so an item that `detach` declines is passed on as it is.
             data = detach(head, item.data) or item.data
             yield Document(data, number, line, _item_locator(item, path), is_large=True, path=path)
+        # The stream is at the closing bracket. With its start restored, the list decodes as an
+        # empty one, which has the fields from both before and after the items.
         values.put_back(start)
         yield Document(values.value().data, number, line, lambda _path: None)
 
@@ -231,13 +234,20 @@ def _large_list_start(values: JSONStream, detach: Detach) -> str | None:
     except JSONError:  # These are the items of a nested object, such as a volume.
         return None
     text = values.peek(_LARGE_JSON_BYTES)
-    with suppress(JSONError):
-        JSONStream(text).value()
-        return None  # The whole document is small.
-    with suppress(JSONError):  # The first item can be large too.
-        if detach(head, JSONStream(text[match.end() :]).value().data) is None:
-            return None
+    if _first_value(text) is not None:  # The whole document is small.
+        return None
+    first_item = _first_value(text[match.end() :])  # None if the item is large too
+    if first_item is not None and detach(head, first_item.data) is None:
+        return None
     return match[0]
+
+
+def _first_value(text: str) -> JSONValue | None:
+    """Decode the value with which text starts. Return None if it is cut off or invalid."""
+    try:
+        return JSONStream(text).value()
+    except JSONError:
+        return None
 
 
 def _parse_as_empty_list(start: str) -> object:

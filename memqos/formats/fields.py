@@ -18,13 +18,15 @@ from memqos.errors import InputError, QuantityError, TemplateError
 
 #: The deepest nesting that a document may have.
 MAX_DEPTH = 200
-#: The start of a variable or an action in shell, Go template, Jinja, Terraform or ERB syntax.
+#: The start of a variable or an action in shell, Go template, Jinja, Terraform or ERB syntax,
+#: such as `${`, `$NAME`, `{{` or `<%`.
 _TEMPLATE = re.compile(r"\$[{(\w]|\{[{%]|%\{|<%|`")
 HELM_HINT = "render it first, for example with 'helm template' or envsubst"
 SIZE_HINT = (
     "for a large list, pass the uncompressed output of 'kubectl get -o json' as a file or on "
     "standard input, or select fewer objects with kubectl's --field-selector"
 )
+# One step of a JSON path: `.spec`, `[0]` or `['memory.available']`.
 _PATH_STEP = r"\.([^.\[\]]+)|\[([0-9]+)\]|\['((?:[^'\\]|\\.)*)'\]"
 
 

@@ -29,7 +29,7 @@ class Object(list["tuple[str, Value]"]):
 
 Value = Union[str, Number, Object, "list[Value]", bool, None]
 
-# Matches any escape sequence. Group 1 captures an unpaired surrogate.
+# Matches any escape sequence. Group 1 captures an unpaired surrogate, such as `\ud800`.
 _ESCAPE = r"(?s)\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F][0-9a-fA-F]{2})|\\."
 
 
@@ -146,6 +146,7 @@ class TypeErrors:
 
 
 _INT_KEY = re.compile(r"[+-]?[0-9]+")
+# `-12` or `+007`. The group has the digits without leading zeros, of which 64 bits need up to 20.
 _INT_TEXT = re.compile(r"[+-]?0*([0-9]{1,20})")
 
 

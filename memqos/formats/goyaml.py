@@ -38,8 +38,12 @@ _TRUE = ("y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"
 _FALSE = ("n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF")
 _NULL = ("", "~", "null", "Null", "NULL")
 _KEYWORDS = {**dict.fromkeys(_TRUE, True), **dict.fromkeys(_FALSE, False), **dict.fromkeys(_NULL)}
+# `-12`, `0x1F`, `0b11`, and the octal `0644` or `0o644`.
 _INTEGER = r"[-+]?(?:0[xX][0-9a-fA-F]+|0[bB][01]+|0[oO]?[0-7]+|0|[1-9][0-9]*)"
+_MAX_INTEGER_LENGTH = len("0b") + 64
+# `1.5`, `.5`, `1.` or `1e3`
 _FLOAT = r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
+# `-.inf` or `.nan`
 _NOT_FINITE = r"[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN)"
 
 
@@ -102,7 +106,8 @@ def go_may_accept(data: bytes, error: YAMLSyntaxError) -> bool:
     if "\n\ufeff".encode() in data:  # go-yaml reads this byte order mark as part of a key.
         return True
     if _LOADER is yaml.SafeLoader and re.search(rb"[|>][-+0-9]*#", line):
-        return True  # Only PyYAML needs a space before a comment at the start of a block.
+        return True  # Only PyYAML needs a space before the comment in `providerID: |#comment`.
+    # Only go-yaml accepts `clusterDNS: [fd00::]`, and the escape in `providerID: "a\'b"`.
     return error.message == _UNEXPECTED_COLON or b"\\'" in line
 
 
@@ -237,12 +242,12 @@ class YAMLDocument:
 
     def _mapping(self, depth: int) -> dict[Any, Any]:
         mapping: dict[Any, Any] = {}
-        lines: dict[Any, int] = {}
-        merged_lines: dict[Any, int] = {}
+        lines: dict[Any, int] = {}  # of the mapping's own keys
+        merged_lines: dict[Any, int] = {}  # of the keys from a `<<`, which it may set again
         while type(key_event := next(self._events)) is not MappingEndEvent:
             line = key_event.start_mark.line + 1
             key = self._value(key_event, depth)
-            if type(key) is not str or key in lines:
+            if type(key) is not str or key in lines:  # A new string needs no check.
                 _check_key(key, () if self._allow_repeated_keys else lines, line)
                 if key in lines:
                     self.repeated_keys.append((mapping, key))
@@ -259,7 +264,7 @@ class YAMLDocument:
             if key in merged_lines:
                 self.overriding_line = line
             if key in self._raw_keys and isinstance(value, (int, float)):
-                value = getattr(value_event, "value", value)
+                value = getattr(value_event, "value", value)  # the text, which an alias lacks
             if depth == 1:
                 self.entries.append((key, value))
             mapping[key] = value
@@ -347,15 +352,16 @@ def _plain_scalar(text: str) -> Any:
         return _KEYWORDS[text]
     if text[0] not in "+-.0123456789":
         return text
-    # After a leading dot, an underscore is valid only between digits.
+    # After a leading dot, an underscore is valid only between digits, so `._1` is a string.
     if text[0] == "." and re.search("(?<![0-9])_|_(?![0-9])", text):
         return text
     digits = text.replace("_", "")
-    if digits.startswith(("0b-", "0b+")):  # go-yaml also accepts the sign after this prefix.
+    if digits.startswith(("0b-", "0b+")):  # go-yaml reads `0b-11` as -3.
         digits = re.sub("^0b([-+])(?=[01]+$)", r"\g<1>0b", digits)
-    if len(digits) <= 66 and re.fullmatch(_INTEGER, digits):
+    if len(digits) <= _MAX_INTEGER_LENGTH and re.fullmatch(_INTEGER, digits):
         is_octal = re.match("[-+]?0[0-7]", digits)
         integer = parse_int(digits, 8 if is_octal else 0)
+        # go-yaml tries int64 and then uint64, for which Go accepts no plus sign.
         if -(2**63) <= integer < (2**63 if text[0] == "+" else 2**64):
             return integer
     if re.fullmatch(_FLOAT, digits) and math.isfinite(float(digits)):

@@ -8,8 +8,9 @@ from __future__ import annotations
 import re
 
 
+# The first field, such as `__CURSOR=`.
 _EXPORT_START = rb"\n*[A-Z0-9_]{1,64}="
-# A name, and the value's length as a 64-bit little-endian integer.
+# A line with a name such as `MESSAGE`, and the value's length as a 64-bit little-endian integer.
 _BINARY_FIELD = rb"(?m)^([A-Z0-9_]{1,64})\n((?s:.{4}))\0\0\0\0"
 _CONTINUATION = b"\n" + b" " * len("    MESSAGE=")
 

@@ -87,7 +87,7 @@ class JSONStream:
             if text.count("{") + text.count("[") <= MAX_DEPTH or not _is_too_deep(data):
                 return JSONValue(data, text, line)
         except RecursionError:
-            pass
+            pass  # The decoder has reached its own limit on nesting.
         raise JSONError(f"the document is nested more than {MAX_DEPTH} levels deep", line=line)
 
     def items(self) -> Iterator[JSONValue]:
@@ -103,7 +103,7 @@ class JSONStream:
             raise JSONError(message, line=self.line)
 
     def _decode(self) -> tuple[Any, int]:
-        # Read ahead, because a value that is cut off must be decoded again.
+        # Read ahead when little text is left, because a value that is cut off is decoded again.
         if self._has_more and len(self._text) - self._position < _MIN_READ_LENGTH // 4:
             self._read_more()
         while True:
@@ -117,6 +117,7 @@ class JSONStream:
                     raise JSONError(f"this is not JSON: {problem}", line=line) from None
             except ValueError as error:
                 raise JSONError(f"this is not JSON: {error}", line=self.line) from None
+            # The error is at the end of what was read, so more text may complete the value.
             if not self._read_more():
                 raise JSONError(_TRUNCATED, line=line)
 
@@ -180,6 +181,7 @@ def _check_value_count(text: str) -> str:
 def _is_too_deep(data: object) -> bool:
     """Check the nesting, which the decoder's own limit no longer bounds in Python 3.14."""
     level: list[Any] = [[data]]
+    # The depths 0 to MAX_DEPTH may have collections. The one after them must have none.
     for _ in range(MAX_DEPTH + 2):
         level = [
             child

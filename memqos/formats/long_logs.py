@@ -12,7 +12,8 @@ import re
 from collections.abc import Iterable, Iterator
 
 
-#: The time with which journalctl and syslog usually start a line, as a pattern.
+#: The time with which journalctl and syslog usually start a line, as a pattern:
+#: `Mar 11 08:00:00` or `2026-03-11T08:00:00+0000`, with or without microseconds.
 JOURNAL_TIME = (
     r"(?:[A-Z][a-z][a-z] [ 0-9][0-9] [0-9][0-9]:[0-9][0-9]:[0-9][0-9](?:\.[0-9]{6}|)"
     r"|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]{6}|)(?:Z|[+-][0-9:]{4,5}))"

@@ -1,4 +1,9 @@
-"""Read UTF-8 text in chunks, for the YAML and JSON parsers."""
+"""Read UTF-8 text in chunks, for the YAML and JSON parsers.
+
+The input can be a pipe with a large pod list, so it is read only once. Lookahead lets the caller
+choose a parser first. The JSON parser then consumes `chunks`. PyYAML calls `read`, which also
+handles what PyYAML would miss: Helm's comments, and the lines at which kubectl splits a stream.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +20,13 @@ from memqos.errors import InputError
 _CHUNK_BYTES = 1 << 16
 _MAX_LEADING_WHITESPACE = 256 * _CHUNK_BYTES
 _MAX_PATH_LENGTH = 4096
+# This much of a chunk is checked again with the next, because a separator can span both.
 _TAIL_LENGTH = 1024
-# kubectl drops a byte order mark where it has split the stream. Inside a line, one is content.
+# A document's last line, the separator and a byte order mark: "a: 1\n---\n\ufeff". kubectl splits
+# the stream at the separator and decodes each part as a file, which drops a mark at its start.
 _MARKED_DOCUMENT = r"(?:(?<=\n)|(?<=\n\ufeff))((?!---).*\n---\r?\n)\ufeff"
 # Lines that kubectl can take for the start of a document, although they are text in YAML.
+# The first is `---#`, or `---` before unusual whitespace.
 _UNCLEAR_LINES = {
     r"\n---(?:#|[^\S \t\r\n])": "expected a space or a line break after '---'",
     r"\n\ufeff": "the line starts with a byte order mark; remove it",

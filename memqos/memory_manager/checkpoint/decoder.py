@@ -1,4 +1,8 @@
-"""Decode checkpoint JSON with the semantics of Go's ``encoding/json``."""
+"""Decode checkpoint JSON with the semantics of Go's ``encoding/json``.
+
+Go decodes a repeated field into the value that it already has, which is `current` here. null
+clears a map, and an object is merged into it. For any other type, Go records an error and goes on.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +77,7 @@ def decode(document: Value, names: Iterable[str] = _NAMES) -> Decoded:
             checksum = errors.integer(value, checksum, "$.checksum", signed=False)
         elif field == "data":
             data = errors.string(value, data, "$.data")
-        else:
+        else:  # "datachecksum", the last of `_NAMES`
             data_sum = errors.integer(value, data_sum, "$.dataChecksum", signed=False)
         root_errors.unknown_fields += errors.unknown_fields
         if errors.first:
@@ -102,7 +106,6 @@ def _machine_state(
     if not isinstance(value, Object):
         errors.add(value, "an object", path)
         return current
-    # Go merges a repeated field into the existing map.
     state = dict(current or {})
     for key, item in value:
         node_id = errors.int_key(key, path)

@@ -17,14 +17,17 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
 _FIELDS = {"policyname", "machinestate", "podentries"}
 # These fields also occur in the checkpoints of other kubelet managers.
 _SHARED = {"entries", "data", "checksum", "datachecksum"}
+# `"kind": "Pod"` in JSON, or `kind: Pod` in YAML.
 _KIND = re.compile(r'"kind"\s*:\s*"(\w+)"|^kind:\s*(\w+)', re.MULTILINE | re.ASCII)
+# `{"policyName"`, or `{"data":"{` for format v3.
 _CHECKPOINT_START = re.compile(r'\{\s*"(?:policyName"|data"\s*:\s*"\{)')
 _MAX_CANDIDATES = 9
 _BLANK = "\ufeff \t\r\n"
 # A shell prompt after the file, which has no final newline. Remains of an older, longer
 # checkpoint do not match, because they end with a brace.
+# For example, `}root@node:~# `.
 _PROMPT = re.compile(r'\}\s*[^\s\0{}"][^{}"]*\Z')
-# The first key of an object, which may be truncated.
+# The first key of an object, which may be truncated: `{"policyName"`, `{"poli` or only `{`.
 _FIRST_KEY = re.compile(r'\s*\{\s*(?:"([^"\\]*)(?="|\Z)|\Z)')
 _MAGIC_NUMBERS = {
     b"\xfd7zXZ\0": "the file is xz-compressed; decompress it first",

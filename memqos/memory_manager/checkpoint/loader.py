@@ -128,7 +128,7 @@ def load(
     decoded = decode(document)
     has_v2 = kubelet_has(minor_version, Feature.CHECKPOINT_V2)
     has_v3 = kubelet_has(minor_version, Feature.CHECKPOINT_V3)
-    v2_is_gated = has_v2 and not has_v3
+    v2_is_gated = has_v2 and not has_v3  # only in 1.36
     if has_v3 and (decoded.data or decoded.data_checksum):
         return _load_v3(decoded)
     computed = content_checksums(decoded.content)
@@ -200,14 +200,20 @@ def _load_v1(
     zero_is_accepted: bool,
     v1_name_is_accepted: bool,
 ) -> LoadedCheckpoint | LoadFailure:
+    """Load format v1, which is the last that any kubelet tries.
+
+    `computed` is the content's checksum, which also covers the name of its Go type. Without
+    PodLevelResourceManagers, 1.36 accepts a checksum with `STRUCT_NAME_V1` as that name too.
+    v1 has no pod entries, so a file that has some was written as v2, and loses them here.
+    """
     if (type_error := decoded.type_error(_V1_FIELDS)) is not None:
         return LoadFailure(kind=LoadFailureKind.JSON_TYPE, message=type_error)
 
-    def has_v1_name() -> bool:
+    def checksum_uses_v1_name() -> bool:
         return decoded.checksum == content_checksums(decoded.content, STRUCT_NAME_V1).v1
 
     content = evolve(decoded.content, pod_entries={})
-    if decoded.checksum == computed or (v1_name_is_accepted and has_v1_name()):
+    if decoded.checksum == computed or (v1_name_is_accepted and checksum_uses_v1_name()):
         status = ChecksumStatus.VALID
     elif decoded.checksum == 0 and zero_is_accepted:
         status = ChecksumStatus.ZERO if decoded.has_checksum else ChecksumStatus.ABSENT
@@ -222,7 +228,7 @@ def _load_v1(
                 "a 1.36 kubelet calculated this checksum from a different Go type name, "
                 "so other versions reject it"
             )
-            if has_v1_name()
+            if checksum_uses_v1_name()
             else None,
         )
     return LoadedCheckpoint(
