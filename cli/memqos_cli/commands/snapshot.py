@@ -76,11 +76,11 @@ def command(
     iomem_content = None if iomem is None else read_input(iomem)
     snapshot = take_snapshot(host, cgroups=cgroups, iomem=iomem_content)
     if not snapshot.files:
-        raise HostIOError(host.root, f"there is nothing to save: {snapshot.needed[0]}")
-    if snapshot.needed and not allow_incomplete:
+        raise HostIOError(host.root, f"there is nothing to save: {snapshot.errors[0]}")
+    if snapshot.errors and not allow_incomplete:
         as_root = "" if os.geteuid() == 0 else "run as root, or "
         raise InputError(
-            f"{snapshot.needed[0]}; {as_root}use --allow-incomplete to save the other files"
+            f"{snapshot.errors[0]}; {as_root}use --allow-incomplete to save the other files"
         )
     if target == "-":
         for item in snapshot.notes:

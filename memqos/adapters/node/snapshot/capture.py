@@ -1,8 +1,9 @@
-"""Save the files that memqos reads from a node, so that commands can run elsewhere.
+"""Collect the files that memqos reads from a node into a snapshot.
 
-A snapshot contains the files that the other commands would read on the node. To keep secrets out,
-it includes only the kubelet configuration fields that memqos uses. Its mount table lists only
-cgroup mounts. The contents of pod logs are never saved.
+Kernel files are copied by running the usual readers through a `_CopyingHost`, so the snapshot has
+exactly what they need. Files that can hold secrets are read from the node itself, and only a part
+of each is saved. A *record* is a file that the node does not have: it states a fact that a copy
+cannot show, such as whether kubelet was running.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ from memqos.adapters.node.cgroup.tree import LOG_DIRECTORIES, TREE_FILES, read_m
 from memqos.adapters.node.cpus import ONLINE_CPUS, read_cpu_checkpoint
 from memqos.adapters.node.kubelet.flags import find_root_dir, read_recorded_root_dir
 from memqos.adapters.node.kubelet.node_name import read_node_name
-from memqos.adapters.node.kubelet.state import read_kubelet_state
+from memqos.adapters.node.kubelet.state import REBASELINED, is_rebaselined, read_kubelet_state
+from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
@@ -44,14 +46,18 @@ from memqos.adapters.node.records import (
     NODE_NAME_RECORD,
     ROOT_DIR_RECORD,
     RUNNING_RECORD,
+    VERSION_RECORD,
 )
 from memqos.adapters.node.snapshot.contents import Snapshot
-from memqos.adapters.node.snapshot.kubelet_config import add_kubelet, add_next_start
+from memqos.adapters.node.snapshot.kubelet_config import add_kubelet_config, add_next_start
 from memqos.adapters.node.swap import SWAPS
 from memqos.core import parse_iomem
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
+
+
+_CHECKPOINT_DIRECTORY = os.path.dirname(CHECKPOINT)
 
 
 def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = None) -> Snapshot:
@@ -63,41 +69,21 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
         iomem: Content to save instead of the node's own ``/proc/iomem``.
     """
     snapshot = Snapshot()
-    recorder = _Recorder(host, snapshot)
-    try:
-        read_machine(recorder)
-    except HostIOError as error:
-        snapshot.needed.append(str(error))
-        # A partial topology would look like a different machine.
-        snapshot.files, snapshot.directories = {}, set()
-    except InputError as error:
-        snapshot.missing.append(f"{error}; the snapshot includes the malformed file anyway")
-    _add_iomem(recorder, snapshot, iomem)
-    _add_checkpoint(host, snapshot)
-    add_kubelet(host, snapshot)
-    add_next_start(host, snapshot)
-    read_kernel(recorder)  # optional, like the reads below
-    recorder.find_text(SWAPS)
-    if node_name := read_node_name(host):
-        snapshot.files[NODE_NAME_RECORD] = f"{node_name}\n".encode()
-    is_running, age = read_kubelet_state(host)
-    if is_running is not None:
-        snapshot.files[RUNNING_RECORD] = f"{json.dumps(is_running)}\n".encode()
-    if age is not None:
-        snapshot.files[AGE_RECORD] = f"{age}\n".encode()
-    if page_size := read_page_size(host):
-        snapshot.files[SMAPS] = f"KernelPageSize: {page_size // 1024} kB\n".encode()
+    _add_topology(host, snapshot)
+    _add_iomem(host, snapshot, iomem)
+    _add_checkpoints(host, snapshot)
+    add_kubelet_config(host, snapshot)
+    add_next_start(host, snapshot)  # This can turn errors of the last two steps into warnings.
+    _add_kubelet_state(host, snapshot)
+    _add_kernel_facts(host, snapshot)
     if cgroups:
-        read_capacity(recorder)
-        read_mglru(recorder)
-        read_uptime(recorder)
         _add_cgroups(host, snapshot)
     elif cgroup_version := read_cgroup_version(host):
-        snapshot.files[HIERARCHY_RECORD] = f"{cgroup_version}\n".encode()
+        snapshot.add_line(HIERARCHY_RECORD, cgroup_version)
     return snapshot
 
 
-class _Recorder(Host):
+class _CopyingHost(Host):
     """A `Host` wrapper that copies each file into a snapshot as the file is read."""
 
     def __init__(self, host: Host, snapshot: Snapshot) -> None:
@@ -122,101 +108,174 @@ class _Recorder(Host):
         return exists
 
 
-def _add_iomem(recorder: _Recorder, snapshot: Snapshot, iomem: bytes | None) -> None:
-    if iomem is not None:
-        snapshot.files[IOMEM] = iomem
+def _add_topology(host: Host, snapshot: Snapshot) -> None:
+    """Copy the files of the NUMA nodes."""
+    topology = Snapshot()
     try:
-        image = (
-            read_image(recorder)
-            if iomem is None
-            else parse_iomem(iomem.decode("utf-8", "replace"))
-        )
+        read_machine(_CopyingHost(host, topology))
     except HostIOError as error:
-        snapshot.needed.append(str(error))
-        return
+        snapshot.errors.append(str(error))
+        return  # A partial topology would look like a different machine.
+    except InputError as error:
+        snapshot.warnings.append(f"{error}; the snapshot includes the malformed file anyway")
+    snapshot.update(topology)
+
+
+def _add_iomem(host: Host, snapshot: Snapshot, supplied_iomem: bytes | None) -> None:
+    """Copy ``/proc/iomem``, and check that it shows the kernel image."""
+    if supplied_iomem is None:
+        copying_host = _CopyingHost(host, snapshot)
+        location = copying_host.display(IOMEM)
+        try:
+            image = read_image(copying_host)
+        except HostIOError as error:
+            snapshot.errors.append(str(error))
+            return
+    else:
+        location = "the supplied iomem file"
+        snapshot.files[IOMEM] = supplied_iomem
+        image = parse_iomem(supplied_iomem.decode("utf-8", "replace"))
     if image.is_inconclusive:
-        location = recorder.display(IOMEM) if iomem is None else "the supplied iomem file"
-        snapshot.needed.append(f"{location}: {image.warning}")
+        snapshot.errors.append(f"{location}: {image.warning}")
 
 
-def _add_checkpoint(host: Host, snapshot: Snapshot) -> None:
-    """Add the node's checkpoint to the snapshot, always under /var/lib/kubelet.
+def _add_checkpoints(host: Host, snapshot: Snapshot) -> None:
+    """Copy the checkpoints of the Memory Manager and the CPU Manager.
 
-    If kubelet uses a different ``--root-dir``, record that path in the snapshot too.
+    They are always saved in /var/lib/kubelet. A record has any other ``--root-dir``.
     """
     root_dir = None
     try:
         root_dir = find_root_dir(host)
         checkpoint = read_checkpoint(host, location=locate_checkpoint(root_dir))
     except MemqosError as error:
-        snapshot.needed.append(str(error))
-        if root_dir != DEFAULT_ROOT_DIR or host.has_file(CHECKPOINT):
-            snapshot.directories.add(CHECKPOINT)
+        snapshot.errors.append(str(error))
+        # A checkpoint cannot be ruled out if --root-dir is unknown, or is another directory.
+        may_have_checkpoint = root_dir != DEFAULT_ROOT_DIR or host.has_file(CHECKPOINT)
+        if may_have_checkpoint:
+            snapshot.mark_unreadable(CHECKPOINT)
         return
+
     if checkpoint is None:
-        snapshot.directories.add(os.path.dirname(CHECKPOINT))
+        snapshot.directories.add(_CHECKPOINT_DIRECTORY)  # This shows that kubelet has run.
     else:
         snapshot.files[CHECKPOINT] = checkpoint
+    _add_cpu_checkpoint(host, snapshot, root_dir)
+
+    # If `host` is itself a snapshot, only its record has the directory on the node.
+    node_root_dir = read_recorded_root_dir(host) or root_dir
+    if node_root_dir != DEFAULT_ROOT_DIR:
+        snapshot.add_line(ROOT_DIR_RECORD, node_root_dir)
+
+
+def _add_cpu_checkpoint(host: Host, snapshot: Snapshot, root_dir: str) -> None:
+    """Copy the CPU Manager's checkpoint, and the list of CPUs to compare it with."""
     try:
-        if (cpu_checkpoint := read_cpu_checkpoint(host, root_dir)) is not None:
-            snapshot.files[f"{os.path.dirname(CHECKPOINT)}/{CPU_CHECKPOINT}"] = cpu_checkpoint
+        checkpoint = read_cpu_checkpoint(host, root_dir)
+        if checkpoint is not None:
+            snapshot.files[f"{_CHECKPOINT_DIRECTORY}/{CPU_CHECKPOINT}"] = checkpoint
     except MemqosError as error:
-        snapshot.needed.append(str(error))
+        snapshot.errors.append(str(error))
     if online_cpus := host.find_text(ONLINE_CPUS):
         snapshot.files[ONLINE_CPUS] = online_cpus.encode()
-    root_dir = read_recorded_root_dir(host) or root_dir
-    if root_dir != DEFAULT_ROOT_DIR:
-        snapshot.files[ROOT_DIR_RECORD] = f"{root_dir}\n".encode()
+
+
+def _add_kubelet_state(host: Host, snapshot: Snapshot) -> None:
+    """Record what is known about kubelet's program and process."""
+    if is_rebaselined(host):  # memqos-rebaseline.service updates the checkpoint at each boot.
+        snapshot.files[REBASELINED] = b""
+    if version := read_kubelet_version(host):
+        minor, _ = version
+        snapshot.add_line(VERSION_RECORD, f"Kubernetes v1.{minor}.0")
+    if node_name := read_node_name(host):
+        snapshot.add_line(NODE_NAME_RECORD, node_name)
+    is_running, age = read_kubelet_state(host)
+    if is_running is not None:
+        snapshot.add_line(RUNNING_RECORD, json.dumps(is_running))
+    if age is not None:
+        snapshot.add_line(AGE_RECORD, age)
+
+
+def _add_kernel_facts(host: Host, snapshot: Snapshot) -> None:
+    """Add the kernel's release, swap devices and page size, all of which are optional."""
+    copying_host = _CopyingHost(host, snapshot)
+    read_kernel(copying_host)
+    copying_host.find_text(SWAPS)
+    if page_size := read_page_size(host):  # No other line of smaps is needed.
+        snapshot.add_line(SMAPS, f"KernelPageSize: {page_size // 1024} kB")
 
 
 def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
-    for table in MOUNT_TABLES:
-        with suppress(HostIOError):
-            # The options of other mounts can contain credentials.
-            lines = host.read(table).splitlines(keepends=True)
-            mounts = b"".join(line for line in lines if _is_cgroup(line))
-            if mounts:  # An empty file counts as damaged.
-                snapshot.files[table] = mounts
-            break
+    """Add the cgroup tree, and what is needed to interpret it."""
+    copying_host = _CopyingHost(host, snapshot)
+    read_capacity(copying_host)
+    read_mglru(copying_host)
+    read_uptime(copying_host)
+    _add_cgroup_mounts(host, snapshot)
+
     version = read_mount(host).version
     if version is None:
         location = host.display(CGROUP_MOUNT)
-        snapshot.missing.append(f"{location}: no cgroup2 mount or saved cgroup tree found")
-    if version == 2:
+        snapshot.warnings.append(f"{location}: no cgroup2 mount or saved cgroup tree found")
+    elif version == 2:
         if capture_time := encode_capture_time(host):
             snapshot.files[CAPTURE_TIME_RECORD] = capture_time
         try:
-            _add_tree(host, snapshot)
+            _add_cgroup_tree(host, snapshot)
         except HostIOError as error:
-            snapshot.needed.append(str(error))
-    for marker in (f"{CGROUP_MOUNT}/{name}" for name in CGROUP_MARKERS):
+            snapshot.errors.append(str(error))
+
+    for name in CGROUP_MARKERS:  # Which of these names exist shows the cgroup version.
+        marker = f"{CGROUP_MOUNT}/{name}"
         if host.exists(marker) and marker not in snapshot.directories:
-            snapshot.files[marker] = b""  # only its existence matters
-    for directory in LOG_DIRECTORIES:
-        with suppress(HostIOError):
-            snapshot.directories |= {f"{directory}/{name}" for name in host.list(directory)}
-            snapshot.directories.add(directory)  # An empty one shows that the pods are gone.
+            snapshot.files[marker] = b""
+    _add_log_names(host, snapshot)
 
 
-def _is_cgroup(line: bytes) -> bool:
-    return line.split(b" ")[2:3] in ([b"cgroup"], [b"cgroup2"])
+def _add_cgroup_mounts(host: Host, snapshot: Snapshot) -> None:
+    """Copy the cgroup lines of the first readable mount table. Others can contain credentials."""
+    for table in MOUNT_TABLES:
+        try:
+            lines = host.read(table).splitlines(keepends=True)
+        except HostIOError:
+            continue
+        mounts = b"".join(line for line in lines if _is_cgroup_mount(line))
+        if mounts:  # A command would reject an empty table as damaged.
+            snapshot.files[table] = mounts
+        return
 
 
-def _add_tree(host: Host, snapshot: Snapshot) -> None:
+def _is_cgroup_mount(line: bytes) -> bool:
+    fields = line.split(b" ")  # device, mount point, type, options
+    return len(fields) > 2 and fields[2] in (b"cgroup", b"cgroup2")
+
+
+def _add_cgroup_tree(host: Host, snapshot: Snapshot) -> None:
+    """Copy the files of every cgroup. All that cannot be read are summarized in one error."""
     problems: list[str] = []
 
-    def mark_unreadable(path: str, error: HostIOError) -> None:
-        """Mark a file as unreadable by saving a directory in its place."""
+    def on_unreadable(path: str, error: HostIOError) -> None:
         problems.append(str(error))
-        is_file = path.rpartition("/")[2] in TREE_FILES
-        paths = [path] if is_file else [f"{path.rstrip('/')}/{name}" for name in TREE_FILES]
-        snapshot.directories |= {f"{CGROUP_MOUNT}{location}" for location in paths}
+        location = f"{CGROUP_MOUNT}{path}"
+        if os.path.basename(path) in TREE_FILES:
+            snapshot.mark_unreadable(location)
+        else:  # A whole cgroup cannot be listed.
+            for name in TREE_FILES:
+                snapshot.mark_unreadable(os.path.join(location, name))
 
-    for cgroup in read_tree(host, TREE_FILES, unreadable=mark_unreadable):
+    for cgroup in read_tree(host, TREE_FILES, unreadable=on_unreadable):
         directory = f"{CGROUP_MOUNT}{cgroup.path}".rstrip("/")
         snapshot.directories.add(directory)
         for name, text in cgroup.files.items():
             snapshot.files[f"{directory}/{name}"] = text.encode()
     if problems:
         suffix = f", and {len(problems) - 1} more cgroup errors" if len(problems) > 1 else ""
-        snapshot.needed.append(f"{problems[0]}{suffix}")
+        snapshot.errors.append(f"{problems[0]}{suffix}")
+
+
+def _add_log_names(host: Host, snapshot: Snapshot) -> None:
+    """Save each log as an empty directory. Its name says which pod or container has a cgroup."""
+    for directory in LOG_DIRECTORIES:
+        with suppress(HostIOError):
+            snapshot.directories |= {f"{directory}/{name}" for name in host.list(directory)}
+            snapshot.directories.add(directory)  # An empty one shows that the pods are gone.

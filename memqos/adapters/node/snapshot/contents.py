@@ -1,4 +1,8 @@
-"""The contents of a snapshot."""
+"""A snapshot in memory, and the result of saving one.
+
+A snapshot is a partial copy of a node's root directory, which every command accepts in place of
+the node. It also keeps track of the inputs that could not be copied.
+"""
 
 from __future__ import annotations
 
@@ -17,21 +21,40 @@ class Snapshot:
 
     Attributes:
         files: The content of each file, by its path relative to the root.
-        directories: The directories that were listed. An unreadable file is also saved as a
-            directory, so that readers fail instead of treating it as absent.
-        missing: A message for each optional input that is absent.
-        needed: A message for each absent input that some command requires.
+        directories: The directories, including the placeholders of `mark_unreadable`.
+        errors: Why each input that some command requires was not copied. The ``snapshot`` command
+            then saves nothing, unless the user accepts an incomplete snapshot.
+        warnings: The same for the inputs whose absence does not stop the command.
     """
 
     files: dict[str, bytes] = field(factory=dict)
     directories: set[str] = field(factory=set)
-    missing: list[str] = field(factory=list)
-    needed: list[str] = field(factory=list)
+    errors: list[str] = field(factory=list)
+    warnings: list[str] = field(factory=list)
+
+    def add_line(self, path: str, value: object) -> None:
+        """Add a file that consists of one line."""
+        self.files[path] = f"{value}\n".encode()
+
+    def mark_unreadable(self, path: str) -> None:
+        """Put a directory in the place of a file that could not be copied.
+
+        Reading it then fails. If it were left out, a command would conclude that the node has no
+        such file.
+        """
+        self.directories.add(path)
+
+    def update(self, other: Snapshot) -> None:
+        """Add everything in another snapshot of the same node."""
+        self.files |= other.files
+        self.directories |= other.directories
+        self.errors += other.errors
+        self.warnings += other.warnings
 
     @property
     def notes(self) -> tuple[Note, ...]:
         """The inputs that are not in the snapshot, required ones first."""
-        return tuple(Note(f"not saved: {text}") for text in (*self.needed, *self.missing))
+        return tuple(Note(f"not saved: {text}") for text in (*self.errors, *self.warnings))
 
 
 @frozen
@@ -51,6 +74,6 @@ class SavedSnapshot:
         fields = {
             "path": self.path,
             "files": sorted(self.snapshot.files),
-            "missing": [*self.snapshot.needed, *self.snapshot.missing],
+            "missing": [*self.snapshot.errors, *self.snapshot.warnings],
         }
         return document("Snapshot", self.report.to_dict(fail_on), fields)

@@ -1,10 +1,15 @@
-"""Add kubelet's configuration to a snapshot."""
+"""Add kubelet's configuration to a snapshot, without the secrets that it can contain.
+
+The node's own files and flags are never copied. The snapshot gets one merged configuration that
+has only the fields that memqos uses. Extra files, called *records*, keep what merging loses: the
+*overrides* (flags, drop-ins and a distribution's defaults), and the *faults* for which kubelet
+would reject a file or a flag.
+"""
 
 from __future__ import annotations
 
 import json
 import os
-from contextlib import suppress
 from typing import TypeVar
 
 from attrs import evolve
@@ -20,8 +25,6 @@ from memqos.adapters.node.kubelet.sources import (
     read_next_start,
     running_sources,
 )
-from memqos.adapters.node.kubelet.state import REBASELINED, is_rebaselined
-from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.adapters.node.memory import (
     KUBELET_CONFIG,
 )
@@ -33,12 +36,11 @@ from memqos.adapters.node.records import (
     NO_CONFIG_DIR_RECORD,
     OVERRIDES_RECORD,
     RUNNING_PREFIX,
-    VERSION_RECORD,
 )
 from memqos.adapters.node.snapshot.contents import Snapshot
 from memqos.base.distributions import OPENSHIFT, UPSTREAM
 from memqos.errors import InputError, MemqosError
-from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, encode_faults
+from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, NextStart, encode_faults
 from memqos.kubelet.sources.distribution_formats import openshift_reservations
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import Overrides, encode_overrides, used_fields
@@ -48,84 +50,117 @@ from memqos.reporting.serialize import pick
 
 _Fault = TypeVar("_Fault", DecodeFault, FlagFault, EditedFlag)
 
+#: These describe the installation, so a snapshot never has a second copy of them.
+_SHARED_RECORDS = (DISTRIBUTION_RECORD, FLAGS_SOURCE_RECORD)
 
-def add_kubelet(host: Host, snapshot: Snapshot) -> None:
-    """Add kubelet's configuration, distribution and version, and whether the boot service runs."""
-    start, running = _save_sources(host, next_sources), _save_sources(host, running_sources)
-    if KUBELET_CONFIG in running.files and running.files != start.files:
+
+def add_kubelet_config(host: Host, snapshot: Snapshot) -> None:
+    """Add the configuration of kubelet's next start, and the running one if that differs.
+
+    They differ if kubelet's flags were edited after it started. The startup checks then need the
+    first, and the audits the second.
+    """
+    next_start = _capture_config(host, next_sources)
+    running = _capture_config(host, running_sources)
+
+    is_edited = KUBELET_CONFIG in running.files and running.files != next_start.files
+    if is_edited:
         for path, data in running.files.items():
-            is_shared = path in (DISTRIBUTION_RECORD, FLAGS_SOURCE_RECORD)
-            snapshot.files[path if is_shared else RUNNING_PREFIX + path] = data
-        if start.needed:  # An edit that memqos cannot read does not stop the snapshot.
-            start = Snapshot(start.files, {KUBELET_CONFIG}, missing=start.needed)
-    snapshot.files |= start.files
-    snapshot.directories |= start.directories
-    snapshot.missing += start.missing
-    snapshot.needed += start.needed
-    if is_rebaselined(host):
-        snapshot.files[REBASELINED] = b""
-    version = read_kubelet_version(host)
-    if version is not None:
-        snapshot.files[VERSION_RECORD] = f"Kubernetes v1.{version[0]}.0\n".encode()
+            saved_path = path if path in _SHARED_RECORDS else RUNNING_PREFIX + path
+            snapshot.files[saved_path] = data
+
+    if is_edited and next_start.errors:
+        # The running configuration is saved, so an unreadable edit does not stop the snapshot.
+        snapshot.files |= next_start.files
+        snapshot.mark_unreadable(KUBELET_CONFIG)
+        snapshot.warnings += next_start.errors
+    else:
+        snapshot.update(next_start)
 
 
-def _save_sources(host: Host, find: SourceFinder) -> Snapshot:
-    """Return a snapshot of only kubelet's configuration and distribution."""
-    snapshot, distribution = Snapshot(), read_distribution(host)
+def _capture_config(host: Host, find_sources: SourceFinder) -> Snapshot:
+    """Return a snapshot of only one configuration and its records."""
+    snapshot = Snapshot()
+    distribution = read_distribution(host)
+    overrides = None  # They are recorded even if the configuration file cannot be read.
     try:
-        overrides = find_overrides(host, find)
-        if overrides is not None:
-            faults = tuple(_on_node(host, fault) for fault in overrides.command.flag_faults)
-            overrides = overrides._replace(command=evolve(overrides.command, flag_faults=faults))
-            snapshot.files[OVERRIDES_RECORD] = encode_overrides(overrides)
+        overrides = _read_overrides(host, find_sources)
+        if overrides is not None:  # The flags can reveal the distribution too.
             distribution = site_of(None, overrides.command.distribution, distribution).distribution
-        node_config = find_node_config(host, find)
+        node_config = find_node_config(host, find_sources)
         if node_config is None:
-            snapshot.missing.append(
-                f"{host.display(KUBELET_CONFIG)}: no kubelet configuration found"
-            )
+            location = host.display(KUBELET_CONFIG)
+            snapshot.warnings.append(f"{location}: no kubelet configuration found")
         else:
-            _add_config(host, snapshot, *node_config, overrides or Overrides())
+            source, config = node_config
+            is_saved = _add_merged_config(host, snapshot, source, config, overrides)
+            if config.unread:
+                # The node has settings that memqos did not read, so no record may claim to
+                # hold all flags.
+                overrides = _marked_incomplete(overrides or Overrides()) if is_saved else None
     except MemqosError as error:
-        snapshot.needed.append(str(error))
-        if isinstance(error, InputError) or host.has_file(KUBELET_CONFIG):
-            snapshot.directories.add(KUBELET_CONFIG)
+        snapshot.errors.append(str(error))
+        is_malformed = isinstance(error, InputError)
+        if is_malformed or host.has_file(KUBELET_CONFIG):
+            snapshot.mark_unreadable(KUBELET_CONFIG)
+
+    if overrides is not None:
+        snapshot.files[OVERRIDES_RECORD] = encode_overrides(overrides)
     if distribution != UPSTREAM:
-        snapshot.files[DISTRIBUTION_RECORD] = f"{distribution.key}\n".encode()
+        snapshot.add_line(DISTRIBUTION_RECORD, distribution.key)
     return snapshot
 
 
-def _add_config(
-    host: Host, snapshot: Snapshot, source: str, config: ConfigFragment, overrides: Overrides
-) -> None:
-    """Add the reduced configuration, unless that would hide why memqos cannot read it."""
+def _read_overrides(host: Host, find_sources: SourceFinder) -> Overrides | None:
+    overrides = find_overrides(host, find_sources)
+    if overrides is None:
+        return None
+    faults = tuple(_with_node_path(host, fault) for fault in overrides.command.flag_faults)
+    return overrides._replace(command=evolve(overrides.command, flag_faults=faults))
+
+
+def _marked_incomplete(overrides: Overrides) -> Overrides:
+    return overrides._replace(command=evolve(overrides.command, shows_flags=False))
+
+
+def _add_merged_config(
+    host: Host,
+    snapshot: Snapshot,
+    source: str,
+    config: ConfigFragment,
+    overrides: Overrides | None,
+) -> bool:
+    """Add a configuration that messages call `source`, and return whether it was added.
+
+    One that memqos refuses is left out, because reducing it could hide the reason.
+    """
     try:
         faults = config.parse(source).source.faults
     except InputError as error:
-        snapshot.missing.append(str(error))
-        if config.unread:
-            snapshot.files.pop(OVERRIDES_RECORD, None)  # It would claim to hold all flags.
-        else:
-            snapshot.directories.add(KUBELET_CONFIG)  # This marks the file as unreadable.
-        return
+        snapshot.warnings.append(str(error))
+        if not config.unread:  # The configuration is invalid, rather than incomplete.
+            snapshot.mark_unreadable(KUBELET_CONFIG)
+        return False
+
     snapshot.files[KUBELET_CONFIG] = _reduced_config(config)
-    if config.distribution.flags_file:
-        on_node = source.replace(host.display(""), "/", 1)
-        snapshot.files[FLAGS_SOURCE_RECORD] = os.fsencode(f"{on_node}\n")
+    if config.distribution.flags_file:  # On k3s and RKE2, advice names what sets kubelet-arg.
+        source_on_node = source.replace(host.display(""), "/", 1)
+        snapshot.files[FLAGS_SOURCE_RECORD] = os.fsencode(f"{source_on_node}\n")
     if config.missing_config_dir and not may_hide_config_dir(host):
+        # The node itself lacks kubelet's --config-dir, and not only this copy of its files.
         snapshot.files[NO_CONFIG_DIR_RECORD] = b""
     if faults:
-        snapshot.files[FAULTS_RECORD] = _faults_record(host, faults, overrides)
-    if config.unread:  # The record must not claim to hold all flags.
-        command = evolve(overrides.command, shows_flags=False)
-        snapshot.files[OVERRIDES_RECORD] = encode_overrides(overrides._replace(command=command))
+        snapshot.files[FAULTS_RECORD] = _faults_record(host, faults, overrides or Overrides())
+    return True
 
 
 def _reduced_config(config: ConfigFragment) -> bytes:
     """Strip the configuration down to the fields that memqos uses, to keep secrets out."""
     document = config.document()
     fields = used_fields(document)
-    if openshift_reservations(document):  # a missing reservation is not zero
+    if openshift_reservations(document):
+        # OpenShift sets systemReserved elsewhere, so its absence must not be read as zero.
+        # This field lets memqos recognize the saved file as OpenShift's.
         fields["authentication"] = {"x509": {"clientCAFile": OPENSHIFT.client_ca}}
     return json.dumps(fields, indent=2).encode() + b"\n"
 
@@ -134,44 +169,56 @@ def _faults_record(host: Host, faults: tuple[DecodeFault, ...], overrides: Overr
     """Record the faults that the reduced configuration hides, with their paths on the node."""
     drop_ins = {fault.file for fault in overrides.merge(None).faults}
     return encode_faults(
-        main=[_on_node(host, fault) for fault in faults if fault.file not in drop_ins],
-        drop_ins=[_on_node(host, fault) for fault in faults if fault.file in drop_ins],
+        main=[_with_node_path(host, fault) for fault in faults if fault.file not in drop_ins],
+        drop_ins=[_with_node_path(host, fault) for fault in faults if fault.file in drop_ins],
     )
 
 
 def add_next_start(host: Host, snapshot: Snapshot) -> None:
-    """Record what the files that start kubelet say."""
-    with suppress(MemqosError):  # `add_kubelet` reports it.
-        if start := read_next_start(host):
-            record = {
-                "isWhole": start.has_full_command,
-                "mayNeedReload": start.may_need_reload,
-                "computesFlags": start.computes_flags,
-                "edits": [
-                    pick(_on_node(host, edit), "flag values file line is_deleted")
-                    for edit in start.edits
-                ],
-                "missingFile": _node_path(host, start.missing_file),
-                "unreadFile": _node_path(host, start.unread_file),
-                "rejectedFile": _node_path(host, start.rejected_file),
-                "maskingFile": _node_path(host, start.masking_file),
-                "clearingFile": _node_path(host, start.clearing_file),
-                "malformedFile": _node_path(host, start.malformed_file),
-                "replacingFile": _node_path(host, start.replacing_file),
-            }
-            snapshot.files[NEXT_START_RECORD] = json.dumps(record, indent=2).encode() + b"\n"
-            # The record names a malformed file, so that file does not stop the snapshot.
-            known = {
-                text for text in snapshot.needed if text.startswith(f"{start.malformed_file}:")
-            }
-            snapshot.needed = [text for text in snapshot.needed if text not in known]
-            snapshot.missing += sorted(known)
+    """Record the edits and mistakes in the files that start kubelet, such as its systemd unit.
+
+    Call this after the steps that read kubelet's flags. They fail if one of those files is
+    malformed, but the record names that file, so their errors become warnings.
+    """
+    try:
+        start = read_next_start(host)
+    except MemqosError:
+        return  # `add_kubelet_config` has reported it.
+    if start is None:
+        return
+    snapshot.files[NEXT_START_RECORD] = _next_start_record(host, start)
+
+    prefix = f"{start.malformed_file}:"  # An error starts with the name of its file.
+    explained = {error for error in snapshot.errors if error.startswith(prefix)}
+    snapshot.errors = [error for error in snapshot.errors if error not in explained]
+    snapshot.warnings += sorted(explained)
 
 
-def _on_node(host: Host, fault: _Fault) -> _Fault:
+def _next_start_record(host: Host, start: NextStart) -> bytes:
+    record = {
+        "isWhole": start.has_full_command,
+        "mayNeedReload": start.may_need_reload,
+        "computesFlags": start.computes_flags,
+        "edits": [
+            pick(_with_node_path(host, edit), "flag values file line is_deleted")
+            for edit in start.edits
+        ],
+        "missingFile": _node_path(host, start.missing_file),
+        "unreadFile": _node_path(host, start.unread_file),
+        "rejectedFile": _node_path(host, start.rejected_file),
+        "maskingFile": _node_path(host, start.masking_file),
+        "clearingFile": _node_path(host, start.clearing_file),
+        "malformedFile": _node_path(host, start.malformed_file),
+        "replacingFile": _node_path(host, start.replacing_file),
+    }
+    return json.dumps(record, indent=2).encode() + b"\n"
+
+
+def _with_node_path(host: Host, fault: _Fault) -> _Fault:
     return evolve(fault, file=_node_path(host, fault.file))
 
 
 def _node_path(host: Host, name: str) -> str:
+    """Convert a name such as ``/host/etc/a`` to ``/etc/a``. An empty name stays empty."""
     path = name.removeprefix(host.display("")).lstrip("/")
-    return path and f"/{path}"
+    return f"/{path}" if path else ""

@@ -1,4 +1,8 @@
-"""Write a snapshot to a directory or a tar archive."""
+"""Write a snapshot to a directory or a tar archive.
+
+memqos usually runs as root here, so other users of the node must be unable to redirect the files
+or read them. An interrupted run must not leave anything that passes for a complete snapshot.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +26,7 @@ from memqos.adapters.node.snapshot.contents import Snapshot
 from memqos.errors import HostIOError
 
 
+#: Starts the name of the temporary directory in which a snapshot is assembled.
 _STAGING_PREFIX = ".memqos-"
 
 
@@ -41,15 +46,15 @@ def save_snapshot(snapshot: Snapshot, target: str) -> None:
         return
     try:
         os.makedirs(target, mode=0o700, exist_ok=True)
-        with _locked(target) as (location, has_lock):
-            _clear(target, location, has_lock=has_lock)
+        with _lock_directory(target) as (location, has_lock):
+            _require_empty(target, location, has_lock=has_lock)
             _save_directory(snapshot, location)
     except OSError as error:
         raise host_io_error(target, error) from error
 
 
 @contextmanager
-def _locked(target: str) -> Iterator[tuple[str, bool]]:
+def _lock_directory(target: str) -> Iterator[tuple[str, bool]]:
     """Lock a directory that only this user can write to.
 
     Yields a path to the directory, and whether the lock was acquired. The path stays valid even if
@@ -75,10 +80,12 @@ def _locked(target: str) -> Iterator[tuple[str, bool]]:
         os.close(descriptor)
 
 
-def _clear(target: str, location: str, *, has_lock: bool) -> None:
-    """Remove leftovers of interrupted runs, then verify that the directory is empty."""
+def _require_empty(target: str, location: str, *, has_lock: bool) -> None:
+    """Remove the leftovers of interrupted runs, and refuse a directory with anything else."""
     names = os.listdir(location)
-    if names and not (has_lock and all(name.startswith(_STAGING_PREFIX) for name in names)):
+    # Without the lock, a staging directory may belong to a run that is still writing.
+    are_leftovers = has_lock and all(name.startswith(_STAGING_PREFIX) for name in names)
+    if names and not are_leftovers:
         raise HostIOError(target, "the directory is not empty; pass a new directory")
     for name in names:
         rmtree(os.path.join(location, name))
@@ -101,8 +108,9 @@ def _save_directory(snapshot: Snapshot, target: str) -> None:
                 file.write(data)
         # var/ sorts last, so an interrupted run leaves no checkpoint to validate.
         for name in sorted(os.listdir(stage)):
-            created.append(os.path.join(target, name))
-            os.rename(os.path.join(stage, name), created[-1])
+            destination = os.path.join(target, name)
+            created.append(destination)
+            os.rename(os.path.join(stage, name), destination)
         os.rmdir(stage)
     except BaseException:
         for location in created:
@@ -131,17 +139,12 @@ def write_archive(
     now = int(time.time())  # a fractional mtime needs an extended header per file
     limits = ArchiveLimits()
     try:
-        with tarfile.open(fileobj=file, mode=f"w:{compression}") as tar:  # type: ignore[call-overload]  # one of four
+        with tarfile.open(fileobj=file, mode=f"w:{compression}") as tar:  # type: ignore[call-overload]  # the stubs need a literal mode
             directories = ((path, None) for path in sorted(_all_directories(snapshot)))
             for path, data in chain(directories, sorted(snapshot.files.items())):
                 limits.add_entry(path, data or b"")
-                entry = tarfile.TarInfo(path)
-                entry.mtime = now
-                if data is None:
-                    entry.type, entry.mode = tarfile.DIRTYPE, 0o700
-                else:
-                    entry.size, entry.mode = len(data), 0o600
-                tar.format = _format(entry)
+                entry = _tar_entry(path, data, now)
+                tar.format = _tar_format(entry)
                 tar.addfile(entry, io.BytesIO(data or b""))
                 tar.members.clear()  # tarfile caches every member
                 limits.check_offset(tar.offset)
@@ -151,7 +154,18 @@ def write_archive(
         ) from None
 
 
-def _format(entry: tarfile.TarInfo) -> int:
+def _tar_entry(path: str, data: bytes | None, mtime: int) -> tarfile.TarInfo:
+    """Return the header of a private file, or of a private directory if `data` is None."""
+    entry = tarfile.TarInfo(path)
+    entry.mtime = mtime
+    if data is None:
+        entry.type, entry.mode = tarfile.DIRTYPE, 0o700
+    else:
+        entry.size, entry.mode = len(data), 0o600
+    return entry
+
+
+def _tar_format(entry: tarfile.TarInfo) -> int:
     """Choose the tar format for a member. USTAR is preferred for its smaller headers."""
     try:
         entry.tobuf(tarfile.USTAR_FORMAT, "ascii", "strict")
