@@ -14,7 +14,7 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.node.kubelet.setting_lines import find_last_flag, find_last_key
 from memqos.adapters.repository.boundary import is_file_inside, repository_root
 from memqos.adapters.repository.helm import CHART_FILE
-from memqos.adapters.repository.kustomize import KustomizationLoader, Patch
+from memqos.adapters.repository.kustomize_loader import KustomizationLoader, Patch
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import Document, parse_documents
 from memqos.formats.fields import lookup, member
@@ -175,7 +175,7 @@ class SourceMap:
 
     @cached_property
     def _piped_patches(self) -> Sequence[Patch]:
-        return tuple(KustomizationLoader(self._repository).load(self.root).patches.values())
+        return tuple(KustomizationLoader(self._repository).load(self.root).inputs.patches.values())
 
     @cached_property
     def _repository(self) -> str:

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from memqos import parse_iomem, parse_manifests, parse_oom_config
 from memqos.adapters.fs.archive import Archive, Listing
 from memqos.adapters.oom.reader import read_history
-from memqos.adapters.repository.kustomize import KustomizationLoader
+from memqos.adapters.repository.kustomize_loader import KustomizationLoader
 from memqos.base import duration, quantity
 from memqos.cgroup.listing import table_to_listing
 from memqos.cgroup.pressure import parse_pressure
@@ -153,7 +153,7 @@ def load_kustomization(data: bytes) -> None:
     directory = scratch().resolve() / "repository"
     directory.mkdir(exist_ok=True)
     (directory / "kustomization.yaml").write_bytes(data)
-    item = KustomizationLoader(str(directory)).load(str(directory))
+    item = KustomizationLoader(str(directory)).load(str(directory)).inputs
     assert all(Path(path).is_relative_to(directory) for path in item.paths), item.paths
 
 

@@ -1,4 +1,8 @@
-"""Find the Helm charts, kustomizations and other manifest files in directories."""
+"""Find the Helm charts, kustomizations and other manifest files in directories.
+
+Paths keep the style in which the user named the directory, because reports show them. A *real*
+path is absolute and has no symbolic links, so it tells whether two paths lead to the same file.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +11,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path
+from typing import NamedTuple, Union
 
 from attrs import Factory, define
 
@@ -14,8 +19,8 @@ from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.manifests import EXTENSIONS
 from memqos.adapters.repository.boundary import is_inside, repository_root
 from memqos.adapters.repository.helm import CHART_FILE, CHART_PARTS, Chart
-from memqos.adapters.repository.kustomize import Kustomization, KustomizationLoader
-from memqos.manifests.file_roles import is_below
+from memqos.adapters.repository.kustomize_loader import Kustomization, KustomizationLoader
+from memqos.manifests.file_roles import FileRole, classify, is_below
 from memqos.manifests.kustomization import KUSTOMIZATIONS, is_component, is_flux_object
 from memqos.manifests.scan_record import Failure, ScanRecord, SkipReason
 
@@ -23,6 +28,17 @@ from memqos.manifests.scan_record import Failure, ScanRecord, SkipReason
 #: Directories with these names, and hidden ones, are read only if they are named as a path.
 #: The charts in them are also read if they are listed in `Inventory.chart_values`.
 SKIPPED_DIRECTORIES = ("node_modules", "testdata", "vendor")
+
+#: What Helm or Kustomize renders.
+Target = Union[Chart, Kustomization]
+
+
+class _Place(NamedTuple):
+    """A file or directory, and what it belongs to."""
+
+    path: str
+    in_chart: bool = False  # It is in the `CHART_PARTS` of a chart.
+    in_unit_tests: bool = False  # It is among a chart's helm-unittest suites.
 
 
 @define
@@ -68,55 +84,45 @@ class Inventory:
         """
         root = repository_root(top)
         loader = KustomizationLoader(root)
-        # Each directory, and whether it is in the parts of a chart, or in its unit tests.
-        pending = [(os.path.normpath(top), False, False)]
+        pending = [_Place(os.path.normpath(top))]
         while pending:
-            directory, in_chart, in_tests = pending.pop()
+            directory = pending.pop()
             try:
-                entries = {entry.name: entry for entry in os.scandir(directory)}
+                entries = {entry.name: entry for entry in os.scandir(directory.path)}
             except OSError as error:
-                record.failures.append(Failure(host_io_error(directory, error)))
+                record.failures.append(Failure(host_io_error(directory.path, error)))
                 continue
-            markers = {
-                name
-                for name in (CHART_FILE, *KUSTOMIZATIONS)
-                if name in entries and not os.path.isdir(entries[name])
-            }
-            if CHART_FILE in markers:
-                self._add_chart(directory, root, record)
-            if markers.intersection(KUSTOMIZATIONS) and not in_chart:
-                yield from self._add_kustomization(loader.load(directory))
-            subdirectories: list[tuple[str, bool, bool]] = []
-            for name, entry in sorted(entries.items()):
-                path = os.path.normpath(entry.path)
-                is_directory = entry.is_dir(follow_symlinks=False)
-                is_part = in_chart or (CHART_FILE in markers and name in CHART_PARTS)
-                is_test = _is_unit_test_directory(path) if CHART_FILE in markers else in_tests
-                if name == ".git" or self.is_output(path):
-                    continue
-                if self._is_excluded(path):
-                    record.skip(path, SkipReason.EXCLUDED)
-                    self._excluded.add(os.path.abspath(path))
-                elif is_directory and (name.startswith(".") or name in SKIPPED_DIRECTORIES):
-                    charts = self._listed_charts(path, root, record)
-                    subdirectories += ((chart, is_part, False) for chart in charts)
-                elif is_directory:
-                    subdirectories.append((path, is_part, is_test))
-                elif entry.is_symlink() and os.path.isdir(path):
-                    record.skip(path, SkipReason.DIRECTORY_LINK)
-                elif name.endswith(EXTENSIONS) or (is_part and name in KUSTOMIZATIONS):
-                    (self.chart_parts if is_part else self.files)[path] = root
-                    if not is_test:
-                        self._outside_tests.add(os.path.realpath(path))
-                elif name not in KUSTOMIZATIONS and not is_part:
-                    record.omissions.files.append(path)
-            pending += reversed(subdirectories)
+            is_chart = _has_file(entries, CHART_FILE)
+            if is_chart:
+                self._add_chart(directory.path, root, record)
+            if _has_file(entries, *KUSTOMIZATIONS) and not directory.in_chart:
+                yield from self._add_kustomization(loader.load(directory.path))
+            subdirectories = []
+            for _, entry in sorted(entries.items()):
+                place = _place_of(entry, directory, parent_is_chart=is_chart)
+                subdirectories += self._visit(entry, place, root, record)
+            pending += reversed(subdirectories)  # The first name is searched first.
 
     def name_of(self, file: str) -> str:
         """Return the one name of a file that several paths lead to: the first that was seen."""
         if file == "-" or "\0" in file:  # Neither is the name of a file.
             return file
         return self._names.setdefault(os.path.realpath(file), file)
+
+    def is_alias(self, file: str) -> bool:
+        """Return whether a file is reported under another name; see `name_of`."""
+        return self.name_of(file) != file
+
+    def choose_names(self) -> None:
+        """Settle `name_of` for all that was found, preferring a file's own name to a link's."""
+        for file in sorted([*self.files, *self.chart_parts], key=os.path.islink):
+            self.name_of(file)
+
+    def role_of(self, file: str) -> FileRole:
+        """Return how one of `files` relates to the kustomizations that were found."""
+        if not self.claimed:
+            return FileRole.PLAIN
+        return classify(file, os.path.realpath(file), self.claimed)
 
     def is_output(self, file: str) -> bool:
         """Return whether a path leads to `output_file`."""
@@ -136,6 +142,34 @@ class Inventory:
         """The absolute paths of the charts' ``templates`` directories."""
         charts = (*self.charts, *self.subcharts)
         return {os.path.abspath(os.path.join(chart.directory, "templates")) for chart in charts}
+
+    def _visit(
+        self, entry: os.DirEntry[str], place: _Place, root: str, record: ScanRecord
+    ) -> list[_Place]:
+        """Add or skip one entry of a directory, and return the directories to search for it."""
+        name, path = entry.name, place.path
+        if name == ".git" or self.is_output(path):
+            return []
+        if self._is_excluded(path):
+            record.skip(path, SkipReason.EXCLUDED)
+            self._excluded.add(os.path.abspath(path))
+            return []
+        if entry.is_dir(follow_symlinks=False):
+            if name.startswith(".") or name in SKIPPED_DIRECTORIES:
+                charts = self._listed_charts(path, root, record)
+                return [_Place(chart, place.in_chart) for chart in charts]
+            return [place]
+
+        if entry.is_symlink() and os.path.isdir(path):
+            record.skip(path, SkipReason.DIRECTORY_LINK)
+        elif name.endswith(EXTENSIONS) or (place.in_chart and name in KUSTOMIZATIONS):
+            files = self.chart_parts if place.in_chart else self.files
+            files[path] = root
+            if not place.in_unit_tests:
+                self._outside_tests.add(os.path.realpath(path))
+        elif name not in KUSTOMIZATIONS and not place.in_chart:
+            record.omissions.files.append(path)
+        return []
 
     def _listed_charts(self, directory: str, root: str, record: ScanRecord) -> Iterator[str]:
         """Yield the outermost listed charts in a directory that is otherwise skipped."""
@@ -177,9 +211,9 @@ class Inventory:
         if is_flux_object(item.data):
             return
         real = os.path.realpath(item.directory)
-        self.claimed |= {real, os.path.realpath(item.file), *item.paths}
+        self.claimed |= {real, os.path.realpath(item.file), *item.inputs.paths}
         if self._is_excluded(item.file):
-            self.excluded_inputs |= item.paths
+            self.excluded_inputs |= item.inputs.paths
             return
         if is_component(item.data):
             self.components.append(item)
@@ -191,12 +225,33 @@ class Inventory:
         if not self.exclude:
             return False
         names = (os.path.relpath(path), os.path.abspath(path))
-        return any(
-            any(fnmatchcase(name, os.path.normpath(pattern)) for name in names)
-            if "/" in pattern.rstrip("/")
-            else fnmatchcase(os.path.basename(path), pattern.rstrip("/"))
-            for pattern in self.exclude
-        )
+        for pattern in self.exclude:
+            if "/" in pattern.rstrip("/"):
+                if any(fnmatchcase(name, os.path.normpath(pattern)) for name in names):
+                    return True
+            elif fnmatchcase(os.path.basename(path), pattern.rstrip("/")):
+                return True
+        return False
+
+
+def input_files(target: Target) -> set[str]:
+    """Return a chart's extra values files or a kustomization's files, as a search names them."""
+    if isinstance(target, Kustomization):
+        return set(map(target.shown, target.inputs.files.values()))
+    shown = os.path.abspath if os.path.isabs(target.directory) else os.path.relpath
+    return set(map(shown, target.values))
+
+
+def _place_of(entry: os.DirEntry[str], parent: _Place, *, parent_is_chart: bool) -> _Place:
+    path = os.path.normpath(entry.path)
+    if not parent_is_chart:
+        return parent._replace(path=path)
+    in_chart = parent.in_chart or entry.name in CHART_PARTS
+    return _Place(path, in_chart, in_unit_tests=_is_unit_test_directory(path))
+
+
+def _has_file(entries: Mapping[str, os.DirEntry[str]], *names: str) -> bool:
+    return any(name in entries and not os.path.isdir(entries[name]) for name in names)
 
 
 def _is_unit_test_directory(path: str) -> bool:

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.repository.kustomize import KustomizationLoader
+from memqos.adapters.repository.kustomize import parse_kustomize_output
+from memqos.adapters.repository.kustomize_loader import KustomizationLoader
 from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.kustomization import is_remote
 from memqos.manifests.manifest_set import with_unique_paths
@@ -278,7 +279,9 @@ def test_origin_that_a_kustomization_forges_is_not_opened() -> None:
     item = KustomizationLoader(str(Path.cwd())).load(".")
     annotations = {"config.kubernetes.io/origin": "path: /etc/passwd"}
 
-    (document,) = item.documents(json.dumps({"metadata": {"annotations": annotations}}).encode())
+    (document,) = parse_kustomize_output(
+        item, json.dumps({"metadata": {"annotations": annotations}}).encode()
+    )
 
     assert document.template == "kustomization.yaml"
 

@@ -1,0 +1,340 @@
+"""Find every file that Kustomize would read for a kustomization, without running Kustomize.
+
+A kustomization can come from a hostile pull request, and Kustomize follows any path or URL in it.
+The loader follows the same references first. It collects the files to copy for the build, and the
+problems that forbid a build. Text that Kustomize could read differently from memqos is refused.
+
+A *real* path has no symbolic links. An *opened* path is the absolute one that Kustomize opens,
+which can have some. A *shown* path is for messages.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from enum import Enum, auto
+from typing import Any, NamedTuple
+
+from attrs import Factory, define
+
+from memqos.adapters.fs.files import read_file
+from memqos.adapters.repository.boundary import is_inside, require_inside
+from memqos.errors import InputError, MemqosError, redact_urls
+from memqos.formats.documents import Document, parse_documents
+from memqos.manifests.kustomization import (
+    KUSTOMIZATIONS,
+    Reference,
+    Use,
+    inline_patches,
+    is_inline,
+    is_remote,
+    only_lists_resources,
+    plugin_references,
+    references,
+)
+from memqos.manifests.rendering import (
+    is_template_error,
+)
+from memqos.reporting.findings import Location
+
+
+_MAX_DEPTH = 50
+# With one of these in a path, memqos would check one file and Kustomize would open another.
+# memqos' parser can drop U+FEFF, and Kustomize takes the others for line breaks, even in JSON.
+_AMBIGUOUS_CHARACTER = "[\ufeff\x85\u2028\u2029]"
+# A line such as "---#". Kustomize starts a new document there, but a YAML parser does not.
+_AMBIGUOUS_SEPARATOR = r"\n---\S"
+
+
+class ProblemKind(Enum):
+    """Why a kustomization must not be rendered."""
+
+    UNSAFE_OR_INVALID = auto()
+    REMOTE = auto()  # It needs a download.
+    TEMPLATE = auto()  # Another tool has to fill it in first.
+
+
+class Patch(NamedTuple):
+    """A patch file or an inline patch.
+
+    Attributes:
+        location: The file. For an inline patch, the kustomization and the line of its key.
+        selector: The ``target`` of its entry.
+        text: An inline patch, or None for a file.
+        is_block: Whether `text` is a literal block, whose lines follow `location`.
+    """
+
+    location: Location
+    selector: Mapping[str, Any]
+    text: str | None = None
+    is_block: bool = False
+
+    def locate(self, line: int) -> Location:
+        """Return where a line of the patch is written."""
+        if self.text is not None and not self.is_block:
+            return self.location
+        return Location(self.location.file, (self.location.line or 0) + line)
+
+
+@define
+class Inputs:
+    """What a kustomization refers to, directly or through its bases.
+
+    Attributes:
+        paths: The real paths of the files and directories.
+        manifests: Those of `paths` that are files with resources or patches.
+        files: The real path of each file to copy, including kustomizations, by its opened path.
+        missing: The opened paths that do not exist, each with its use.
+        linked_bases: The bases that Kustomize reaches through a link, by their opened paths.
+        patches: The patches, in the order in which they are applied.
+    """
+
+    paths: set[str] = Factory(set)
+    manifests: set[str] = Factory(set)
+    files: dict[str, str] = Factory(dict)
+    missing: set[tuple[str, Use]] = Factory(set)
+    linked_bases: dict[str, Kustomization] = Factory(dict)
+    patches: dict[Location, Patch] = Factory(dict)
+
+    def update(self, other: Inputs) -> None:
+        """Add the inputs of a base."""
+        self.paths |= other.paths
+        self.manifests |= other.manifests
+        self.files |= other.files
+        self.missing |= other.missing
+        self.linked_bases |= other.linked_bases
+        self.patches |= other.patches
+
+
+@define
+class Kustomization:
+    """A directory that Kustomize can be asked to build.
+
+    Attributes:
+        directory: Its shown path.
+        root: The real path of its repository.
+        file: The shown path of the kustomization file.
+        data: The content of that file.
+        document: That content with its lines, or None if the file cannot be parsed.
+        inputs: What it refers to.
+        problems: Why it or a base must not be rendered, by message, in the order of discovery.
+        changes_resources: Whether it or a base does more than list resources.
+    """
+
+    directory: str
+    root: str
+    file: str
+    data: object = None
+    document: Document | None = None
+    inputs: Inputs = Factory(Inputs)
+    problems: dict[str, ProblemKind] = Factory(dict)
+    changes_resources: bool = False
+
+    @property
+    def name(self) -> str:
+        """Its name in reports."""
+        return self.directory
+
+    def shown(self, path: str) -> str:
+        """Return a path in the style of `directory`: absolute or relative."""
+        return os.path.abspath(path) if os.path.isabs(self.directory) else os.path.relpath(path)
+
+    def add_problem(self, message: str, kind: ProblemKind = ProblemKind.UNSAFE_OR_INVALID) -> None:
+        """Forbid rendering it."""
+        self.problems[message] = kind
+
+    def include(self, base: Kustomization) -> None:
+        """Take over what was found in a base."""
+        self.inputs.update(base.inputs)
+        self.problems |= base.problems
+        self.changes_resources |= base.changes_resources
+
+
+@define
+class KustomizationLoader:
+    """Loads the kustomizations of the repository at `root`, each of them once."""
+
+    root: str
+    _loaded: dict[str, Kustomization] = Factory(dict)  # by real directory
+    _loading: list[str] = Factory(list)  # real directories, from an overlay down to a base
+
+    def load(self, directory: str) -> Kustomization:
+        """Follow the references of a directory's kustomization. Errors become its `problems`."""
+        real = os.path.realpath(directory)
+        if real in self._loaded:
+            return self._loaded[real]
+
+        kustomization = _find_kustomization(directory, self.root)
+        self._loading.append(real)
+        try:
+            self._read(kustomization)
+        except MemqosError as error:
+            kustomization.add_problem(str(error))
+        self._loading.pop()
+        self._loaded[real] = kustomization
+        return kustomization
+
+    def _opened_path(self, location: str) -> str:
+        """Resolve a location in the kustomization that is being loaded, as Kustomize does.
+
+        Kustomize starts from the real directory, and resolves ``..`` before links.
+        """
+        return os.path.normpath(os.path.join(self._loading[-1], location))
+
+    def _read(self, kustomization: Kustomization) -> None:
+        file = kustomization.file
+        real = require_inside(file, self.root)
+        kustomization.inputs.files[self._opened_path(os.path.basename(file))] = real
+        content = read_file(real)
+        try:
+            documents = _parse_unambiguous(content, file)
+        except InputError as error:
+            if not is_template_error(error, content):
+                raise
+            kustomization.add_problem(str(error), ProblemKind.TEMPLATE)
+            return
+        if len(documents) > 1:
+            kustomization.add_problem(f"{file} has several documents")
+        for document in documents:
+            self._add_document(kustomization, document)
+
+    def _add_document(self, kustomization: Kustomization, document: Document) -> None:
+        # If the file has several documents, the first describes it.
+        kustomization.data = kustomization.data or document.data
+        kustomization.document = kustomization.document or document
+        if not only_lists_resources(document.data):
+            kustomization.changes_resources = True
+        # Bases are built before patches are applied, wherever the fields are in the file.
+        patches_last = sorted(references(document.data), key=lambda item: item.use is Use.PATCH)
+        self._follow_all(kustomization, patches_last)
+        for patch in _locate_inline_patches(kustomization.file, document):
+            kustomization.inputs.patches[patch.location] = patch
+
+    def _follow_all(self, kustomization: Kustomization, found: Iterable[Reference]) -> None:
+        """Follow each reference, even after a problem with another."""
+        for reference in found:
+            try:
+                self._follow(kustomization, reference)
+            except MemqosError as error:
+                kustomization.add_problem(str(error))
+
+    def _follow(self, kustomization: Kustomization, reference: Reference) -> None:
+        """Treat a reference as inline YAML, as a URL, or else as a path, in that order."""
+        location, use = reference.location, reference.use
+        if not isinstance(location, str):  # Kustomize would convert it, such as y to "true".
+            raise InputError(f"{kustomization.file} has a path that is not a string")
+        opened = self._opened_path(location)
+
+        if use is Use.PLUGIN:  # Kustomize first tries to parse any such entry as YAML.
+            content = location.encode("utf-8", "replace")
+            self._follow_plugin_config(kustomization, content, kustomization.file)
+        # A file can have a name that looks like YAML, and Kustomize then reads the file.
+        may_be_inline = use is not Use.RESOURCE and is_inline(location)
+        if may_be_inline and not os.path.lexists(opened):
+            return
+
+        if is_remote(location):
+            message = redact_urls(f"{kustomization.file} refers to {location}, which is remote")
+            if "file://" in location.lower():  # This is no download, but leaves the repository.
+                raise InputError(message)
+            kustomization.add_problem(message, ProblemKind.REMOTE)
+        else:
+            self._follow_path(kustomization, reference, opened)
+
+    def _follow_path(
+        self, kustomization: Kustomization, reference: Reference, opened: str
+    ) -> None:
+        """Add a file or directory, which must be in the repository with and without its links."""
+        inputs, use = kustomization.inputs, reference.use
+        shown = kustomization.shown(opened)
+        if not is_inside(opened, self.root):
+            raise InputError(f"{shown} leads outside the repository")
+        if not os.path.lexists(opened):  # Kustomize reports this if it needs the file.
+            inputs.missing.add((opened, use))
+            return
+        real = require_inside(shown, self.root)
+        inputs.paths.add(real)
+
+        if os.path.isdir(real):
+            if use is Use.RESOURCE:
+                self._add_base(kustomization, opened, real)
+            elif use is Use.PLUGIN:
+                self._add_plugin_directory(kustomization, opened, real)
+            return
+
+        inputs.files[opened] = real
+        if use is Use.RESOURCE:
+            inputs.manifests.add(real)
+        elif use is Use.PATCH:
+            inputs.manifests.add(real)
+            inputs.patches[Location(shown)] = Patch(Location(shown), reference.selector)
+        elif use is Use.PLUGIN:
+            self._follow_plugin_config(kustomization, read_file(real), shown)
+
+    def _add_base(self, kustomization: Kustomization, opened: str, real: str) -> Kustomization:
+        """Load the kustomization in another directory, include it, and return it."""
+        if real in self._loading or len(self._loading) > _MAX_DEPTH:
+            raise InputError(
+                f"the bases of {kustomization.file} form a cycle, or are nested too deeply"
+            )
+        base = self.load(kustomization.shown(real))
+        if opened != real:
+            kustomization.inputs.linked_bases[opened] = base
+        kustomization.include(base)
+        return base
+
+    def _add_plugin_directory(self, kustomization: Kustomization, opened: str, real: str) -> None:
+        """Add a base whose output is the configuration of generators or transformers."""
+        base = self._add_base(kustomization, opened, real)
+        if base.changes_resources:  # A patch could put a URL into that configuration.
+            raise InputError(f"{base.file} computes the configuration of a plugin")
+        for path in sorted(base.inputs.paths):
+            if os.path.isfile(path):
+                self._follow_plugin_config(kustomization, read_file(path), path)
+
+    def _follow_plugin_config(
+        self, kustomization: Kustomization, content: bytes, source: str
+    ) -> None:
+        """Follow the references in the configuration of generators or transformers."""
+        from memqos.formats.goyaml import is_portable  # noqa: PLC0415 - slow to import
+
+        documents = _parse_unambiguous(content, source)
+        # Kustomize reads this text with another parser than the one for kustomization files.
+        text = content.decode("utf-8-sig")
+        if re.search(_AMBIGUOUS_SEPARATOR, text) or not is_portable(text):
+            problem = "a plugin's configuration has a merge key, a tag or an unclear '---' line"
+            raise InputError(problem, source=source)
+        for document in documents:
+            self._follow_all(kustomization, plugin_references(document.data))
+
+
+def _find_kustomization(directory: str, root: str) -> Kustomization:
+    """Choose the kustomization file of a directory, without reading it."""
+    candidates = [os.path.normpath(os.path.join(directory, name)) for name in KUSTOMIZATIONS]
+    files = [path for path in candidates if os.path.lexists(path) and not os.path.isdir(path)]
+    if not files:
+        return Kustomization(directory, root, candidates[0])  # Reading it reports it as missing.
+    kustomization = Kustomization(directory, root, files[0])
+    if len(files) > 1:  # The one that memqos checks could be a decoy.
+        kustomization.add_problem(f"{directory} has several kustomization files")
+    return kustomization
+
+
+def _locate_inline_patches(file: str, document: Document) -> Iterator[Patch]:
+    for json_path, text, selector in inline_patches(document.data):
+        key_line = document.locate(json_path)
+        # An index selects a line of a literal block ("patch: |"). For any other string,
+        # `locate` falls back to the line of the key.
+        is_block = document.locate(f"{json_path}[1]") != key_line
+        yield Patch(Location(file, key_line), selector, text, is_block)
+
+
+def _parse_unambiguous(content: bytes, source: str) -> list[Document]:
+    """Parse a file with references, unless Kustomize could read other paths from it."""
+    text = content.decode("utf-8-sig", "replace")
+    if match := re.search(_AMBIGUOUS_CHARACTER, text):
+        line = text.count("\n", 0, match.start()) + 1
+        message = f"contains the invisible character U+{ord(match[0]):04X}"
+        raise InputError(message, source=source, line=line)
+    return parse_documents(content, source)

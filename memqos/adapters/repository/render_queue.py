@@ -1,0 +1,119 @@
+"""Decide which charts and kustomizations to render, and run their tools in parallel.
+
+A base or a subchart is normally part of its parent's output, and must not be planned twice. If
+the parent fails, or disables the subchart, nothing has checked it. Rendering therefore goes in
+rounds, from the outside in, and each round takes what no earlier output has included.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Container, Iterator, Mapping
+from threading import Event
+
+from memqos.adapters.repository.discovery import Inventory, Target
+from memqos.adapters.repository.helm import Chart
+from memqos.adapters.repository.kustomize import render_kustomization
+from memqos.adapters.repository.kustomize_loader import Kustomization
+from memqos.adapters.repository.rendered_manifests import OutputReader
+from memqos.adapters.repository.tools import POLL_SECONDS
+from memqos.manifests.scan_record import (
+    ScanRecord,
+    SkipReason,
+)
+
+
+_MAX_PARALLEL_TOOLS = 8
+
+
+def render_in_parallel(
+    inventory: Inventory, record: ScanRecord, reader: OutputReader
+) -> Iterator[None]:
+    """Pass the output of each chart and kustomization to `reader`, in a repeatable order.
+
+    This yields after each, so that the caller can show progress. Closing the generator stops the
+    tools. `record` gets the bases and subcharts that needed no rendering of their own.
+    """
+    if not (inventory.charts or inventory.subcharts or inventory.kustomizations):
+        return
+    from concurrent.futures import ThreadPoolExecutor, wait  # noqa: PLC0415 - slow to import
+
+    queue = _RenderQueue(inventory, record)
+    stop = Event()
+    pool = ThreadPoolExecutor(min(os.cpu_count() or 1, _MAX_PARALLEL_TOOLS))
+    try:
+        while targets := queue.take_round():
+            jobs = [(target, pool.submit(_render, target, stop)) for target in targets]
+            while jobs:
+                target, job = jobs.pop(0)  # This frees each output once it has been read.
+                # Wait in short steps, because Python handles a signal that arrives just before
+                # a wait only after that wait.
+                while not job.done():
+                    wait([job], POLL_SECONDS)
+                has_rendered = reader.read(target, job.result)
+                if has_rendered and isinstance(target, Kustomization):
+                    queue.skip_bases_of(target)
+                yield
+            queue.skip_rendered_subcharts(reader.source_use.rendered)
+    finally:
+        stop.set()
+        pool.shutdown(cancel_futures=True)
+
+
+def _render(target: Target, stop: Event) -> bytes:
+    if isinstance(target, Chart):
+        return target.render(stop)
+    return render_kustomization(target, stop)
+
+
+class _RenderQueue:
+    """The charts and kustomizations that have been neither tried nor included in another."""
+
+    def __init__(self, inventory: Inventory, record: ScanRecord) -> None:
+        self._charts = list(inventory.charts)
+        self._subcharts = list(inventory.subcharts)
+        self._kustomizations = dict(inventory.kustomizations)  # by real directory
+        self._record = record
+
+    def take_round(self) -> list[Target]:
+        """Remove and return the targets that nothing else in the queue can include."""
+        charts = self._charts or self._take_outermost_subcharts()
+        self._charts = []
+        directories = top_level_directories(self._kustomizations)
+        kustomizations = [self._kustomizations.pop(directory) for directory in directories]
+        return [*charts, *kustomizations]
+
+    def skip_bases_of(self, overlay: Kustomization) -> None:
+        """Remove the bases of an overlay that has rendered."""
+        for directory in self._kustomizations.keys() & overlay.inputs.paths:
+            base = self._kustomizations.pop(directory)
+            self._record.skip(base.directory, SkipReason.INCLUDED)
+
+    def skip_rendered_subcharts(self, rendered_files: Container[str]) -> None:
+        """Remove the subcharts whose ``Chart.yaml`` is among the sources of Helm's output."""
+        remaining = []
+        for chart in self._subcharts:
+            if chart.file in rendered_files:
+                self._record.skip(chart.directory, SkipReason.INCLUDED)
+            else:
+                remaining.append(chart)
+        self._subcharts = remaining
+
+    def _take_outermost_subcharts(self) -> list[Chart]:
+        """Remove and return the least deeply nested subcharts, which cannot contain each other."""
+        depth = min((chart.file.count("/") for chart in self._subcharts), default=0)
+        outermost = [chart for chart in self._subcharts if chart.file.count("/") == depth]
+        self._subcharts = [chart for chart in self._subcharts if chart not in outermost]
+        return outermost
+
+
+def top_level_directories(kustomizations: Mapping[str, Kustomization]) -> list[str]:
+    """Given kustomizations by their real directories, return those that are no other's base.
+
+    If there are none, the bases form a cycle. All are then returned, so that it gets reported.
+    """
+    referenced_paths: set[str] = set()
+    for kustomization in kustomizations.values():
+        referenced_paths |= kustomization.inputs.paths
+    top_level = [directory for directory in kustomizations if directory not in referenced_paths]
+    return top_level or list(kustomizations)

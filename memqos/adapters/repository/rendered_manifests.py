@@ -1,0 +1,191 @@
+"""Read the output of Helm or Kustomize into manifests, or record why there is none.
+
+A *target* is a chart or a kustomization, and its *sources* are the files that it is made from.
+A correct repository can have targets that do not render, such as a chart with a required value,
+so a failure is recorded instead of raised. The report later decides whether it is only a warning.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
+
+from attrs import evolve
+
+from memqos.adapters.manifests import (
+    syntax_error,
+)
+from memqos.adapters.repository.boundary import is_file_inside
+from memqos.adapters.repository.discovery import Inventory, Target, input_files
+from memqos.adapters.repository.helm import Chart
+from memqos.adapters.repository.kustomize import parse_kustomize_output
+from memqos.adapters.repository.kustomize_loader import Kustomization, Patch
+from memqos.adapters.repository.source_files import SourceUse
+from memqos.base.wording import join_words
+from memqos.errors import InputError, MemqosError
+from memqos.formats.documents import Document
+from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
+from memqos.manifests.rendering import (
+    target_kind,
+)
+from memqos.manifests.scan_record import (
+    Failure,
+    RenderTarget,
+    ScanRecord,
+    output_failure,
+)
+
+
+class RenderedManifests(NamedTuple):
+    """The result of a target that has rendered."""
+
+    name: str
+    manifests: ManifestSet
+    patches: tuple[Patch, ...]  # A chart has none.
+
+
+class OutputReader:
+    """Reads the outputs of the targets of one scan, and notes each attempt in its `ScanRecord`.
+
+    Attributes:
+        results: The targets that have rendered so far.
+        source_use: What became of the sources of all targets so far.
+    """
+
+    def __init__(
+        self,
+        inventory: Inventory,
+        record: ScanRecord,
+        options: ReadOptions,
+        named_paths: Sequence[str],
+    ) -> None:
+        self.results: list[RenderedManifests] = []
+        self.source_use = SourceUse(rendered=set(), failed=set())
+        self._inventory = inventory
+        self._record = record
+        self._options = options
+        self._named_paths = named_paths  # the arguments of the command
+        self._syntax_errors: dict[str, MemqosError | None] = {}  # a cache, by file
+
+    def read(self, target: Target, get_output: Callable[[], bytes]) -> bool:
+        """Add a target to `results`, or record its failure. Return whether it has rendered.
+
+        `get_output` returns what the tool printed, or raises its error. A single invalid object is
+        recorded as a failure too, but the rest of the output still counts.
+        """
+        attempt = self._record_attempt(target)
+        sources = self._sources_of(target)
+        rendered_sources = set()
+
+        def entries() -> Iterator[Entry]:
+            for document in _parse_output(target, get_output()):
+                rendered_sources.add(document.template or target.file)
+                yield Entry(document, attempt.name, Role.DESIRED_STATE)
+
+        def on_invalid_object(entry: Entry, error: InputError) -> None:
+            self._record_failure(target, output_failure(attempt, entry.document, error))
+
+        source_names = [self._inventory.name_of(file) for file in sources]
+        try:
+            manifests = read_manifests(
+                entries(), self._options, source_files=source_names, on_error=on_invalid_object
+            )
+        except MemqosError as error:
+            self._record_failure(target, Failure(error, attempt))
+            self.source_use.failed.update(sources)
+            return False
+        self.source_use.rendered.update(rendered_sources)
+        self.results.append(self._build_result(target, attempt.name, manifests))
+        return True
+
+    def _record_attempt(self, target: Target) -> RenderTarget:
+        """Add a target to the record, under the name that findings will have for it."""
+        # A chart and a kustomization can share a directory. A file can also be named like a
+        # target, such as "chart+values.yaml", and its objects must not pass for rendered ones.
+        is_ambiguous = target.name in self._record.targets or os.path.isfile(target.name)
+        attempt = RenderTarget(
+            name=target.file if is_ambiguous else target.name,
+            file=target.file,
+            is_chart=isinstance(target, Chart),
+            is_requested=self._is_requested(target),
+        )
+        self._record.targets[attempt.name] = attempt
+        return attempt
+
+    def _is_requested(self, target: Target) -> bool:
+        """Return whether the user named the directory of a target, or listed it as a chart."""
+        requested = list(self._named_paths)
+        if isinstance(target, Chart):
+            requested += self._inventory.chart_values.keys()
+        directory = os.path.realpath(target.directory)
+        return any(os.path.realpath(path) == directory for path in requested)
+
+    def _sources_of(self, target: Target) -> set[str]:
+        sources = {target.file, *input_files(target)}
+        if isinstance(target, Chart):
+            # The prefix is "charts/web/", or empty for a chart in the working directory.
+            prefix = os.path.join(target.directory, "").removeprefix("./")
+            sources |= {file for file in self._inventory.chart_parts if file.startswith(prefix)}
+        return sources
+
+    def _build_result(
+        self, target: Target, name: str, manifests: ManifestSet
+    ) -> RenderedManifests:
+        """Add the patches or templates with which a finding is traced to the line to edit."""
+        # The tool also renders files that the user has excluded. Drop their requests and limits.
+        amounts = tuple(
+            amount
+            for amount in manifests.amounts
+            if not self._inventory.is_left_out(amount.origin or name)
+        )
+        manifests = evolve(manifests, amounts=amounts, description=_describe(target))
+        if isinstance(target, Kustomization):
+            return RenderedManifests(name, manifests, tuple(target.inputs.patches.values()))
+
+        files = {workload.origin for workload in manifests.definitions.values() if workload.origin}
+        templates = {file: target.read_template(file, self._inventory.name_of) for file in files}
+        return RenderedManifests(name, evolve(manifests, templates=templates), patches=())
+
+    def _record_failure(self, target: Target, failure: Failure) -> None:
+        """Record a failure, or the broken YAML that a mere warning about it would hide."""
+        # A failure can instead be about one source that is a template of some other tool.
+        is_about_whole_target = failure.target in self._record.targets.values()
+        if is_about_whole_target and failure.warning():
+            failure = failure._replace(error=self._find_syntax_error(target) or failure.error)
+        self._record.failures.append(failure)
+
+    def _find_syntax_error(self, target: Target) -> MemqosError | None:
+        """Return the first error among the sources that must be valid YAML without rendering."""
+        if isinstance(target, Chart):
+            files = [os.path.normpath(os.path.join(target.directory, "values.yaml"))]
+            allow_repeated_keys = True  # Helm accepts them.
+        else:
+            files = sorted(target.shown(path) for path in target.inputs.manifests)
+            allow_repeated_keys = False
+        for file in files:
+            if file not in self._syntax_errors and is_file_inside(file, target.root):
+                self._syntax_errors[file] = syntax_error(
+                    file, allow_repeated_keys=allow_repeated_keys
+                )
+            error = self._syntax_errors.get(file)
+            if error and not self._inventory.is_left_out(file):
+                return error
+        return None
+
+
+def _parse_output(target: Target, output: bytes) -> Iterator[Document]:
+    """Parse the output of a target. `Document.template` names the source of each document."""
+    if isinstance(target, Chart):
+        return target.documents(output)
+    return parse_kustomize_output(target, output)
+
+
+def _describe(target: Target) -> str:
+    """Name a chart with its values files, or a kustomization, for use in a sentence."""
+    directory = "the current directory" if target.directory == "." else target.directory
+    description = f"the {target_kind(target.file)} in {directory}"
+    if isinstance(target, Chart) and target.values:
+        description += f", rendered with {join_words(target.values)}"
+    return description
