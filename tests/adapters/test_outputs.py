@@ -10,7 +10,7 @@ import pytest
 
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.node.snapshot.contents import Snapshot
-from memqos.adapters.node.snapshot.writer import save_snapshot
+from memqos.adapters.node.snapshot.save import save_snapshot
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionRecord
@@ -140,7 +140,7 @@ def test_only_audited_modules_write_files() -> None:
         "files.py",
         "recorder.py",  # appends to what `open_state_file` opens
         "writer.py",  # keeps owner, mode and attributes of the checkpoint
-        "snapshot.py",  # fills a directory that only memqos can write to
+        "save.py",  # fills a snapshot directory that only memqos can write to
         "kill.py",  # cgroup.kill
         "run.py",  # /dev/null in place of a closed output
         "inputs.py",  # a private temporary directory

@@ -12,7 +12,7 @@ from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.snapshot.capture import take_snapshot
 from memqos.adapters.node.snapshot.contents import SavedSnapshot
-from memqos.adapters.node.snapshot.writer import save_snapshot, write_archive
+from memqos.adapters.node.snapshot.save import save_snapshot, write_archive
 from memqos.adapters.process import exit_on_signals
 from memqos.base.wording import counted
 from memqos.errors import HostIOError, InputError

@@ -24,7 +24,7 @@ from memqos.adapters.node.cgroup.tree import TREE_FILES, read_cgroups
 from memqos.adapters.node.memory import KUBELET_CONFIG, read_checkpoint, read_image, read_machine
 from memqos.adapters.node.snapshot.capture import take_snapshot
 from memqos.adapters.node.snapshot.contents import Snapshot
-from memqos.adapters.node.snapshot.writer import save_snapshot
+from memqos.adapters.node.snapshot.save import save_snapshot
 from memqos.errors import HostIOError, InputError
 
 

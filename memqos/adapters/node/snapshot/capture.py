@@ -182,7 +182,7 @@ def _add_cpu_checkpoint(host: Host, snapshot: Snapshot, root_dir: str) -> None:
 
 def _add_kubelet_state(host: Host, snapshot: Snapshot) -> None:
     """Record what is known about kubelet's program and process."""
-    if is_rebaselined(host):  # memqos-rebaseline.service updates the checkpoint at each boot.
+    if is_rebaselined(host):  # memqos updates the checkpoint before kubelet starts.
         snapshot.files[REBASELINED] = b""
     if version := read_kubelet_version(host):
         minor, _ = version
