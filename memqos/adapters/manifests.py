@@ -114,8 +114,9 @@ def named_entries(
     with _open_stream(name) as stream:
         for document in iterate_items(stream.decode_input(), name, detach_item, hint=FORMAT_HINT):
             is_empty = False
-            if document.path != "$":  # The text of an item is not kept.
-                stream.size = 0
+            is_list_item = document.path != "$"
+            if is_list_item:  # Its text is not kept, so the limit applies to each item.
+                stream.reset_limit()
             yield Entry(document if has_sources else _without_source(document), name)
     if is_empty and not allow_empty:
         raise InputError(
@@ -157,7 +158,7 @@ def found_entries(
     """
     content = _read_found(path)
     has_manifests = False
-    others = []
+    others = []  # the documents that are not Kubernetes objects
     hint = EXCLUDE_HINT if role is Role.DESIRED_STATE else FORMAT_HINT
     try:
         for document in iterate_documents(BytesIO(content), path, hint=hint):
@@ -175,9 +176,12 @@ def found_entries(
             if is_template_error(error, content):
                 raise RenderError(str(error), Cause.TEMPLATE) from None
             raise
-        values = _parse_if_memory(content, path)  # Helm accepts a repeated key.
-        (omissions.files if values else omissions.unparsed).append(path)
-        others = values or others
+        # The file is no manifest. It may still be Helm values, which can repeat a key.
+        if values := _parse_if_memory(content, path):
+            omissions.files.append(path)
+            others = values
+        else:
+            omissions.unparsed.append(path)
     yield from amount_entries(others, path)
 
 
@@ -272,6 +276,10 @@ class _BoundedStream:
         if is_plain(self.lookahead):
             return self
         return BytesIO(decode_input(_read_all(self), self.name, limit=MAX_STREAM_BYTES))
+
+    def reset_limit(self) -> None:
+        """Allow another `MAX_STREAM_BYTES` from here on."""
+        self.size = 0
 
     def read(self, size: int, /) -> bytes:
         """Return up to `size` bytes, or no bytes at the end of the input."""

@@ -23,7 +23,7 @@ _MAX_CLIENTS = 16
 _TIMEOUT_SECONDS = 5
 # http.server alone accepts 6 MiB of headers, and copies them several times.
 _MAX_REQUEST_BYTES = 8 * 1024
-_END_OF_HEADERS = re.compile(rb"\n\r?\n")
+_END_OF_HEADERS = re.compile(rb"\n\r?\n")  # an empty line
 
 
 class _Server(ThreadingHTTPServer):

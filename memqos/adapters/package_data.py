@@ -17,7 +17,7 @@ from memqos.reporting.rules import RuleGroup
 from memqos.reporting.rules.catalog import RULE_GROUPS, RULES
 
 
-# A Markdown autolink.
+# A Markdown autolink, such as <https://kubernetes.io/docs>.
 _LINK = re.compile(r"<(https?://[^>]+)>")
 
 
@@ -123,6 +123,7 @@ def schema_text(kind: str) -> str:
     shared["checkName"] = {"enum": sorted(check_names())}
     definitions = schema.setdefault("$defs", {})
     text = json.dumps(schema)
+    # A reference looks like "#/$defs/NAME". A definition that is added can have more of them.
     while missing := set(re.findall(r'"#/\$defs/(\w+)"', text)) - definitions.keys():
         definitions |= {name: shared[name] for name in sorted(missing)}
         text = json.dumps(schema)

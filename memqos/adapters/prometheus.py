@@ -24,7 +24,8 @@ _MAX_BYTES = 256 * 1024 * 1024
 _READ_BYTES = 1024 * 1024
 _RANGE_POINTS = 600
 _MIN_STEP_SECONDS = 0.1
-_TOKEN = re.compile("[!-~]+")
+_TOKEN = re.compile("[!-~]+")  # printable ASCII without spaces
+# A URL without credentials or a query, such as http://localhost:9090 or https://[::1]/prometheus.
 _URL = re.compile(r"https?://([\w.-]+|\[[\da-f:]+\])(:\d+)?(/[^?#\s]*)?", re.IGNORECASE)
 
 
@@ -82,6 +83,7 @@ class Prometheus:
                     "Prometheus URL", "credentials are not supported in the URL; use a token file"
                 )
             # A query string can hold a token, and `redact_urls` finds only well-formed URLs.
+            # "localhost:9090?token=a" becomes "localhost:9090?***".
             raise HostIOError(re.sub(r"(?s)([?#]).*", r"\1***", self.url), text)
         request = Request(f"{self.url.rstrip('/')}/api/v1/query_range", data=form)  # noqa: S310  # see above
         if self.token_file is not None:

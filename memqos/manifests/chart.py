@@ -34,6 +34,7 @@ def parse_helmignore(text: str) -> list[str]:
     lines = [line.strip(" \t\r") for line in text.split("\n")]
     if any("!" in line for line in lines if not line.startswith("#")):
         return []
+    # A plain name or glob, such as "docs/" or "*.md".
     patterns = [line for line in lines if re.fullmatch(r"[\w.*/-]{1,100}", line, re.ASCII)]
     return patterns[:_MAX_PATTERNS]
 
@@ -67,7 +68,7 @@ class Template(NamedTuple):
         return self.text.count("containers:") > 1
 
     def states(self, amount: str) -> bool:
-        """Return whether it has an amount as a literal."""
+        """Return whether it has an amount as a literal, as in ``memory: "512m"``."""
         return bool(re.search(rf"(memory|cpu): [\"']?{re.escape(amount)}\b", self.text))
 
     def names(self, file: str, path: str) -> bool:

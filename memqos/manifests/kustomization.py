@@ -55,6 +55,8 @@ _FILE_FIELDS = ("configurations", "crds", "env", "envs", "path", "paths", "targe
 _NESTED_FIELDS = ("configmapgenerator", "items", "openapi", "replacements")
 _LISTING_FIELDS = {"apiversion", "bases", "kind", "metadata", "resources"}
 _NEED_SELECTOR = ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
+# The start of "https://example.com/a.yaml", "git::...", any other "scheme://",
+# "github.com/org/repo/base?ref=v1" or "git@example.com:org/repo.git".
 _REMOTE = re.compile(
     r"(?i)\s*(?:https?:|git::|[a-z][a-z0-9+.-]*://|github\.com[/:]"
     r"|[a-z][a-z0-9-]*@[^/.:]*[.:][^/]*/)"
@@ -72,19 +74,22 @@ def is_remote(location: str) -> bool:
 
 def is_component(data: object) -> bool:
     """Return whether a kustomization is a component, which is not meant to be built by itself."""
-    return ("kind", "Component") in _entries(data)
+    return ("kind", "Component") in _flattened_fields(data)
 
 
 def is_empty(data: object) -> bool:
     """Return whether a kustomization has no content besides its type."""
     if not isinstance(data, dict):
         return data is None
-    return all(key in ("apiversion", "kind") or value is None for key, value in _entries(data))
+    return all(
+        key in ("apiversion", "kind") or value is None for key, value in _flattened_fields(data)
+    )
 
 
 def is_flux_object(data: object) -> bool:
     """Return whether a document is Flux's Kustomization, which is an ordinary object."""
-    # Kustomize rejects a spec, whereas "apiversion" would override the apiVersion.
+    # The apiVersion alone proves nothing: Kustomize ignores the case of keys, so a second key
+    # "apiversion" could override it. But Kustomize cannot build a file that has a spec.
     has_spec = isinstance(data, dict) and "spec" in data
     return has_spec and "toolkit.fluxcd.io/" in str(lookup(data, "apiVersion"))
 
@@ -125,12 +130,12 @@ def iterate_containers(data: object) -> Iterator[tuple[str, Mapping[str, object]
 
 def only_lists_resources(data: object) -> bool:
     """Return whether a kustomization outputs its resources without changing them."""
-    return all(key in _LISTING_FIELDS for key, _ in _entries(data))
+    return all(key in _LISTING_FIELDS for key, _ in _flattened_fields(data))
 
 
 def references(data: object) -> Iterator[Reference]:
     """Yield what a kustomization or a plugin's configuration makes Kustomize load."""
-    for key, value in _entries(data):
+    for key, value in _flattened_fields(data):
         if key in _PATCH_FIELDS:
             yield from _patch_files(value)
         elif key == "secretgenerator":
@@ -160,7 +165,8 @@ def replaceable_files(missing: Collection[tuple[str, Use]]) -> list[str]:
     """Return the missing files that an empty file can stand in for, given each use of each path.
 
     Secrets are usually not committed, and do not affect memory. Any other file can, because even
-    a ConfigMap can be the source of a replacement.
+    a ConfigMap can be the source of a replacement. A hostile path, such as one with a NUL,
+    stays missing.
     """
     needed = {path for path, use in missing if use is not Use.SECRET}
     return sorted(path for path, _ in missing if path not in needed and path.isprintable())
@@ -179,7 +185,7 @@ def inline_patches(data: object) -> Iterator[tuple[str, str, Mapping[str, Any]]]
 
 
 def _patch_files(entry: object) -> Iterator[Reference]:
-    paths = [value for key, value in _entries(entry) if key == "path"]
+    paths = [value for key, value in _flattened_fields(entry) if key == "path"]
     for path in paths if isinstance(entry, dict) else [entry]:
         if path not in (None, ""):
             yield Reference(path, Use.PATCH, _selector(entry))
@@ -196,7 +202,7 @@ def is_inline(text: str) -> bool:
     return is_yaml and not re.match(r"(?i)https?:", text)
 
 
-def _entries(data: object) -> Iterator[tuple[str, object]]:
+def _flattened_fields(data: object) -> Iterator[tuple[str, object]]:
     """Yield each key with its value, or with each item of a list. Go ignores the case of keys."""
     for key, value in data.items() if isinstance(data, dict) else ():
         for item in value if isinstance(value, list) else [value]:

@@ -1,4 +1,8 @@
-"""Decide why a target does not render, and describe it as a finding."""
+"""Decide why a target (a chart, kustomization or template) does not render, and describe it.
+
+A `RenderError` can happen in a correct repository, so it usually becomes a warning with advice
+(`not_rendered`). Any other failure makes the result UNKNOWN, and gets `describe_failure`.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,8 @@ _DOWNLOAD_ALL = (
     "Download the dependencies of all charts with examples/ci/build_chart_dependencies.py "
     "from the memqos repository"
 )
-# An action or a variable in Go template, Jinja, ERB, Terraform or shell syntax.
+# An action or a variable in Go template, Jinja, ERB, Terraform or shell syntax, as in
+# "{{ .Values.name }}", "{% if a %}", "<%= name %>", "${name}", or a line that starts with "$NAME".
 _ACTION = rb"\{[{%#]|<%|[%$]\{|^[ \t]*\$\w"
 _ACTION_STARTS_LINE = rb"(?m)^(?:\{[{%#]|<%|[%$]\{)"
 
@@ -92,14 +97,16 @@ class ToolError(InputError):
         self.tool = tool
 
 
-def tool_error(tool: str, reason: str) -> RenderError:
+def classify_rejection(tool: str, reason: str) -> RenderError:
     """Return the error for a target that ``helm``, ``kustomize`` or ``kubectl`` has rejected."""
     if tool == "helm":
         cause = Cause.DEPENDENCY if _MISSING_DEPENDENCY in reason else Cause.HELM
     elif "is not in or below" in reason:
         cause = Cause.OUTSIDE_FILE
+    elif "must specify --enable-helm" in reason:
+        cause = Cause.HELM_CHARTS
     else:
-        cause = Cause.HELM_CHARTS if "must specify --enable-helm" in reason else Cause.KUSTOMIZE
+        cause = Cause.KUSTOMIZE
     return RenderError(f"{tool} failed: {reason}", cause, reason)
 
 
@@ -237,7 +244,8 @@ def _downloads(repositories: Mapping[str, Sequence[str]]) -> Iterator[Command]:
     """Yield the Helm commands that download the dependencies of each chart directory."""
     # With a lock file, Helm uses only the HTTP repositories that were added.
     for url in sorted({url.rstrip("/") for urls in repositories.values() for url in urls}):
-        # A password or a query string must not be printed.
+        # https://charts.example.org is added as charts-example-org. A URL with a password or
+        # a query string must not be printed.
         if match := re.fullmatch(r"https?://(\w[^@?\s]*)", url):
             yield Command(("helm", "repo", "add", re.sub(r"\W", "-", match[1]), url))
     for directory in repositories:

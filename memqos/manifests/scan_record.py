@@ -183,8 +183,11 @@ def file_failure(file: str, error: MemqosError) -> Failure:
     """Interpret an error in a file that the search found, or in one of its documents."""
     if isinstance(error, RenderError) or is_template_error(error):
         return _template_failure(file, str(error))
-    if isinstance(error, InputError) and (error.path or "").endswith((".spec", ".metadata.name")):
-        return Failure(MemqosError(f"{error}; {EXCLUDE_HINT}"))  # such as a test's assertion
+    json_path = error.path if isinstance(error, InputError) else None
+    if json_path and json_path.endswith((".spec", ".metadata.name")):
+        # An object without a usable spec or name may be partial on purpose, as a test's
+        # assertion is.
+        return Failure(MemqosError(f"{error}; {EXCLUDE_HINT}"))
     return Failure(error)
 
 
@@ -195,6 +198,7 @@ def output_failure(target: RenderTarget, document: Document, error: InputError) 
     if is_template_error(error) and not target.is_requested:
         return _template_failure(source, message)
     if target.is_chart and error.path == "$.metadata.name" and lacks_name(document):
+        # Helm renders an unset value without an error, so treat it like a required value.
         message = f"{source} needs a value for metadata.name"
         return Failure(RenderError(message, Cause.HELM), target)
     return Failure(MemqosError(message))
@@ -214,8 +218,10 @@ def scan_report(record: ScanRecord, *, verbose: bool) -> Report:
     unchecked = []
     for failure in record.failures:
         if warning := failure.warning(verbose=verbose):
-            # A template is reported with its first error, and any other target with its last.
-            if warning.subject in record.targets or warning.subject not in warnings:
+            # Each document of a target can fail, but the target gets only one warning: the first
+            # for a template, and the last for a chart or kustomization.
+            is_chart_or_kustomization = warning.subject in record.targets
+            if is_chart_or_kustomization or warning.subject not in warnings:
                 warnings[warning.subject] = warning
         else:
             unchecked.append(_unchecked_note(failure, verbose=verbose))

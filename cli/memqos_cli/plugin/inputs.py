@@ -16,7 +16,7 @@ from memqos.adapters.cluster.reader_pod import (
     PodStartTimeoutError,
     reader_pod,
 )
-from memqos.adapters.cluster.reader_snapshot import record_node_name, remove_pod
+from memqos.adapters.cluster.reader_snapshot import record_node_name, without_pod_cgroups
 from memqos.adapters.fs.roots import open_piped
 from memqos.base.wording import counted
 from memqos.errors import HostIOError, MemqosError
@@ -219,7 +219,7 @@ def _read_node(
         hidden = [pod for pod in pods if pod["metadata"]["uid"] == reader.uid]
         return (snapshot if inputs.node else record_node_name(snapshot, node)), pods, hidden
     others = [pod for pod in pods if pod["metadata"]["uid"] != reader.uid]
-    return record_node_name(remove_pod(snapshot, reader.uid), node), others, []
+    return record_node_name(without_pod_cgroups(snapshot, reader.uid), node), others, []
 
 
 def _require_live_kubelet(node: Any) -> None:

@@ -29,7 +29,7 @@ _PAGE_TIMEOUT_SECONDS: Final = 90  # longer than the API server's own limit
 _MAX_PAGE_BYTES: Final = 1 << 30
 _MAX_OBJECT_BYTES: Final = 4 << 20
 _MAX_RETRIES: Final = 5
-_IPV4_ADDRESS: Final = re.compile(r"([0-9]{1,3}\.){3}[0-9]{1,3}")
+_IPV4_ADDRESS: Final = re.compile(r"([0-9]{1,3}\.){3}[0-9]{1,3}")  # such as 192.0.2.7
 _PROXY_DENIED: Final = re.compile(r'User "[^"]*" cannot get resource "nodes/proxy"')
 _SERVICE_ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 

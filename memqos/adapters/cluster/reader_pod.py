@@ -20,6 +20,8 @@ from memqos.errors import HostIOError
 #: kubelet stops the pod after this time, even if memqos was killed and could not delete it.
 DEADLINE_SECONDS: Final = 600
 _DELETION_TIMEOUT_SECONDS: Final = 20
+#: The longest that creating or deleting the pod can keep Ctrl-C waiting.
+_UNINTERRUPTIBLE_SECONDS: Final = 40
 _PERMISSIONS: Final = (("create", ""), ("get", ""), ("delete", ""), ("create", "attach"))
 _TRANSIENT_REASONS: Final = ("ContainerCreating", "PodInitializing")
 _END_OF_ARCHIVE: Final = bytes(2 * tarfile.BLOCKSIZE)
@@ -138,7 +140,9 @@ def _run_to_completion(kubectl: Kubectl, arguments: Sequence[str], stdin: bytes 
     signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
     previous = signal.pthread_sigmask(signal.SIG_BLOCK, signals)
     try:
-        return kubectl.read(*arguments, input=stdin, start_new_session=True, timeout=40)
+        return kubectl.read(
+            *arguments, input=stdin, start_new_session=True, timeout=_UNINTERRUPTIBLE_SECONDS
+        )
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, previous)
 

@@ -9,7 +9,7 @@ from memqos.adapters.node.records import NODE_NAME_RECORD
 from memqos.errors import HostIOError
 
 
-def remove_pod(snapshot: bytes, uid: str) -> bytes:
+def without_pod_cgroups(snapshot: bytes, uid: str) -> bytes:
     """Remove the cgroups of the pod with this UID from a snapshot, and return the new archive.
 
     Raises:

@@ -99,7 +99,12 @@ class _Readable(Protocol):
 
 
 class _ForwardReader:
-    """A file wrapper that makes tarfile read in a single pass and limits the size of headers."""
+    """A file wrapper that makes tarfile read in a single pass and limits the size of headers.
+
+    Seeking backward in a compressed file would decompress it again from the start. tarfile only
+    needs to step back within the last block, so that block is kept and replayed. Every read
+    outside `content` is taken to be part of a header.
+    """
 
     def __init__(self, file: _Readable) -> None:
         self._file = file
@@ -173,6 +178,7 @@ class Archive(Host):
         self._entries: dict[str, _Entry] = {"": None}
         self._limits = ArchiveLimits()
         self._paths_read: dict[str, set[str]] = defaultdict(set)  # by the entry they lead to
+        # What a read error means depends on whether tarfile has accepted the first header.
         problem = "this is neither a directory nor a tar archive"
         try:
             with ExitStack() as stack:
@@ -375,7 +381,7 @@ class Listing(Archive):
     """Cgroup files, loaded from the output of ``grep -r . /sys/fs/cgroup`` or ``tail -n +1``."""
 
     def __init__(self, root: str, text: str) -> None:
-        Host.__init__(self, root)
+        Host.__init__(self, root)  # `Archive.__init__` would open `root` as a tar file.
         self._entries = {"": None}
         self._limits = ArchiveLimits()
         self._paths_read = defaultdict(set)

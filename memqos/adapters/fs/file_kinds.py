@@ -29,14 +29,18 @@ _MAX_SEARCHED = 200
 _NODE_PATHS = ("proc", "sys", "var/lib", "etc/kubernetes", "memory.stat", "memory_manager_state")
 #: These files make their directory a chart or a kustomization.
 _MARKERS = ("Chart.yaml", *KUSTOMIZATIONS)
+# These match keys in YAML and in JSON. Only a pod from a cluster has one like "phase: Running".
 _CREATED = re.compile(rb'\b(?:uid|phase|containerStatuses)"?:')
-_KIND = re.compile(rb"""\bkind"?: {0,9}["']?(\w{1,63})""")
+_KIND = re.compile(rb"""\bkind"?: {0,9}["']?(\w{1,63})""")  # kind: Pod, or "kind": "Pod"
 _TOP_LEVEL_KIND = re.compile(rb"(?m)^" + _KIND.pattern)
 _CONTAINERS = re.compile(rb'\bcontainers"?:')
-# The line prefixes of dmesg, dmesg -T, /dev/kmsg, talosctl dmesg and the journal, and an OOM kill.
+# The line prefix of a kernel log, or the message of an OOM kill.
 _KERNEL_LINE = re.compile(
-    rb"(?m)^(?:<\d>)?\[ {0,9}\d+\.\d{6}\] |^\[\w{3} \w{3} [ \d]\d [\d:]{8} \d{4}\] "
-    rb"|^\d{1,4},\d+,\d+,[-c]|^\S{1,253}: kern: |^[^#\n]{1,99}\d \S{1,253} kernel: "
+    rb"(?m)^(?:<\d>)?\[ {0,9}\d+\.\d{6}\] "  # from dmesg: "[  123.456789] "
+    rb"|^\[\w{3} \w{3} [ \d]\d [\d:]{8} \d{4}\] "  # from dmesg -T: "[Mon Jan 12 20:27:31 2026] "
+    rb"|^\d{1,4},\d+,\d+,[-c]"  # from /dev/kmsg: "6,1204,123456789,-"
+    rb"|^\S{1,253}: kern: "  # from talosctl dmesg: "192.0.2.7: kern: "
+    rb"|^[^#\n]{1,99}\d \S{1,253} kernel: "  # from the journal: "Jan 12 20:27:31 node-1 kernel: "
     rb"|invoked oom-killer: |ut of memory: Killed process \d"
 )
 

@@ -103,15 +103,16 @@ def _read_pieces(name: str, limit: int) -> Iterator[bytes]:
     size = 0
     try:
         with standard_input() if name == "-" else open_file(name) as file:
-            has_more = True
-            while has_more and (piece := file.read(_PIECE_BYTES)):
-                # After a short read, a terminal would wait for another end of input.
-                if has_more := len(piece) == _PIECE_BYTES:
+            while piece := file.read(_PIECE_BYTES):
+                is_last = len(piece) < _PIECE_BYTES
+                if not is_last:
                     piece += file.readline(limit - size)
                 size += len(piece)
                 if size > limit:
                     raise _TooLargeError(label, f"the {noun} is larger than {limit} bytes")
                 yield piece
+                if is_last:  # Another read would make a terminal wait for a second Ctrl-D.
+                    return
     except OSError as error:
         raise host_io_error(label, error) from error
 
@@ -161,7 +162,7 @@ def standard_input_head() -> bytearray:
 
 @lru_cache(maxsize=1)
 def _head_of(_stream: object) -> bytearray:
-    """Return the same buffer until ``sys.stdin`` is replaced."""
+    """Return the one buffer of this process. The cache keeps it until ``sys.stdin`` changes."""
     return bytearray()
 
 

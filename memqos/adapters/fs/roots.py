@@ -19,8 +19,9 @@ Root = Union[str, os.PathLike[str], Host]
 ARCHIVES = {".tar": "", ".tar.gz": "gz", ".tgz": "gz", ".tar.bz2": "bz2", ".tar.xz": "xz"}
 
 MAX_STREAM_BYTES = 256 * 1024 * 1024
-# A cgroup file name in the output of grep or tail, and the header of talosctl cgroups.
+# A cgroup file in the output of grep ("kubepods/memory.min:4096") or tail ("==> memory.min <==").
 _LISTING_LINE = rb"(?m)^(?:==> )?\S*\b(?:cgroup|cpu|io|memory|pids)\.[\w.]{1,40}(?::| <==)"
+# The header of talosctl cgroups: "NAME    MemCurrent   MemPeak    MemMax".
 _TABLE_HEADER = rb"(?m)^NAME +(?:Mem|Cpu|Swap|Bytes|Pids)\w+ .*"
 
 

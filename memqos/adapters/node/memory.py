@@ -32,8 +32,9 @@ KUBELET_CONFIG = "var/lib/kubelet/config.yaml"
 IOMEM = "proc/iomem"
 NOT_A_NODE = "no kubelet has run on this machine"
 _NODES = "sys/devices/system/node"
+# Part of a line of /proc/iomem, such as "01000000-02ffffff : Kernel code".
 _IOMEM_RANGE = rb"[0-9a-fA-F]-[0-9a-fA-F]{1,16} : "
-_NODE = re.compile(r"node(0|[1-9][0-9]{0,8})")
+_NODE = re.compile(r"node(0|[1-9][0-9]{0,8})")  # "node0" or "node12", but not "node01"
 _MAX_NODES = 1024  # the highest MAX_NUMNODES of Linux
 
 #: A thousand pinned containers need a tenth of this.
@@ -86,35 +87,55 @@ def read_checkpoint(
     """
     try:
         if path is None:
-            return host.read(location, limit=limit)
+            return _read_node_checkpoint(host, location, limit)
         return read_file(path, limit=limit)
     except HostIOError as error:
-        if path is None and error.errno == errno.EISDIR and host.exists(NOT_COLLECTED_RECORD):
+        if error.errno != errno.ENOENT or path == "":
+            raise
+
+    # The file is absent. That is normal if its directory exists.
+    if path is None:
+        directory = os.path.dirname(location)
+        has_directory = host.exists(directory)
+    else:
+        directory = os.path.dirname(path)
+        has_directory = os.path.isdir(directory or ".")
+    if has_directory:
+        return None
+    if location != CHECKPOINT:
+        message = (
+            "kubelet's --root-dir does not exist; mount that directory, "
+            "or pass the checkpoint's path"
+        )
+        raise HostIOError(host.display(directory), message)
+    if not directory_required:
+        return None
+    if path is not None:
+        raise HostIOError(directory, "no such directory")
+    raise _missing_default_directory(host, directory)
+
+
+def _read_node_checkpoint(host: Host, location: str, limit: int) -> bytes:
+    try:
+        return host.read(location, limit=limit)
+    except HostIOError as error:
+        if error.errno != errno.EISDIR:
+            raise
+        # A snapshot has a directory in the place of a file that could not be copied.
+        if host.exists(NOT_COLLECTED_RECORD):
             message = (
                 "the file was not collected; run collect.sh as root, and pass it kubelet's "
                 "--root-dir"
             )
             raise HostIOError(error.path, message) from None
-        if path is None and error.errno == errno.EISDIR:
-            raise explain_placeholder(host, error) from None
-        if error.errno != errno.ENOENT or path == "":
-            raise
-        directory = os.path.dirname(location if path is None else path)
-        has_directory = host.exists(directory) if path is None else os.path.isdir(directory or ".")
-        if location != CHECKPOINT and not has_directory:
-            message = (
-                "kubelet's --root-dir does not exist; mount that directory, "
-                "or pass the checkpoint's path"
-            )
-            raise HostIOError(host.display(directory), message) from None
-        if directory_required and not has_directory:
-            if path is not None:
-                raise HostIOError(directory, "no such directory") from None
-            shown = host.display(directory)
-            if hint := _suggest_location(host):
-                raise HostIOError(shown, f"no such directory: {hint}") from None
-            raise _NoKubeletError(MissingInput.NODE_ROOT, shown, NOT_A_NODE) from None
-        return None
+        raise explain_placeholder(host, error) from None
+
+
+def _missing_default_directory(host: Host, directory: str) -> HostIOError:
+    shown = host.display(directory)
+    if hint := _suggest_location(host):
+        return HostIOError(shown, f"no such directory: {hint}")
+    return _NoKubeletError(MissingInput.NODE_ROOT, shown, NOT_A_NODE)
 
 
 def _suggest_location(host: Host) -> str | None:

@@ -1,4 +1,8 @@
-"""Check and render Helm charts."""
+"""Run Helm on a copy of an untrusted chart, and trace its output and errors to the chart's files.
+
+Helm names a template after its chart, as in ``app/templates/db.yaml``, wherever the chart's
+directory is. A template can forge such a name, so each is checked before it is used as a path.
+"""
 
 from __future__ import annotations
 
@@ -38,11 +42,19 @@ CHART_PARTS = (CHART_FILE, "crds", "templates", "values.yaml")
 _MAX_LOCAL_CHARTS = 100
 # A template that is added to each subchart, so that the output shows which ones Helm rendered.
 _MARKER = "# Source: chart/{file}\napiVersion: v1\nkind: ConfigMap\n"
+# The Chart.yaml of a subchart at any depth: charts/db/Chart.yaml
+_SUBCHART_FILE = r"(charts/[^/]+/)+Chart\.yaml"
+
+# Helm prints: parse error at (app/templates/db.yaml:1): function "nope" not defined
 # Only at the start: an error in a value that a template passes to tpl is nested in another.
 _PARSE_ERROR = re.compile(r"parse error at \((.+?):(\d+)\): (.*)")
-# What follows the first of these is the chart's own text, from "required" or "fail".
+# For "required" or "fail", Helm prints: execution error at (app/templates/db.yaml:1:3): set a host
+# The chart chooses the text after the location, so no other location in it is trusted.
 _CHART_ERROR = re.compile(r"^execution error at \((.+?):([0-9]{1,9})\b")
+# Other errors have this for each call, from the outermost template inward:
+#   app/templates/db.yaml:1:10 executing "app/templates/db.yaml" at <.Values.a.b>:
 _TEMPLATE_CALL = re.compile(r"(\S+):([0-9]{1,9}):[0-9]+:? executing ")
+# The name of a template in a subchart: app/charts/db/templates/db.yaml
 _SUBCHART_TEMPLATE = re.compile(r"[^/]+/(charts(?:/\w[\w.-]*)+)")
 
 
@@ -107,15 +119,14 @@ class Chart:
             try:
                 return run_tool([*argv, *arguments], workspace.scratch, stop, noise=noise)
             except RenderError as error:
-                error.values = self.values
-                self._locate(error)
-                if error.cause is Cause.DEPENDENCY:
-                    error.repositories = dict(self._repositories(self.directory, set()))
-                if not (match := _PARSE_ERROR.match(error.tool_message)):
+                self._add_context(error)
+                parse_error = _PARSE_ERROR.match(error.tool_message)
+                if parse_error is None:
                     raise
-            # A function that only a later Helm defines is a parse error too.
+            # No values can repair a parse error. It can be due to a function that only a later
+            # Helm defines, so the message names the version.
             version = run_tool([helm, "version", "--short"], workspace.scratch, stop)
-            raise self._parse_error(match, version.decode("utf-8", "replace"))
+            raise self._parse_error(parse_error, version.decode("utf-8", "replace"))
 
     def documents(self, output: bytes) -> Iterator[Document]:
         """Parse the rendered output. `Document.template` is the path of the source file.
@@ -126,7 +137,7 @@ class Chart:
         stream = BytesIO(output)
         for parsed in iterate_documents(stream, "the output of helm", allow_repeated_keys=True):
             if parsed.template:
-                template = self._source(parsed.template)
+                template = self._find_template(parsed.template) or self.file
             document = evolve(parsed, template=template)
             require_unique_fields(document)
             yield document
@@ -140,15 +151,27 @@ class Chart:
         return Template(text, {name_of(file): paths for file, paths in values})
 
     def _values_of(self, template: str, paths: set[str]) -> Iterator[tuple[str, set[str]]]:
-        """Yield each values file that applies to a template, with what its `paths` are there."""
+        """Yield each values file that applies to a template, with what its `paths` are there.
+
+        For ``charts/db/templates/a.yaml``, the path ``resources`` is also ``resources`` in
+        ``charts/db/values.yaml``, but ``db.resources`` in the parent's ``values.yaml``.
+        """
         subchart = os.path.relpath(template, self.directory).rpartition("/templates/")[0]
         while subchart:
             yield os.path.normpath(os.path.join(self.directory, subchart, "values.yaml")), paths
             charts, name = os.path.split(subchart)
-            paths = {f"{member('', name)}.{path}".strip(".") for path in paths}
+            key = member("", name)  # the subchart's name in JSON path syntax, such as ".db"
+            paths = {f"{key}.{path}".strip(".") for path in paths}
             subchart = os.path.dirname(charts)
         for file in (os.path.join(self.directory, "values.yaml"), *self.values):
             yield os.path.normpath(file), paths
+
+    def _add_context(self, error: RenderError) -> None:
+        """Add to an error of Helm what the advice needs."""
+        error.values = self.values
+        self._locate(error)
+        if error.cause is Cause.DEPENDENCY:
+            error.repositories = dict(self._repositories(self.directory, set()))
 
     def _repositories(self, directory: str, seen: set[str]) -> Iterator[tuple[str, list[str]]]:
         """Yield the items of `RenderError.repositories`, following ``file://`` dependencies."""
@@ -170,7 +193,7 @@ class Chart:
         message = error.tool_message
         calls = _CHART_ERROR.findall(message) or _TEMPLATE_CALL.findall(message)
         for name, line in dict.fromkeys(reversed(calls)):
-            if (file := self._source(name)) != self.file:
+            if file := self._find_template(name):
                 error.location = error.location or Location(file, parse_int(line))
             elif subchart := _SUBCHART_TEMPLATE.fullmatch(name):  # packaged or renamed
                 file = os.path.normpath(os.path.join(self.directory, subchart[1]))
@@ -180,9 +203,7 @@ class Chart:
 
     def _parse_error(self, match: re.Match[str], version: str) -> InputError:
         template, line, problem = match.groups()
-        file = self._source(template)
-        if file == self.file:  # in a packaged or renamed subchart
-            file = template
+        file = self._find_template(template) or template  # A packaged subchart has no such file.
         path = os.path.relpath(self.directory)
         pattern = f"./{CHART_FILE if path == '.' else path}"
         return ToolError(
@@ -196,17 +217,21 @@ class Chart:
         with suppress(MemqosError):  # `render` reports the problem.
             content = read_file(require_inside(file, self.root))
             first = next(iterate_documents(BytesIO(content), file), None)
-            # memqos drops a byte order mark after "---", and Helm only a leading one.
-            if first is not None and "\ufeff".encode() not in content[1:]:
+            # memqos can drop a byte order mark that Helm keeps as part of a key. A chart could
+            # then pass for a library here, and hide the workloads that Helm installs from it.
+            has_inner_mark = "\ufeff".encode() in content[1:]
+            if first is not None and not has_inner_mark:
                 return first.data
         return None
 
-    def _source(self, comment: str) -> str:
-        """Return the file that a ``# Source:`` comment names. A template can forge the comment."""
-        # The first part is the chart's name, which need not be that of its directory.
-        path = os.path.normpath(os.path.join(self.directory, comment.partition("/")[2]))
-        is_below = not {"", ".."} & {*comment.split("/")}
-        return path if is_below and is_file_inside(path, self.root) else self.file
+    def _find_template(self, name: str) -> str | None:
+        """Return the file for Helm's name of a template, or None if the chart has none."""
+        _chart_name, _, relative = name.partition("/")
+        path = os.path.normpath(os.path.join(self.directory, relative))
+        may_leave_chart = any(part in ("", "..") for part in name.split("/"))
+        if may_leave_chart or path == self.file or not is_file_inside(path, self.root):
+            return None
+        return path
 
     def _copy_chart(self, workspace: Workspace) -> str:
         """Copy the files that Helm can load, and return the chart's directory in the copy."""
@@ -216,7 +241,7 @@ class Chart:
             content = read_file(require_inside(ignore_file, self.root))
             patterns = parse_helmignore(content.decode("utf-8", "replace"))
         for file in workspace.add_tree(top, partial(is_ignored, patterns)):
-            if re.fullmatch(r"(charts/[^/]+/)+Chart\.yaml", file):
+            if re.fullmatch(_SUBCHART_FILE, file):
                 marker = os.path.join(top, os.path.dirname(file), "templates/memqos-marker.yaml")
                 workspace.add_text(marker, _MARKER.format(file=file))
         return workspace.locate(top)

@@ -14,7 +14,7 @@ from contextlib import suppress
 from threading import Event
 
 from memqos.errors import InputError, MissingDependencyError
-from memqos.manifests.rendering import ToolError, tool_error
+from memqos.manifests.rendering import ToolError, classify_rejection
 
 
 MAX_SECONDS = 120
@@ -26,8 +26,8 @@ _UNREACHABLE_PROXY = "http://127.0.0.1:0"
 POLL_SECONDS = 0.1
 _MAX_ERROR_LENGTH = 20_000
 _MAX_REASON_LENGTH = 600
-# How the tools reject their input. Running out of memory is a "fatal error", and an unknown flag
-# means that the tool is too old.
+# How the tools reject their input, as in "Error: execution error at (app/templates/db.yaml:1:3)".
+# Running out of memory is a "fatal error", and an unknown flag means that the tool is too old.
 _REJECTION = rb"(?m)^(?:[Ee]rror|panic): (?!unknown flag)"
 
 
@@ -88,7 +88,7 @@ def run_tool(argv: Sequence[str], scratch: str, stop: Event, *, noise: str = "")
     if process.returncode:
         reason = _reason(errors, noise) or f"status {process.returncode}"
         if process.returncode > 0 and re.search(_REJECTION, errors):
-            raise tool_error(name, reason)
+            raise classify_rejection(name, reason)
         raise ToolError(f"{name} failed with status {process.returncode}", reason, name)
     return output
 

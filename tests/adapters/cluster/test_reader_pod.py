@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.cluster.reader_snapshot import record_node_name, remove_pod
+from memqos.adapters.cluster.reader_snapshot import record_node_name, without_pod_cgroups
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.kubelet.node_name import read_node_name
 
@@ -18,7 +18,9 @@ def test_remove_pod_handles_both_cgroup_drivers(cgroup: str) -> None:
         for name in (f"{cgroup}/memory.min", f"{cgroup}/app/memory.min", "pod56-78/memory.min"):
             archive.addfile(tarfile.TarInfo(name))
 
-    with tarfile.open(fileobj=io.BytesIO(remove_pod(snapshot.getvalue(), "12-34"))) as archive:
+    with tarfile.open(
+        fileobj=io.BytesIO(without_pod_cgroups(snapshot.getvalue(), "12-34"))
+    ) as archive:
         assert archive.getnames() == ["pod56-78/memory.min"]
 
 

@@ -67,9 +67,9 @@ TREE_FILES = frozenset({*AUDIT_FILES, *EVENT_FILES, *OOM_FILES})
 
 # The files in /proc that describe a tree's node, each with a pattern that the kernel's text has.
 _PROC_FILES = {
-    "proc/meminfo": r"(?m)^\w+:\s+[0-9]",
-    "proc/sys/kernel/osrelease": r"^[0-9]+\.[0-9]",
-    **dict.fromkeys(MOUNT_TABLES, r"(?m)^\S+ /"),
+    "proc/meminfo": r"(?m)^\w+:\s+[0-9]",  # "MemTotal:       16384000 kB"
+    "proc/sys/kernel/osrelease": r"^[0-9]+\.[0-9]",  # "6.12.27-talos"
+    **dict.fromkeys(MOUNT_TABLES, r"(?m)^\S+ /"),  # "cgroup2 /sys/fs/cgroup cgroup2 rw 0 0"
 }
 _NO_TREE = "no cgroup tree found: no directory contains memory.current"
 _MAX_FILE_BYTES = 256 * 1024
@@ -262,18 +262,23 @@ def read_cgroups(
             require_cgroups(cgroups, location)
         if root is None:
             _reject_damaged_proc(host)
-    return CgroupTree(
+    tree = CgroupTree(
         cgroups=cgroups,
         version=mount.version,
         hybrid=mount.hybrid,
         recursive=mount.recursive,
         local_events=mount.is_local,
-        mglru=None if root is not None else read_mglru(host),
-        swap_bytes=None if root is not None else read_meminfo(host, "SwapTotal"),
-        meminfo="" if root is not None else host.find_text("proc/meminfo"),
-        page_size=None if root is not None else read_page_size(host),
         captured_at=read_capture_time(host, root),
-        mount=_mount_point(host) if root is None else root,
+    )
+    if root is not None:  # The node's own settings say nothing about another tree.
+        return evolve(tree, mount=root)
+    return evolve(
+        tree,
+        mglru=read_mglru(host),
+        swap_bytes=read_meminfo(host, "SwapTotal"),
+        meminfo=host.find_text("proc/meminfo"),
+        page_size=read_page_size(host),
+        mount=_mount_point(host),
     )
 
 
