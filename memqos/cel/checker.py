@@ -10,25 +10,29 @@ the name of a method starts with a dot. A *loop* is a macro such as ``RANGE.all(
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
 
 from memqos.cel import hints
-from memqos.cel.declarations import RESERVED_WORD, Declarations
 from memqos.cel.errors import CompileError, UnsupportedError
-from memqos.cel.limits import Budget
-from memqos.cel.literals import check_sign, literal_type
 from memqos.cel.patterns import check_pattern
 from memqos.cel.signatures import (
     MACROS,
     ORDERINGS,
+    RESERVED_WORD,
     UNSUPPORTED_NAMES,
+    Declarations,
 )
 from memqos.cel.syntax import (
     Call,
     Node,
     ParsedExpression,
+    check_sign,
     elements,
     identifier,
     identifiers,
+    literal_type,
     string_value,
     unwrap,
 )
@@ -46,6 +50,14 @@ from memqos.cel.types import (
 )
 
 
+#: celpy needs about 10 stack frames per level, of Python's default of 1,000.
+MAX_DEPTH: Final = 50
+#: The number of syntax nodes that one evaluation may visit.
+MAX_COST: Final = 1000
+_MATCH_COST = 20
+# A map variable has one key for each of Talos' OOM classes.
+_MAP_VARIABLE_SIZE = 5
+
 # The string literals that memqos converts to numbers: `"12"`, `"1.5"`, `"NaN"` or `"-Inf"`.
 _NUMERIC_STRING = re.compile(r"""["'](?:[0-9]{1,18}(?:\.[0-9]+)?|NaN|-?Inf(?:inity)?)["']""")
 # The start of `[?optional.of(1)]`. The syntax tree lacks the `?`, which celpy cannot parse.
@@ -60,7 +72,7 @@ class Checker:
     def __init__(self, parsed: ParsedExpression, environment: Environment) -> None:
         self._parsed = parsed
         self._declarations = Declarations(environment)
-        self._budget = Budget()
+        self._budget = _Budget()
         self._legacy_cel = environment.legacy_cel
         self._scope = {name: type_ for name, (type_, _) in environment.constants.items()}
         self._scope.update(environment.variables)
@@ -255,3 +267,42 @@ class Checker:
             if pattern is None:
                 raise UnsupportedError("a computed pattern", choice.meta.start_pos)
             check_pattern(pattern, choice.meta.start_pos)
+
+
+class _Budget:
+    """The depth and cost of one expression. Exceeding a limit raises UnsupportedError.
+
+    celpy has no limits of its own, so both are estimated before anything is evaluated.
+    Any error ends the check, so the counters are not restored after one.
+    """
+
+    def __init__(self) -> None:
+        self._depth = 0
+        self._cost = 0
+        self._repeats = 1  # how often the enclosing loops evaluate the current node
+
+    @contextmanager
+    def visiting(self, node: Node) -> Iterator[None]:
+        """Count a node, and one level of nesting while its children are checked."""
+        self._depth += 1
+        self._charge(1, node)
+        yield
+        self._depth -= 1
+
+    @contextmanager
+    def looping_over(self, range_text: str) -> Iterator[None]:
+        """Count a loop's body once for each element of its range, such as ``[1, 2] + [3]``."""
+        # An upper bound: each comma adds an element, and each "+" may append a whole map's keys.
+        size = range_text.count(",") + _MAP_VARIABLE_SIZE * (1 + range_text.count("+"))
+        self._repeats *= size
+        yield
+        self._repeats //= size
+
+    def charge_match(self, pattern: Node) -> None:
+        """Count the regular expression in a call of ``matches()``."""
+        self._charge(_MATCH_COST, pattern)
+
+    def _charge(self, cost: int, node: Node) -> None:
+        self._cost += cost * self._repeats
+        if self._depth > MAX_DEPTH or self._cost > MAX_COST:
+            raise UnsupportedError("an expression this complex", node.meta.start_pos)

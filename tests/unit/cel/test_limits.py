@@ -7,8 +7,8 @@ from random import Random
 
 import pytest
 
+from memqos.cel.checker import MAX_DEPTH
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
-from memqos.cel.limits import MAX_DEPTH
 from memqos.core.expression import compile_ranking
 from tests.support.cel_vectors import outcome
 from tests.support.expressions import random_case
