@@ -13,7 +13,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.ownership import is_replaceable, traverse
 from memqos.adapters.node.checkpoint.access import read_node_access
 from memqos.adapters.node.distribution import read_distribution
-from memqos.adapters.node.kubelet.flags import DISTRIBUTION_UNITS
+from memqos.adapters.node.kubelet.services import DISTRIBUTION_UNITS
 from memqos.base.distributions import BootService
 from memqos.errors import InputError
 from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR

@@ -26,9 +26,9 @@ from memqos.adapters.node.checkpoint.backups import read_backups
 from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.adapters.node.kubelet.flags import find_root_dir, read_recorded_root_dir
 from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.node.kubelet.processes import find_kubelet
+from memqos.adapters.node.kubelet.services import find_root_dir, read_recorded_root_dir
 from memqos.adapters.node.kubelet.sources import require_saved_flags
 from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
 from memqos.adapters.node.kubelet.version import read_kubelet_version

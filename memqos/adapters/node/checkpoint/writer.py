@@ -21,8 +21,8 @@ from memqos.adapters.node.checkpoint.backups import (
     parent_directory,
     shorten_name,
 )
-from memqos.adapters.node.kubelet.flags import find_root_dir
 from memqos.adapters.node.kubelet.processes import find_kubelet
+from memqos.adapters.node.kubelet.services import find_root_dir
 from memqos.errors import HostIOError, MemqosError
 
 

@@ -1,5 +1,5 @@
 """Read the configuration, flags, version and state of a node's kubelet.
 
-Start with `KubeletReader` in `config`, which every node command uses. `flags` finds kubelet's
+Start with `KubeletReader` in `config`, which every node command uses. `services` finds kubelet's
 command line, and `sources` reads the files that it names.
 """

@@ -15,7 +15,7 @@ from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cpus import read_hardware
 from memqos.adapters.node.distribution import read_distribution, read_talos_version
-from memqos.adapters.node.kubelet.flags import read_recorded_root_dir
+from memqos.adapters.node.kubelet.services import read_recorded_root_dir
 from memqos.adapters.node.kubelet.sources import (
     SourceFinder,
     find_malformed_file,

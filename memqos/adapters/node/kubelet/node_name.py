@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.flags import read_process, read_service
+from memqos.adapters.node.kubelet.services import read_process, read_service
 from memqos.adapters.node.records import NODE_NAME_RECORD
 from memqos.errors import MemqosError
 from memqos.kubelet.sources.flags import node_name

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, Optional
 from attrs import evolve
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.flags import (
+from memqos.adapters.node.kubelet.services import (
     MICROK8S_FLAG_FILE,
     display_unit,
     find_rancher_file_to_edit,
