@@ -123,7 +123,7 @@ def find_launcher(program: str, running: Flags, unit: Unit | None = None) -> str
     return "k0s" if has_k0s_path or (unit and unit.program_name == "k0s") else "kubelet"
 
 
-def rank(
+def rank_service(
     launcher: str, flags: Flags, *, is_enabled: bool, lacks_config: bool, is_unused: bool = False
 ) -> tuple[bool, ...]:
     """Return a key that is highest for the unit that most probably starts a stopped kubelet.
@@ -166,10 +166,12 @@ def find_replacing_file(unit: Unit, texts: Mapping[str, str]) -> str:
     *_, last = (name for name in texts if name.endswith(posixpath.basename(original)))
     if "config-dir" in flags and (last == original or "--config-dir" in texts[last]):
         return ""  # The directory replaces the file on purpose.
-    return last if last != original else find_setting("ExecStart|.*KUBELET_CONFIG_ARGS", texts)
+    return (
+        last if last != original else last_file_that_sets("ExecStart|.*KUBELET_CONFIG_ARGS", texts)
+    )
 
 
-def find_setting(pattern: str, texts: Mapping[str, str]) -> str:
+def last_file_that_sets(pattern: str, texts: Mapping[str, str]) -> str:
     """Return the last file that has a matching setting, or an empty string."""
     search = re.compile(rf"(?m)^[ \t]*(?:{pattern})[ \t]*=").search
     return next((name for name in reversed(list(texts)) if search(texts[name])), "")
@@ -184,12 +186,16 @@ def k0s_flags(unit: Unit, running: Flags) -> Flags:
     return paths | split_flags(own.get("kubelet-extra-args", [""])[-1])
 
 
-def compare(installation: Installation) -> NextStart | None:
+def predict_next_start(installation: Installation) -> NextStart | None:
     """Compare an installation's files with its process. Without one, return only mistakes."""
     launcher, program, running, command, service = installation
     # MicroK8s and MicroShift show no flags, and are read as if they were stopped.
     is_stopped = not program or (running is None and launcher != "k3s")
-    flags, unit, file = command.flags, service.unit, find_setting("ExecStart", service.texts)
+    flags, unit, file = (
+        command.flags,
+        service.unit,
+        last_file_that_sets("ExecStart", service.texts),
+    )
     main = next((name for name in service.texts if name.endswith(".service")), "")
     start = NextStart(
         has_full_command=is_stopped or _has_full_command(installation),

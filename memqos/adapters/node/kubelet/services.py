@@ -31,10 +31,10 @@ from memqos.kubelet.sources.next_start import (
     Service,
     find_launcher,
     find_replacing_file,
-    find_setting,
     k0s_flags,
+    last_file_that_sets,
     may_start,
-    rank,
+    rank_service,
     unit_name,
 )
 from memqos.kubelet.sources.systemd import (
@@ -153,7 +153,7 @@ def find_process_service(host: Host, process: Process) -> tuple[str, Service]:
 
 
 def find_service(host: Host, only: str = "", *, is_running: bool = False) -> tuple[str, Service]:
-    """Return the launcher and the service that `rank` prefers, among all or `only` one's units."""
+    """Return the launcher and the service that rank highest, among all or `only` one's units."""
     names = dict.fromkeys(["kubelet", *DISTRIBUTION_UNITS, *_find_renamed_k3s(host)])
     candidates = [
         (launcher, read_service(host, name, is_running=is_running))
@@ -189,7 +189,7 @@ def _rank(host: Host, launcher: str, service: Service) -> tuple[bool, ...]:
         flags = flags or {"config": [KUBEADM_CONFIG]}  # A script can pass it.
     file = flags.get("config", [""])[-1].lstrip("/") if launcher == "kubelet" else ""
     lacks_config = bool(file) and not host.has_file(file) and not _may_be_hidden(file)
-    return rank(
+    return rank_service(
         launcher,
         flags,
         is_enabled=service.is_enabled,
@@ -282,7 +282,7 @@ def _read_service(host: Host, name: str, *, is_running: bool) -> Service:
         texts |= {file: read(file) for file in files}
         unit = parse_node_unit(text, [texts[file] for file in files])
     except InputError as error:
-        source = host.display(find_setting("ExecStart", texts) or next(iter(texts)))
+        source = host.display(last_file_that_sets("ExecStart", texts) or next(iter(texts)))
         raise error.locate(source=source) from None
     service = Service(name, _by_display_name(host, texts), unit)
     if unit is None:

@@ -70,10 +70,10 @@ from memqos.kubelet.sources.next_start import (
     RKE2_CONFIG_DIR,
     Installation,
     Service,
-    compare,
     find_launcher,
     k0s_flags,
     may_be_leftover,
+    predict_next_start,
     recheck,
     runs_without_config,
 )
@@ -189,7 +189,7 @@ def running_sources(host: Host) -> _Sources | None:
 
 
 def read_next_start(host: Host) -> NextStart | None:
-    """Check the files that start kubelet; see `compare`."""
+    """Check the files that start kubelet; see `predict_next_start`."""
     if host.is_local or not host.exists(NEXT_START_RECORD):
         return _compare_process(host, *read_process(host))[1]
     source = host.display(NEXT_START_RECORD)
@@ -220,7 +220,7 @@ def _compare_process(
     """Read and compare the files. An error in them is raised unless kubelet or k3s runs."""
     try:
         installation = read_installation(host, process, flags)
-        return installation, compare(installation)
+        return installation, predict_next_start(installation)
     except (HostIOError, InputError) as error:
         if process is None or not (flags or find_launcher(process.argv[0], flags) == "k3s"):
             raise

@@ -10,12 +10,12 @@ from memqos.kubelet.sources.next_start import (
     RKE2_CONFIG_DIR,
     Installation,
     Service,
-    compare,
     find_launcher,
     find_replacing_file,
     k0s_flags,
     may_start,
-    rank,
+    predict_next_start,
+    rank_service,
     runs_without_config,
     unit_name,
 )
@@ -31,7 +31,7 @@ def next_start(running: str, command: str) -> NextStart:
     files, flags = service(command), split_flags(f"--v=2 {running}")
     line = CommandLine(files.flags, files.texts, files.unit)
     launcher = find_launcher("/bin/kubelet", flags, files.unit)
-    start = compare(Installation(launcher, "/bin/kubelet", flags, line, files))
+    start = predict_next_start(Installation(launcher, "/bin/kubelet", flags, line, files))
     assert start is not None
     return start
 
@@ -89,13 +89,13 @@ def test_k0s_is_recognized_by_its_file_with_any_data_directory() -> None:
 def test_units_are_ranked_by_their_file_then_by_being_enabled_then_by_arguments() -> None:
     flags = {"max-pods": ["9"]}
     keys = [
-        rank("k3s", {}, is_enabled=False, lacks_config=False),
-        rank("kubelet", flags, is_enabled=True, lacks_config=True),
-        rank("kubelet", flags, is_enabled=False, lacks_config=False),
-        rank("k3s", {**flags, "kubelet-arg": []}, is_enabled=False, lacks_config=False),
-        rank("microshift", {}, is_enabled=False, lacks_config=False),
-        rank("k3s", {}, is_enabled=True, lacks_config=False),
-        rank("kubelet", flags, is_enabled=True, lacks_config=False),
+        rank_service("k3s", {}, is_enabled=False, lacks_config=False),
+        rank_service("kubelet", flags, is_enabled=True, lacks_config=True),
+        rank_service("kubelet", flags, is_enabled=False, lacks_config=False),
+        rank_service("k3s", {**flags, "kubelet-arg": []}, is_enabled=False, lacks_config=False),
+        rank_service("microshift", {}, is_enabled=False, lacks_config=False),
+        rank_service("k3s", {}, is_enabled=True, lacks_config=False),
+        rank_service("kubelet", flags, is_enabled=True, lacks_config=False),
     ]
 
     assert keys == sorted(set(keys))
@@ -151,7 +151,9 @@ def test_unit_that_cannot_be_parsed_does_not_start_a_container() -> None:
 
 
 def test_disabled_k0s_counts_if_it_passes_flags_to_kubelet() -> None:
-    assert rank("k0s", {"kubelet-extra-args": ["--v=2"]}, is_enabled=False, lacks_config=False)
+    assert rank_service(
+        "k0s", {"kubelet-extra-args": ["--v=2"]}, is_enabled=False, lacks_config=False
+    )
 
 
 @pytest.mark.parametrize(("flag", "directory"), [("", "/old"), ("--kubelet-root-dir=/a", "/a")])
@@ -171,14 +173,17 @@ def test_only_a_running_k3s_without_flags_has_a_partial_command(
 ) -> None:
     files = service("/opt/start")
 
-    assert compare(Installation(launcher, program, None, CommandLine({}, {}), files)) == expected
+    assert (
+        predict_next_start(Installation(launcher, program, None, CommandLine({}, {}), files))
+        == expected
+    )
 
 
 def test_running_kubelet_without_a_unit_has_a_partial_command() -> None:
     files = Service("kubelet", {}, sees_files=True)
     node = Installation("kubelet", "/bin/kubelet", {"v": ["2"]}, CommandLine({}, {}), files)
 
-    assert compare(node) == NextStart()
+    assert predict_next_start(node) == NextStart()
     assert not runs_without_config(files)
 
 
