@@ -12,7 +12,7 @@ import yaml
 
 from memqos.adapters.oom.reader import read_history
 from memqos.oom.config import parse_oom_config
-from memqos.oom.recording import Step, replay
+from memqos.oom.recording import ReplayedSample, replay
 
 
 RECORDINGS = Path(__file__).parents[1] / "examples/recordings"
@@ -24,7 +24,7 @@ HEADER = """\
 """
 
 
-def action_records(steps: Iterable[Step]) -> str:
+def action_records(steps: Iterable[ReplayedSample]) -> str:
     """Format the steps in which the trigger fired as ``talosctl get oomactions -o yaml`` does."""
     documents = [
         {

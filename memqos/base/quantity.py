@@ -82,7 +82,7 @@ def bytes_quantity(value: int) -> Quantity:
     return Quantity(value * NANO, QuantityFormat.BINARY)
 
 
-def parse_quantity(text: str) -> Quantity:
+def parse_exact_quantity(text: str) -> Quantity:
     """Parse a quantity as apimachinery's ``resource.ParseQuantity`` does.
 
     Raises:
@@ -136,7 +136,7 @@ def nearest_quantity(text: str, *, prefer_binary: bool = False) -> str | None:
     if suggestion == text:
         return None
     try:
-        nanos = parse_quantity(suggestion).nanos
+        nanos = parse_exact_quantity(suggestion).nanos
     except QuantityError:
         return None
     if prefer_binary and nanos % NANO:

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
 from memqos.base._util import parse_int
-from memqos.base.quantity import Quantity, parse_quantity
+from memqos.base.quantity import Quantity, parse_exact_quantity
 from memqos.errors import InputError, QuantityError, TemplateError
 
 
@@ -151,7 +151,7 @@ def quantity(value: object, path: str) -> Quantity:
         raise _mismatch(value, "a quantity such as 128Mi", path)
     text = value if isinstance(value, str) else number_text(value)
     try:
-        parsed = parse_quantity(text)
+        parsed = parse_exact_quantity(text)
     except QuantityError as error:
         require_literal(text, path, hint=HELM_HINT)
         raise QuantityError(error.message, path=path) from None

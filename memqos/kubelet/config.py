@@ -10,7 +10,7 @@ from typing import Any
 from attrs import Factory, evolve, field, fields_dict, frozen
 
 from memqos.base.distributions import TALOS, UPSTREAM, Distribution
-from memqos.base.quantity import Quantity, parse_quantity
+from memqos.base.quantity import Quantity, parse_exact_quantity
 from memqos.base.versions import NEWEST_KUBELET, TalosVersion
 from memqos.errors import InputError, QuantityError, redact
 from memqos.formats import fields
@@ -509,7 +509,7 @@ def eviction_threshold_bytes(threshold: str | None, capacity_bytes: int) -> int:
     if threshold is None or threshold in ("0%", "100%"):
         return 0
     if not threshold.endswith("%"):
-        quantity = parse_quantity(threshold)
+        quantity = parse_exact_quantity(threshold)
         if quantity.nanos < 0:
             raise QuantityError(f"the eviction threshold {threshold} is negative")
         return quantity.value
@@ -536,7 +536,7 @@ def reservation_bytes(amounts: Mapping[str, str]) -> int:
     """
     if "memory" not in amounts:
         return 0
-    quantity = parse_quantity(amounts["memory"])
+    quantity = parse_exact_quantity(amounts["memory"])
     if quantity.nanos < 0:
         raise QuantityError(f"{amounts['memory']} is negative")
     return quantity.value

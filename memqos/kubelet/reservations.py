@@ -18,7 +18,7 @@ from memqos.base.quantity import (
     format_bytes,
     is_hugepages,
     nearest_quantity,
-    parse_quantity,
+    parse_exact_quantity,
 )
 from memqos.base.versions import Feature, first_kubelet, kubelet_has
 from memqos.base.wording import intended_name
@@ -54,7 +54,7 @@ def reservation_error(resource: str, amount: str, minor_version: int) -> str | N
         hint = f". Did you mean {similar}?" if similar else ""
         return f'kubelet cannot reserve "{resource}" resource{hint}'
     try:
-        quantity = parse_quantity(amount)
+        quantity = parse_exact_quantity(amount)
     except InputError as error:
         return f"for {resource}, {error.message}"
     if quantity.nanos < 0:
@@ -129,7 +129,7 @@ def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
     totals: dict[str, int] = {}
     for resource, amount in (*config.system_reserved.items(), *config.kube_reserved.items()):
         if is_hugepages(resource):
-            totals[resource] = totals.get(resource, 0) + parse_quantity(amount).value
+            totals[resource] = totals.get(resource, 0) + parse_exact_quantity(amount).value
     return {resource: total for resource, total in totals.items() if total}
 
 
@@ -156,7 +156,7 @@ def allocatable_reservation(
     if threshold.endswith("%"):
         nanos += bytes_quantity(eviction_threshold_bytes(threshold, capacity_bytes)).nanos
     else:
-        nanos += parse_quantity(threshold).nanos
+        nanos += parse_exact_quantity(threshold).nanos
     reservation = {"memory": Quantity(nanos, format_)} if nanos else {}
     for resource, amount in reserved_hugepages(config).items():
         if hugepages is None or resource in hugepages:  # kubelet skips sizes that the node lacks.
@@ -283,12 +283,12 @@ def _whole_reservations(config: KubeletConfig) -> dict[str, object]:
         ("systemReserved", config.system_reserved),
         ("kubeReserved", config.kube_reserved),
     ):
-        quantity = parse_quantity(amounts.get("memory", "0"))
+        quantity = parse_exact_quantity(amounts.get("memory", "0"))
         if not quantity.is_integer:
             fields[name] = {**amounts, "memory": str(bytes_quantity(quantity.value))}
     threshold = config.memory_available or "0"
-    if not threshold.endswith("%") and not parse_quantity(threshold).is_integer:
-        rounded = bytes_quantity(parse_quantity(threshold).value)
+    if not threshold.endswith("%") and not parse_exact_quantity(threshold).is_integer:
+        rounded = bytes_quantity(parse_exact_quantity(threshold).value)
         fields["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(rounded)}
     return fields
 
@@ -404,7 +404,7 @@ def split_evenly(required: int, headroom: Mapping[int, int]) -> dict[int, int]:
 
 def _quantity(name: str, text: str) -> Quantity:
     try:
-        return parse_quantity(text)
+        return parse_exact_quantity(text)
     except QuantityError as error:
         raise QuantityError(f"{name}: {error.message}") from None
 
@@ -420,6 +420,6 @@ def without_reservation(config: KubeletConfig, resource: str) -> KubeletConfig:
 def _page_size(resource: str) -> int:
     """Return the page size in a resource name, or 0 if it has no valid one."""
     try:
-        return max(0, parse_quantity(resource.partition(_HUGEPAGES)[2]).value)
+        return max(0, parse_exact_quantity(resource.partition(_HUGEPAGES)[2]).value)
     except InputError:
         return 0

@@ -23,4 +23,4 @@ def parse_quantity(text: str) -> int:
     268435456
     """
     require_type(text, str, "text")
-    return quantity.parse_quantity(text).value
+    return quantity.parse_exact_quantity(text).value

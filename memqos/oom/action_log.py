@@ -117,7 +117,7 @@ def trigger_context(values: Mapping[str, Any], trigger: CompiledExpression) -> s
     return json.dumps(context, separators=(",", ":"))
 
 
-def parse_log(text: str) -> tuple[str, ...]:
+def parse_action_log(text: str) -> tuple[str, ...]:
     """Validate an action log and return its lines, for use with `append_record`.
 
     Raises:

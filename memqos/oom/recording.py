@@ -65,7 +65,7 @@ class Sample:
 
 
 @frozen
-class Step:
+class ReplayedSample:
     """The result of replaying one sample.
 
     Attributes:
@@ -210,7 +210,7 @@ def replay(
     guards: Guards = NO_GUARDS,
     since_trigger_ns: int | None = None,
     follow_kills: bool = False,
-) -> Iterator[Step]:
+) -> Iterator[ReplayedSample]:
     """Run the OOM handler over recorded samples, and yield one step per sample.
 
     The ``d_*`` rates are per second at any ``sampleInterval``, so they are computed from the
@@ -328,11 +328,11 @@ def _make_step(
     guards: Guards,
     *,
     spacing_ns: int,
-) -> Step:
+) -> ReplayedSample:
     meminfo = sample.proc.get("proc/meminfo", "")
     available = meminfo_bytes(meminfo, "MemAvailable")
     total = meminfo_bytes(meminfo, "MemTotal")
-    return Step(
+    return ReplayedSample(
         seconds=sample.seconds,
         time=sample.time,
         interval_ns=config.interval_ns,
@@ -404,7 +404,7 @@ _QUIET_REASONS = {
 }
 
 
-def summarize(steps: Iterable[Step]) -> ReplaySummary:
+def summarize(steps: Iterable[ReplayedSample]) -> ReplaySummary:
     """Count the outcomes of a replay in one pass, and warn about suspicious results.
 
     Args:
@@ -416,7 +416,7 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
     Raises:
         InputError: There are no steps.
     """
-    fires: list[Step] = []
+    fires: list[ReplayedSample] = []
     outcomes: Counter[str] = Counter()
     errors: Counter[str] = Counter()
     starved = 0
@@ -458,7 +458,7 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
     )
 
 
-def _missed_shortage_note(starved: int, step: Step) -> Note:
+def _missed_shortage_note(starved: int, step: ReplayedSample) -> Note:
     if step.trigger.constant is False:
         reason, needs = "because it is always false", None
     elif not needs_psi(step.trigger.names):
@@ -473,7 +473,7 @@ def _missed_shortage_note(starved: int, step: Step) -> Note:
     )
 
 
-def _interval_warnings(step: Step) -> Iterator[Note]:
+def _interval_warnings(step: ReplayedSample) -> Iterator[Note]:
     if step.spacing_ns != step.interval_ns:
         yield Note(
             f"the recorded samples are {step.spacing_ns / 1e9:.3g}s apart, but sampleInterval is "
@@ -482,13 +482,13 @@ def _interval_warnings(step: Step) -> Iterator[Note]:
         )
 
 
-def _share_available(step: Step) -> float | None:
+def _share_available(step: ReplayedSample) -> float | None:
     if step.available_bytes is None or not step.total_bytes:
         return None
     return step.available_bytes / step.total_bytes
 
 
-def _repeated_fires(fires: Sequence[Step]) -> Iterator[Note]:
+def _repeated_fires(fires: Sequence[ReplayedSample]) -> Iterator[Note]:
     """Note the fires that select a victim soon after an earlier kill, and so may be needless."""
     repeats: list[float] = []
     for previous, step in zip(fires, fires[1:]):

@@ -16,7 +16,7 @@ from memqos.oom.action_log import ActionRecord, evaluate_actions, logged_values
 from memqos.oom.config import OOMConfig, single_expression_note
 from memqos.oom.handler import Cycle, CycleOutcome, explain_trigger
 from memqos.oom.lint_variables import lint_variables
-from memqos.oom.recording import ReplaySummary, Step, summarize
+from memqos.oom.recording import ReplayedSample, ReplaySummary, summarize
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.serialize import document, pick
@@ -37,11 +37,11 @@ _ONLY_TRIGGER = Note(
 class Replay(NamedTuple):
     """The replay steps selected for display, and a summary of the entire replay."""
 
-    steps: list[Step]
+    steps: list[ReplayedSample]
     summary: ReplaySummary
 
 
-def collect_replay(steps: Iterable[Step], *, keep_all: bool, metrics: bool) -> Replay:
+def collect_replay(steps: Iterable[ReplayedSample], *, keep_all: bool, metrics: bool) -> Replay:
     """Run a replay and keep only the data to display.
 
     The rest is discarded to save memory, because a one-day recording has about 170,000 steps.
@@ -51,9 +51,9 @@ def collect_replay(steps: Iterable[Step], *, keep_all: bool, metrics: bool) -> R
         keep_all: Whether to keep the steps in which the trigger did not fire.
         metrics: Whether to keep the variables that the trigger does not read.
     """
-    kept: list[Step] = []
+    kept: list[ReplayedSample] = []
 
-    def keep() -> Iterator[Step]:
+    def keep() -> Iterator[ReplayedSample]:
         for step in steps:
             if keep_all or step.outcome is not CycleOutcome.NO_FIRE:
                 names = step.values if metrics else step.trigger.names.intersection(step.values)
@@ -218,7 +218,7 @@ def _replay_fields(replay: Replay, *, metrics: bool) -> dict[str, Any]:
     }
 
 
-def _step_fields(step: Step, *, metrics: bool) -> dict[str, Any]:
+def _step_fields(step: ReplayedSample, *, metrics: bool) -> dict[str, Any]:
     victim = step.victim
     return {
         "t": step.seconds,
@@ -233,7 +233,7 @@ def _step_fields(step: Step, *, metrics: bool) -> dict[str, Any]:
     }
 
 
-def _trigger_fields(step: Step) -> dict[str, Any]:
+def _trigger_fields(step: ReplayedSample) -> dict[str, Any]:
     spared = step.spared
     return {
         "memoryAvailable": step.available_bytes,
@@ -244,7 +244,7 @@ def _trigger_fields(step: Step) -> dict[str, Any]:
     }
 
 
-def _clauses(cycle: Step | Cycle) -> list[dict[str, Any]]:
+def _clauses(cycle: ReplayedSample | Cycle) -> list[dict[str, Any]]:
     return [{"text": clause.text, "value": clause.value} for clause in cycle.clauses]
 
 

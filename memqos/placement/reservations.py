@@ -11,7 +11,14 @@ from memqos.kubelet.config import may_be_static
 from memqos.kubelet.sources.flags import flag_name, format_flag
 from memqos.placement.settings import current_reservation, where_to_set
 from memqos.placement.site import Site
-from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Command, Edit, Reservation, Step
+from memqos.reporting.advice import (
+    KUBELET_CONFIGURATION,
+    Advice,
+    Command,
+    Edit,
+    ReservationChange,
+    Step,
+)
 from memqos.reporting.rules.kubelet import STATIC_CAUTION
 
 
@@ -21,7 +28,7 @@ _TALOS_CAUTION = (
 )
 
 
-def place_reservation(advice: Advice, change: Reservation, site: Site) -> Advice:
+def place_reservation(advice: Advice, change: ReservationChange, site: Site) -> Advice:
     """Complete advice with the place of the change, its steps and its cautions.
 
     Source: ``validateReservedMemory`` in the Memory Manager, which requires ``reservedMemory`` to
@@ -73,7 +80,7 @@ def place_reservation(advice: Advice, change: Reservation, site: Site) -> Advice
     )
 
 
-def _effect(change: Reservation) -> str:
+def _effect(change: ReservationChange) -> str:
     if change.is_lower:
         return (
             "A smaller reservation will leave less memory for the system daemons, so keep it "

@@ -11,7 +11,7 @@ from memqos.placement.reservations import place_reservation
 from memqos.placement.settings import place_alternative, place_edits, place_mistake, place_setting
 from memqos.placement.site import Site
 from memqos.placement.undo import place_undo
-from memqos.reporting.advice import Advice, Reservation, edited_fields
+from memqos.reporting.advice import Advice, ReservationChange, edited_fields
 from memqos.reporting.findings import Finding, Report
 from memqos.reporting.rules.kubelet import GATE_INVALID
 
@@ -40,7 +40,7 @@ def place_advice(advice: Advice, site: Site) -> Advice:
     if is_talos:
         advice = talos.without_shell(advice.on_talos or advice, site.node)
     advice = place_undo(advice, site)
-    if isinstance(advice.setting, Reservation):
+    if isinstance(advice.setting, ReservationChange):
         advice = place_reservation(advice, advice.setting, site)
     elif advice.setting:
         advice = place_setting(advice, advice.setting, site)

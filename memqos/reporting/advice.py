@@ -236,7 +236,7 @@ class CommonCaution(str):
 
 
 @frozen
-class Reservation:
+class ReservationChange:
     """A change of the memory that kubelet keeps from the pods.
 
     Attributes:
@@ -320,7 +320,7 @@ class Advice:
     side_effects: tuple[str, ...] = ()
     annotation: str | None = None
     alternative: Step | None = None
-    setting: str | Reservation | None = field(default=None, repr=False)
+    setting: str | ReservationChange | None = field(default=None, repr=False)
     raises_request: bool = field(default=False, repr=False)
     container: str | None = field(default=None, repr=False, kw_only=True)
     condition: str | None = None
@@ -498,7 +498,7 @@ def fix(
     explanation: str,
     *steps: Step,
     side_effects: Iterable[str] = (),
-    setting: str | Reservation | None = None,
+    setting: str | ReservationChange | None = None,
 ) -> Advice:
     """Build advice that removes the cause of a finding."""
     return Advice(AdviceType.FIX, explanation, steps, tuple(side_effects), setting=setting)

@@ -11,11 +11,11 @@ from collections.abc import Iterator, Mapping
 from random import Random
 from typing import Any
 
-from memqos.base.quantity import parse_quantity
+from memqos.base.quantity import parse_exact_quantity
 from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.kubelet.validation.rejections import stand_ins
-from memqos.memory_manager.remediation.advice import advise
+from memqos.kubelet.validation.rejections import placeholder_fields
+from memqos.memory_manager.remediation.remedy import advise
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_qos.model import Plan
@@ -116,7 +116,9 @@ def memory_manager_advice(rng: Random, minor: int) -> Iterator[Query]:
 
 def _suggestions(plan: Plan) -> Iterator[Config]:
     for finding in plan.report.findings:
-        if chosen := stand_ins(finding):  # Without an edit, the operator chooses a valid value.
+        if chosen := placeholder_fields(
+            finding
+        ):  # Without an edit, the operator chooses a valid value.
             yield dict(chosen)
         advice = finding.advice
         steps = advice.steps
@@ -151,10 +153,14 @@ def _startup_queries(config: Config) -> Iterator[Query]:
     }
     if config["memoryManagerPolicy"] == "None":
         return
-    reserved = Counter(memory=parse_quantity(config["evictionHard"]["memory.available"]).value)
+    reserved = Counter(
+        memory=parse_exact_quantity(config["evictionHard"]["memory.available"]).value
+    )
     for field in ("systemReserved", "kubeReserved"):
         for resource in ("memory", "hugepages-2Mi"):
-            reserved[resource] += parse_quantity(config.get(field, {}).get(resource, "0")).value
+            reserved[resource] += parse_exact_quantity(
+                config.get(field, {}).get(resource, "0")
+            ).value
     yield {
         "kind": "start",
         "policy": config["memoryManagerPolicy"],

@@ -10,7 +10,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, TypeAlias
 
-from memqos.base.quantity import parse_quantity
+from memqos.base.quantity import parse_exact_quantity
 from memqos.base.versions import Feature, kubelet_has
 
 
@@ -406,4 +406,4 @@ def _resources(rng: Random, limit: str | None) -> dict[str, Any]:
 
 def _bytes(text: str) -> int:
 
-    return parse_quantity(text).value
+    return parse_exact_quantity(text).value

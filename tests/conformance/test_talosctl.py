@@ -14,7 +14,7 @@ from memqos.kubelet.config import same_settings
 from memqos.kubelet.validation.talos import PROTECTED_FIELDS
 from memqos.placement.site import site_of
 from memqos.placement.steps import place_advice
-from memqos.reporting.advice import Reservation, fix
+from memqos.reporting.advice import ReservationChange, fix
 from tests.support.cases import CASES
 from tests.support.program import memqos
 from tests.support.snippets import snippet
@@ -275,7 +275,7 @@ def test_advised_eviction_threshold_is_valid_and_passes(
 
 def test_defaults_in_the_caution_about_system_reserved_can_be_copied(worker: Path) -> None:
     advice = place_advice(
-        fix("Raise it.", setting=Reservation("systemReserved")), site_of(None, TALOS)
+        fix("Raise it.", setting=ReservationChange("systemReserved")), site_of(None, TALOS)
     )
     entries = re.findall(r"\S+: [^\s,]+", " ".join(advice.side_effects))
     value = yaml.safe_load("\n".join([*entries, "memory: 1Gi"]))

@@ -32,8 +32,8 @@ from memqos.adapters import read_cgroups
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
 from memqos.memory_manager.policy.machine import Machine
-from memqos.memory_manager.remediation.advice import advise
-from memqos.memory_manager.reports.kubelet_log import explain_log
+from memqos.memory_manager.remediation.remedy import advise
+from memqos.memory_manager.reports.kubelet_log import explain_startup_log
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.canary.report import measure_events
@@ -246,7 +246,7 @@ CALLS: list[Callable[[], object]] = [
     lambda: advise(INPUTS, TEXT),
     lambda: rebaseline(TEXT),
     lambda: parse_iomem(BYTES),
-    lambda: explain_log(BYTES, None),
+    lambda: explain_startup_log(BYTES, None),
     lambda: evolve(INPUTS, machine=TEXT),
     lambda: evolve(INPUTS, checkpoint=TEXT),
     lambda: evolve(INPUTS, config=BYTES),

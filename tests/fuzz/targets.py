@@ -46,7 +46,7 @@ from memqos.memory_manager.policy.machine import (
     parse_mem_total,
     parse_numa_node,
 )
-from memqos.memory_manager.reports.kubelet_log import explain_log
+from memqos.memory_manager.reports.kubelet_log import explain_startup_log
 from memqos.memory_qos.plan.usage import parse_summary
 from memqos.oom.action_log import parse_actions
 from memqos.oom.recording import replay
@@ -257,7 +257,9 @@ def commands() -> Iterable[Target]:
 
 NODES = "examples/nodes/*/"
 TARGETS = (
-    Target("quantity", text(quantity.parse_quantity), words("1Gi", "0.1n", "1E3", "12e6", "-5m")),
+    Target(
+        "quantity", text(quantity.parse_exact_quantity), words("1Gi", "0.1n", "1E3", "12e6", "-5m")
+    ),
     Target("duration", text(duration.parse_duration), words("1h2m3.5s", "100ms", "-1us", "0")),
     Target("size", text(parse_size), words("max\n", "4096\n")),
     Target("flat", text(parse_flat), words("low 0\nhigh 12\n", "populated 1\n")),
@@ -360,7 +362,7 @@ TARGETS = (
     ),
     Target(
         "kubelet-log",
-        text(lambda source: explain_log(source, None)),
+        text(lambda source: explain_startup_log(source, None)),
         files("tests/data/inputs/memory-manager/*.log", "tests/data/inputs/memory-manager/*.txt"),
     ),
     Target(

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from functools import reduce
 from typing import Any, TypeAlias
 
-from memqos.base.quantity import parse_quantity
+from memqos.base.quantity import parse_exact_quantity
 from memqos.core.iomem import parse_iomem
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
 from memqos.kubelet.sources.fragment import apply_overlay
@@ -133,11 +133,14 @@ def _start(query: Query, minor: int) -> Response | None:
     machine = machine_of(query["nodes"])
     reserved = tuple(
         MemoryReservation(
-            item["numaNode"], {name: parse_quantity(text) for name, text in item["limits"].items()}
+            item["numaNode"],
+            {name: parse_exact_quantity(text) for name, text in item["limits"].items()},
         )
         for item in query["reserved"]
     )
-    node_reservation = {name: parse_quantity(text) for name, text in query["reservation"].items()}
+    node_reservation = {
+        name: parse_exact_quantity(text) for name, text in query["reservation"].items()
+    }
     gates = query.get("gates") or {}
     settings = MemoryManagerConfig(
         policy_name=query["policy"],

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
-from memqos.adapters.node.checkpoint.boot_unit import Installation, prepare_unit
+from memqos.adapters.node.checkpoint.boot_unit import MemqosInstallation, prepare_unit
 from memqos.adapters.node.checkpoint.reader import NodeInputs
 from memqos.adapters.node.checkpoint.rebaseline import rebaseline_inputs
 from memqos.errors import HostIOError
@@ -134,7 +134,7 @@ def _print_unit(host: Host, checkpoint: str | None, drift_tolerance: str | None)
     if checkpoint is not None and Path(checkpoint).name != "memory_manager_state":
         raise click.UsageError("--print-unit needs the path of kubelet's memory_manager_state")
     arguments = ["--drift-tolerance", drift_tolerance] if drift_tolerance else []
-    installation = Installation(absolute_program(), code_paths(), installation_command())
+    installation = MemqosInstallation(absolute_program(), code_paths(), installation_command())
     write(prepare_unit(host, installation, checkpoint=checkpoint, options=arguments))
 
 

@@ -19,7 +19,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.fs.roots import open_host
 from memqos.base.duration import parse_duration
-from memqos.base.quantity import parse_quantity
+from memqos.base.quantity import parse_exact_quantity
 from memqos.base.versions import (
     DEFAULT_KUBELET,
     parse_kubelet_version,
@@ -162,7 +162,7 @@ def _check_tolerance(_context: Any, _parameter: Any, value: str | None) -> str |
     if value in (None, "auto", "off"):
         return value
     try:
-        if parse_quantity(value).nanos > 0:
+        if parse_exact_quantity(value).nanos > 0:
             return value
     except InputError as error:
         hint = did_you_mean(value, ("auto", "off"))
@@ -266,7 +266,7 @@ validate_option = click.option(
 
 
 def _page_size(value: str) -> int:
-    size = parse_quantity(value).value
+    size = parse_exact_quantity(value).value
     if not 512 <= size <= 1 << 30 or size & (size - 1):
         raise click.BadParameter(f"{value} is not a page size; use a power of two from 512 to 1Gi")
     return size
@@ -442,7 +442,7 @@ def size_option(
     """
 
     def parse(text: str) -> int:
-        return parse_quantity(text).value
+        return parse_exact_quantity(text).value
 
     return _amount_option(names, "QUANTITY", parse, 1, default, help_text, expected)
 

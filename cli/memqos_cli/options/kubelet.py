@@ -12,8 +12,8 @@ from attrs import evolve, frozen
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.checkpoint.reader import (
+    InputOverrides,
     NodeInputs,
-    ReadOptions,
     is_checkpoint_file,
     read_node_inputs,
 )
@@ -193,7 +193,7 @@ class CheckpointOptions:
             version=self.kubelet_version,
             allow_unread=allow_unread,
         )
-        options = ReadOptions(
+        options = InputOverrides(
             drift_tolerance=self.drift_tolerance,
             feature_gates=self.feature_gates,
             checkpoint=self.checkpoint,

@@ -9,7 +9,7 @@ import click
 from attrs import evolve, frozen
 
 from memqos.adapters.manifests import load_manifests
-from memqos.base.quantity import is_hugepages, parse_quantity
+from memqos.base.quantity import is_hugepages, parse_exact_quantity
 from memqos.errors import InputError
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos_cli.options.common import (
@@ -93,7 +93,7 @@ def _parse_resource(item: str) -> tuple[str, int]:
     resource, _, quantity = item.partition("=")
     if not _is_resource(resource):
         raise InputError(f"unknown resource {resource!r}; use memory, swap or hugepages-SIZE")
-    size = parse_quantity(quantity).value
+    size = parse_exact_quantity(quantity).value
     if size < 0:
         raise InputError(f"{item} is negative")
     if resource == "memory" and size < _MIN_CAPACITY_BYTES:
@@ -103,7 +103,7 @@ def _parse_resource(item: str) -> tuple[str, int]:
 
 def _is_resource(name: str) -> bool:
     if is_hugepages(name):
-        return parse_quantity(name.removeprefix("hugepages-")).value > 0
+        return parse_exact_quantity(name.removeprefix("hugepages-")).value > 0
     return name in ("memory", "swap")
 
 

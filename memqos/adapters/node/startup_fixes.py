@@ -11,7 +11,7 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.base.distributions import Distribution
 from memqos.errors import MemqosError
 from memqos.kubelet.validation.next_start import explain_failures
-from memqos.kubelet.validation.rejections import stand_ins
+from memqos.kubelet.validation.rejections import placeholder_fields
 from memqos.reporting.advice import Advice, edited_fields
 from memqos.reporting.findings import Finding, Report
 
@@ -26,7 +26,9 @@ def complete_fixes(
     startup_fixes = cache(lambda: _startup_fixes(host, kubelet, distribution))
 
     def complete(finding: Finding) -> Advice:
-        if finding.prevents_startup and (edited_fields(finding.advice) or stand_ins(finding)):
+        if finding.prevents_startup and (
+            edited_fields(finding.advice) or placeholder_fields(finding)
+        ):
             return startup_fixes().get(finding.code, finding.advice)
         return finding.advice
 

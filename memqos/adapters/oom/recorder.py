@@ -14,7 +14,7 @@ from memqos.adapters.fs.files import (
     write_atomically,
 )
 from memqos.errors import HostIOError, InputError
-from memqos.oom.action_log import ActionRecord, append_record, parse_log
+from memqos.oom.action_log import ActionRecord, append_record, parse_action_log
 from memqos.oom.recording import Sample
 
 
@@ -167,7 +167,7 @@ class ActionLog:
 
 def _read_existing_log(path: str) -> tuple[str, ...]:
     try:
-        return parse_log(read_state_file(path).decode("utf-8", "replace"))
+        return parse_action_log(read_state_file(path).decode("utf-8", "replace"))
     except HostIOError as error:
         if error.errno == errno.ENOENT and os.path.isdir(os.path.dirname(path) or "."):
             return ()

@@ -10,7 +10,7 @@ from memqos.adapters.oom.reader import RecordingLimits, read_history
 from memqos.adapters.oom.recorder import rotated_path
 from memqos.errors import InputError
 from memqos.oom.config import OOMConfig
-from memqos.oom.recording import Sample, Step
+from memqos.oom.recording import ReplayedSample, Sample
 from memqos.oom.replay_results import (
     ActionsResult,
     RecordingResult,
@@ -23,7 +23,7 @@ from memqos.reporting.findings import Note
 def replay_file(
     name: str,
     configs: Sequence[OOMConfig],
-    run: Callable[[OOMConfig, Iterator[Sample]], Iterable[Step]],
+    run: Callable[[OOMConfig, Iterator[Sample]], Iterable[ReplayedSample]],
     *,
     limits: RecordingLimits,
     keep_all: bool = False,

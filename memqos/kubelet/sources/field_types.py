@@ -14,7 +14,7 @@ from attrs import Factory, define, evolve
 
 from memqos.base._util import parse_int
 from memqos.base.duration import parse_duration
-from memqos.base.quantity import parse_quantity
+from memqos.base.quantity import parse_exact_quantity
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.kubelet.config import FIELDS
@@ -83,7 +83,7 @@ def _is_duration(value: str | int) -> bool:
 
 
 def _is_quantity(value: str | float) -> bool:
-    return not isinstance(value, str) or _parses(parse_quantity, value.strip())
+    return not isinstance(value, str) or _parses(parse_exact_quantity, value.strip())
 
 
 def _is_time(value: str) -> bool:

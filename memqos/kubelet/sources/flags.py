@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from memqos.base._util import parse_int
-from memqos.base.quantity import parse_quantity
+from memqos.base.quantity import parse_exact_quantity
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.base.wording import nearest
 from memqos.errors import InputError, UnrenderedError
@@ -85,7 +85,7 @@ def _single_option(text: str) -> dict[str, str]:
 def _resources(text: str) -> dict[str, str]:
     amounts = _pairs(text, "RESOURCE=QUANTITY")
     for amount in amounts.values():
-        parse_quantity(amount)
+        parse_exact_quantity(amount)
     return amounts
 
 
@@ -124,7 +124,7 @@ def _reservations(text: str) -> list[dict[str, Any]]:
             name, equals, amount = limit.partition("=")
             if not equals or not name:
                 raise InputError(f"an item is not of the form {form}")
-            parse_quantity(amount)
+            parse_exact_quantity(amount)
             amounts[name] = amount
         reservations.append({"numaNode": parse_int(node), "limits": amounts})
     return reservations

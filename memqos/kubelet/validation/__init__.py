@@ -26,7 +26,7 @@ from memqos.kubelet.validation.decoding import decode_errors
 from memqos.kubelet.validation.eviction import eviction_errors
 from memqos.kubelet.validation.features import gate_errors, gated_field_errors, swap_errors
 from memqos.kubelet.validation.memory_manager import reserved_memory_errors
-from memqos.kubelet.validation.rejections import decide
+from memqos.kubelet.validation.rejections import confirm_rejections
 from memqos.kubelet.validation.talos import talos_warnings
 from memqos.kubelet.validation.topology import topology_errors
 from memqos.reporting.findings import Finding, Report, Severity
@@ -41,8 +41,8 @@ def validate_config(
 ) -> Report:
     """Return the configuration errors that prevent kubelet from starting on any machine.
 
-    The report also has the rejections that depend on unseen files; see `decide`. It lists the
-    `new_values` as unchecked.
+    The report also has the rejections that depend on unseen files; see `confirm_rejections`.
+    It lists the `new_values` as unchecked.
 
     If there are no errors, kubelet goes on to the other checks of `review_config`. With
     `kep_6232`, kubelet is assumed to have the MemoryManagerDriftTolerance feature gate.
@@ -58,7 +58,7 @@ def validate_config(
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
     feature_errors = list(gate_errors(config, gates, minor_version))
     usable = config
-    if decide(config, feature_errors).findings:
+    if confirm_rejections(config, feature_errors).findings:
         # Report what remains once the gates are corrected.
         usable = evolve(config, feature_gates=repair_gates(config.feature_gates, minor_version))
     feature_errors += gated_field_errors(usable, minor_version)
@@ -74,7 +74,7 @@ def validate_config(
         *qos_reserved_errors(config),
     )
     unknown = Report(unchecked=new_values(config, minor_version).values())
-    return decoding + decide(config, errors, minor_version) + unknown
+    return decoding + confirm_rejections(config, errors, minor_version) + unknown
 
 
 def assume_version(config: KubeletConfig) -> int:

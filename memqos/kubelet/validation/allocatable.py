@@ -10,7 +10,7 @@ from memqos.base.wording import intended_name, sentence
 from memqos.kubelet.config import RESERVABLE, KubeletConfig
 from memqos.kubelet.reservations import needs_binary_units, repair_reservation, reservation_error
 from memqos.kubelet.validation.choices import ENFORCE_KEYS
-from memqos.kubelet.validation.rejections import decide, describe_entries, reject
+from memqos.kubelet.validation.rejections import confirm_rejections, describe_entries, reject
 from memqos.reporting.findings import Finding, Rule
 from memqos.reporting.rules import kubelet as rules
 
@@ -33,7 +33,7 @@ def enforce_errors(config: KubeletConfig, minor_version: int) -> Iterator[Findin
         )
     errors = list(_enforce_problems(config, minor_version))
     yield from errors
-    if decide(config, errors).findings:
+    if confirm_rejections(config, errors).findings:
         return
     # kubelet makes the remaining checks only after validation has passed.
     for name, amounts in (

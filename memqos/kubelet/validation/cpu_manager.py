@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from memqos.base.quantity import Quantity, parse_quantity
+from memqos.base.quantity import Quantity, parse_exact_quantity
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.base.wording import intended_name, nearest
 from memqos.errors import InputError
@@ -154,7 +154,7 @@ def reserved_cpu_count(config: KubeletConfig) -> int | None:
     entries = (*config.system_reserved.items(), *config.kube_reserved.items())
     amounts = (text for name, text in entries if intended_name(name, RESERVABLE) == "cpu")
     try:
-        return Quantity(sum(parse_quantity(text).nanos for text in amounts)).value
+        return Quantity(sum(parse_exact_quantity(text).nanos for text in amounts)).value
     except InputError:
         return None
 

@@ -16,7 +16,7 @@ from memqos.kubelet.feature_gates import (
     repair_gates,
     resolve_gates,
 )
-from memqos.kubelet.validation.rejections import REPORTS, decide, reject
+from memqos.kubelet.validation.rejections import REPORTS, confirm_rejections, reject
 from memqos.reporting.advice import Step, edited_fields
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import kubelet as rules
@@ -45,7 +45,7 @@ def gate_errors(
     gates = repair_gates(config.feature_gates, minor_version)
     fields: dict[str, object] = {"featureGates": gates}
     repaired = config.with_fields(fields)
-    for error in decide(
+    for error in confirm_rejections(
         repaired, gated_field_errors(repaired, minor_version), minor_version
     ).findings:
         fields.update(edited_fields(error.advice))

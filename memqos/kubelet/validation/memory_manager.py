@@ -31,9 +31,9 @@ from memqos.kubelet.validation.rejections import (
     REPORTS,
     ManagerError,
     describe_entries,
+    placeholder_fields,
     reject,
     reject_choice,
-    stand_ins,
     state_caution,
 )
 from memqos.reporting.advice import MissingInput, MissingInputError
@@ -212,7 +212,7 @@ def total_errors(
         if (error or excess) and not oversized:
             fixed = _with_matching_totals(fixed, capacity_bytes, hugepages, numa_nodes)
             effects = list(map(sentence, state_caution(config)))
-    fields = stand_ins(oversized) if oversized else changed_reservations(config, fixed)
+    fields = placeholder_fields(oversized) if oversized else changed_reservations(config, fixed)
     words = f"{oversized.advice.explanation} Then run memqos again." if oversized else None
     if error:
         yield reject(

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from memqos.base._util import parse_int
-from memqos.base.quantity import parse_quantity
+from memqos.base.quantity import parse_exact_quantity
 from memqos.base.versions import Feature, kubelet_has
 from memqos.base.wording import intended_name, nearest
 from memqos.errors import QuantityError
@@ -95,7 +95,7 @@ def _tolerance_error(text: str) -> ManagerError | None:
         return None
     prefix = f'bad value for option "{DRIFT_TOLERANCE}"'
     try:
-        quantity = parse_quantity(text)
+        quantity = parse_exact_quantity(text)
     except QuantityError as error:
         message = f'{prefix}: {error.message}. Use "auto", "off" or a quantity'
         return ManagerError("option-bad-value", message)

@@ -102,10 +102,11 @@ def reject(
         explanation: An imperative sentence that describes the correction, or None for a default.
         side_effects: What else the correction changes, besides `describe_changes`.
         setting: The rejected field, if it is not the first of `fields`.
-        unless: Each ``FIELD`` or ``FIELD.KEY`` that could cure the rejection; see `decide`.
+        unless: Each ``FIELD`` or ``FIELD.KEY`` that could cure the rejection; see
+            `confirm_rejections`.
         alternative: Another correction, which keeps the rejected setting.
         instruction: A sentence with the entry and its accepted form, if the intended value is not
-            evident. It replaces the edit, and `fields` are then only the `stand_ins`.
+            evident. It replaces the edit, and `fields` are then only the `placeholder_fields`.
     """
     step = Step(edit=Edit(KUBELET_CONFIGURATION, fields))
     explanation = explanation or _describe_edit(fields)
@@ -144,19 +145,19 @@ def describe_entries(setting: str, names: Iterable[str], form: str) -> str | Non
     return f"Rewrite {join_words(quoted)} in {setting}{_FORM}{form}." if quoted else None
 
 
-def stand_ins(error: Finding) -> Mapping[str, object]:
+def placeholder_fields(error: Finding) -> Mapping[str, object]:
     """Return fields that end a rejection without an edit. Never advise these guesses."""
     return error.fields if isinstance(error, _Rejection) and not error.advice.edits else {}
 
 
-def has_unclear_memory(errors: Iterable[Finding]) -> bool:
+def has_placeholder_memory(errors: Iterable[Finding]) -> bool:
     """Return whether one of the `MEMORY_FIELDS` has a mistake without an edit."""
-    return any(name in MEMORY_FIELDS for error in errors for name in stand_ins(error))
+    return any(name in MEMORY_FIELDS for error in errors for name in placeholder_fields(error))
 
 
 def combine_edits(errors: Sequence[Finding]) -> dict[str, object]:
     """Return the last advised value of each field, unless it has a mistake without an edit."""
-    unclear = {name for error in errors for name in stand_ins(error)}
+    unclear = {name for error in errors for name in placeholder_fields(error)}
     edits = (edited_fields(error.advice) for error in errors)
     return {name: edit[name] for edit in edits if unclear.isdisjoint(edit) for name in edit}
 
@@ -191,7 +192,7 @@ def _describe_edit(fields: Mapping[str, object]) -> str:
     return "Correct the kubelet configuration."
 
 
-def decide(
+def confirm_rejections(
     config: KubeletConfig, rejections: Iterable[Finding], minor_version: int | None = None
 ) -> Report:
     """Decide which rejections stand, although kubelet may have settings that were not seen.
@@ -225,7 +226,7 @@ def decide(
 
 def _name_flags(error: Finding, source: ConfigSource) -> Finding:
     """Make an instruction name the flag, its file and its form, if a flag has the mistake."""
-    names = [name for name in stand_ins(error) if name in source.flag_fields]
+    names = [name for name in placeholder_fields(error) if name in source.flag_fields]
     flags = {name: flag for name in names if (flag := flag_name(name))}
     if not flags:
         return error

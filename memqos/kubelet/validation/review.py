@@ -22,8 +22,8 @@ from memqos.kubelet.validation.policy_options import policy_option_errors
 from memqos.kubelet.validation.rejections import (
     MAX_CORRECTIONS,
     combine_stages,
-    decide,
-    has_unclear_memory,
+    confirm_rejections,
+    has_placeholder_memory,
     with_corrections,
 )
 from memqos.kubelet.validation.topology import numa_limit_error
@@ -82,7 +82,7 @@ def review_config(
     kep_6232: bool = False,
     is_running: bool = False,
 ) -> Review:
-    """Return why kubelet rejects a configuration, or may reject it; see `decide`.
+    """Return why kubelet rejects a configuration, or may reject it; see `confirm_rejections`.
 
     kubelet stops at its first error. This applies each correction and starts over, to find the
     errors behind it.
@@ -100,7 +100,9 @@ def review_config(
         yield validate_config(config, minor_version, kep_6232=kep_6232)
         yield numa_limit_errors(config, minor_version, hardware.numa_nodes)
         yield cpu_errors(config, minor_version, hardware.online_cpus, is_running=is_running)
-        yield decide(config, unknown_policy_errors(config.memory_manager_policy), minor_version)
+        yield confirm_rejections(
+            config, unknown_policy_errors(config.memory_manager_policy), minor_version
+        )
         if kep_6232 and not is_running:
             yield _option_errors(config, minor_version)
 
@@ -116,11 +118,11 @@ def review_config(
                 break
         if config == before:
             break
-    if has_unclear_memory(errors) or decode_errors(config, minor_version).findings:
+    if has_placeholder_memory(errors) or decode_errors(config, minor_version).findings:
         return Review(config, reports, Report())
     # The totals come last, because an earlier correction can change them.
     totals = total_errors(config, hardware.capacity_bytes, hardware.hugepages, hardware.numa_nodes)
-    return Review(config, reports, decide(config, totals, minor_version))
+    return Review(config, reports, confirm_rejections(config, totals, minor_version))
 
 
 def numa_limit_errors(
@@ -131,7 +133,7 @@ def numa_limit_errors(
         # That policy requires every NUMA node in reservedMemory to exist.
         numa_nodes = {item.numa_node for item in config.reserved_memory}
     error = numa_limit_error(config, minor_version, len(numa_nodes or ()))
-    return decide(config, [error] if error else [], minor_version)
+    return confirm_rejections(config, [error] if error else [], minor_version)
 
 
 def cpu_errors(
@@ -147,7 +149,7 @@ def cpu_errors(
         *cpu_option_errors(config, minor_version),
         *(() if is_running else unreserved_cpu_errors(config)),
     )
-    return decide(config, errors, minor_version)
+    return confirm_rejections(config, errors, minor_version)
 
 
 def _option_errors(config: KubeletConfig, minor_version: int) -> Report:
@@ -155,4 +157,4 @@ def _option_errors(config: KubeletConfig, minor_version: int) -> Report:
         return Report()
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on
     errors = policy_option_errors(config, minor_version, gate=DRIFT_TOLERANCE_GATE in gates)
-    return decide(config, errors, minor_version)
+    return confirm_rejections(config, errors, minor_version)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from attrs import evolve, field, frozen
 
 from memqos.base._util import StrEnum
-from memqos.base.quantity import Quantity, is_hugepages, parse_quantity
+from memqos.base.quantity import Quantity, is_hugepages, parse_exact_quantity
 from memqos.base.versions import DEFAULT_KUBELET, LAST_WITHOUT_KEP_6232, Feature, kubelet_has
 from memqos.core.iomem import KernelImage
 from memqos.errors import InputError
@@ -21,7 +21,7 @@ from memqos.kubelet.validation.policy_options import (
     option_error,
     policy_option_errors,
 )
-from memqos.kubelet.validation.rejections import decide
+from memqos.kubelet.validation.rejections import confirm_rejections
 from memqos.kubelet.validation.review import cpu_errors, numa_limit_errors
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, SystemReserved
@@ -73,7 +73,7 @@ class MemoryManagerConfig:
         system_reserved: The reserved bytes by NUMA node, or the error in ``reservedMemory``.
         config_rejection: An error that stops kubelet before it creates the Memory Manager.
         minor_version: The kubelet version, such as 37 for 1.37.
-        undecided: The rejections that depend on unseen files; see `decide`.
+        undecided: The rejections that depend on unseen files; see `confirm_rejections`.
     """
 
     policy_name: str
@@ -113,7 +113,7 @@ def settings_from_config(
     has_options = kep_6232 or kubelet_has(minor_version, Feature.DRIFT_TOLERANCE)
     options = dict(config.memory_manager_policy_options) if has_options else {}
     has_gate = drift_tolerance is not None or DRIFT_TOLERANCE_GATE in gates.on
-    report = decide(
+    report = confirm_rejections(
         config, policy_option_errors(config, minor_version, gate=has_gate) if options else ()
     )
     if report.unchecked:  # the remaining checks assume that another file has the cure
@@ -175,7 +175,7 @@ def recorded_machine(state: MachineState) -> Machine:
     for node_id, node in sorted(state.items()):
         totals = {name: table.total for name, table in memory_map(node).items() if table}
         page_bytes = {
-            name: parse_quantity(name.removeprefix("hugepages-")).value
+            name: parse_exact_quantity(name.removeprefix("hugepages-")).value
             for name in filter(is_hugepages, totals)
         }
         hugepages = tuple(
@@ -300,5 +300,5 @@ def resolve_tolerance(
         if tolerance_bytes is None:
             return Tolerance(0, ToleranceSource.UNDERIVABLE)
         return Tolerance(tolerance_bytes, ToleranceSource.KERNEL_IMAGE)
-    quantity = parse_quantity(text)
+    quantity = parse_exact_quantity(text)
     return Tolerance(quantity.value, ToleranceSource.EXPLICIT, quantity.saturated)

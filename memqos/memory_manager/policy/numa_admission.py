@@ -14,7 +14,7 @@ from typing import Final
 from attrs import evolve, frozen
 
 from memqos.base._util import StrEnum
-from memqos.base.quantity import bytes_quantity, is_hugepages, parse_quantity
+from memqos.base.quantity import bytes_quantity, is_hugepages, parse_exact_quantity
 from memqos.base.versions import DEFAULT_KUBELET, Feature, kubelet_has
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
@@ -93,11 +93,11 @@ def parse_requests(text: str) -> dict[str, int]:
         name, _, amount = item.rpartition("=")
         resource = MEMORY
         if is_hugepages(name):
-            page_bytes = parse_quantity(name.removeprefix("hugepages-")).value
+            page_bytes = parse_exact_quantity(name.removeprefix("hugepages-")).value
             resource = f"hugepages-{bytes_quantity(page_bytes)}"
         elif name not in ("", MEMORY):
             raise invalid
-        size_bytes = parse_quantity(amount).value
+        size_bytes = parse_exact_quantity(amount).value
         if size_bytes <= 0 or resource in requests:
             raise invalid
         requests[resource] = size_bytes

@@ -26,7 +26,7 @@ from memqos.kubelet.validation.memory_manager import oversized_error, total_erro
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
 from memqos.kubelet.validation.rejections import (
     combine_edits,
-    has_unclear_memory,
+    has_placeholder_memory,
     with_corrections,
 )
 from memqos.kubelet.validation.review import ANY_HARDWARE, Hardware, Review, review_config
@@ -82,7 +82,7 @@ def _review(inputs: ValidationInput, hardware: Hardware) -> Review:
 
 def repair_config(inputs: ValidationInput) -> dict[str, object]:
     """Return the corrected fields by name, or an empty dict if no valid correction is found."""
-    if inputs.config is None or has_unclear_memory(setting_errors(inputs)):
+    if inputs.config is None or has_placeholder_memory(setting_errors(inputs)):
         return {}
     recorded = recorded_reservations(inputs.resolved.loaded).values()
     has_hugepages = any(size for node in recorded for name, size in node.items() if name != MEMORY)

@@ -32,7 +32,7 @@ _ENCODERS = {Format.V1: encode_v1, Format.V2: encode_v2, Format.V3: encode_v3}
 
 
 @frozen
-class Change:
+class StateChange:
     """A changed value in the machine state, identified by its JSON path."""
 
     path: str
@@ -54,7 +54,7 @@ class RebaselineResult:
 
     decision: ValidationResult
     checkpoint: bytes | None = field(default=None, repr=False)
-    changes: tuple[Change, ...] = ()
+    changes: tuple[StateChange, ...] = ()
     refusal: str | None = None
 
 
@@ -191,17 +191,17 @@ def _load_original_format(
     return newest if copy == checkpoint.content else None
 
 
-def _changes(stored: MachineState, now: MachineState) -> tuple[Change, ...]:
+def _changes(stored: MachineState, now: MachineState) -> tuple[StateChange, ...]:
     before = machine_state_document(stored)
     after = machine_state_document(now)
     return tuple(_differences("$.machineState", before, after))
 
 
-def _differences(path: str, before: object, after: object) -> list[Change]:
+def _differences(path: str, before: object, after: object) -> list[StateChange]:
     if isinstance(before, dict) and isinstance(after, dict):
         return [
             change
             for key in [*before, *(key for key in after if key not in before)]
             for change in _differences(f"{path}.{key}", before.get(key), after.get(key))
         ]
-    return [] if before == after else [Change(path, before, after)]
+    return [] if before == after else [StateChange(path, before, after)]

@@ -26,9 +26,9 @@ from memqos.memory_manager.policy.allocation import Allocation, summarize_alloca
 from memqos.memory_manager.policy.config import placeholder_machine, recorded_reservations
 from memqos.memory_manager.policy.numa_admission import Admission, admit_container
 from memqos.memory_manager.reasons import Reason
-from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.changes import Changes, find_changes
 from memqos.memory_manager.remediation.numa_split import image_headroom
+from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.reserved_memory import (
     Reservation,
     changed_fields,
@@ -36,7 +36,7 @@ from memqos.memory_manager.remediation.reserved_memory import (
     reserve_memory,
 )
 from memqos.memory_manager.remediation.steps import NodeAccess, default_access, plan_steps
-from memqos.memory_manager.remediation.undo import guard_advice
+from memqos.memory_manager.remediation.undo import with_undo_first
 from memqos.memory_manager.startup.prediction import startup_uncertainty
 from memqos.memory_manager.startup.validate import (
     ValidationInput,
@@ -264,7 +264,7 @@ def reservation_advice(
     # What the caller passed is meant, so only the node's own settings can be a mistake.
     own = inputs.coverage.own_config
     changes = find_changes(evolve(inputs, config=own)) if own else Changes(config=inputs.config)
-    return guard_advice(advice, remedy, changes, node)
+    return with_undo_first(advice, remedy, changes, node)
 
 
 def _findings(reservation: Reservation, admission: Admission | None) -> Iterator[Finding]:

@@ -25,13 +25,6 @@ from memqos.memory_manager.policy.config import (
 )
 from memqos.memory_manager.policy.machine import Machine, SystemReserved, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
-from memqos.memory_manager.remediation.advice import (
-    Action,
-    Remedy,
-    complete_remedy,
-    reset_needs_drain,
-    with_unseen_cpu_state,
-)
 from memqos.memory_manager.remediation.config_fixes import (
     explain_reservation,
 )
@@ -43,6 +36,13 @@ from memqos.memory_manager.remediation.numa_split import (
     regular_memory,
     reservable_memory,
     split_reservation,
+)
+from memqos.memory_manager.remediation.remedy import (
+    Action,
+    Remedy,
+    complete_remedy,
+    reset_needs_drain,
+    with_unseen_cpu_state,
 )
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_manager.state import MEMORY, CheckpointContent

@@ -14,7 +14,7 @@ from memqos.kubelet.sources.flags import format_flag
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.manifests.names import node_argument
-from memqos.memory_manager.remediation.advice import Action, Remedy
+from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.talos import Method, TalosNode
 from memqos.memory_manager.startup.validate import ValidationInput, is_draft
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step

@@ -17,8 +17,8 @@ from memqos.kubelet.config import same_settings
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.policy.config import recorded_reservations
-from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.numa_split import configured_reservations
+from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.memory_manager import TALOS_DELETES_CHECKPOINT

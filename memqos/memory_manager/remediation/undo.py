@@ -13,8 +13,8 @@ from attrs import evolve
 from memqos.base.wording import clause, join_words
 from memqos.kubelet.validation.next_start import after_unit_fix, lost_flags, unit_mistakes
 from memqos.kubelet.validation.rejections import describe_changes
-from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.changes import Changes
+from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.steps import NodeAccess, is_rolled_out, rebaseline_command
 from memqos.memory_manager.remediation.talos import Method
 from memqos.reporting.advice import Advice, Undo, UndoStep
@@ -52,7 +52,7 @@ def without_reset(remedy: Remedy, changes: Changes) -> Remedy:
     return evolve(remedy, state_files=(), needs_drain=False, side_effects=effects)
 
 
-def guard_advice(advice: Advice, remedy: Remedy, changes: Changes, node: NodeAccess) -> Advice:
+def with_undo_first(advice: Advice, remedy: Remedy, changes: Changes, node: NodeAccess) -> Advice:
     """Put what must come first before the advice for a remedy, and set its `Advice.condition`.
 
     That is the fix of a unit that systemd would not start, or else the settings to restore.

@@ -35,7 +35,7 @@ from memqos.memory_manager.log_parsing.unrelated_lines import forward_steps, ski
 from memqos.memory_manager.policy.result import NodeDrift, ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
-from memqos.memory_manager.remediation.advice import Action, Remedy, explain_large_drift
+from memqos.memory_manager.remediation.remedy import Action, Remedy, explain_large_drift
 from memqos.memory_manager.startup.drift_cause import (
     BOOT_NOISE_BYTES,
     explain_drift,
@@ -287,13 +287,13 @@ def shows_failed_start(text: str) -> bool:
     if not any(name in text for name in ("memorymanager", "memory manager", "memory_manager")):
         return False  # Most logs do not need to be parsed.
     try:
-        explain_log(text)
+        explain_startup_log(text)
     except InputError:
         return False
     return True
 
 
-def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
+def explain_startup_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
     """Explain why kubelet failed to start, using only its log.
 
     Source: the messages in kubelet's ``policy_static.go`` and ``memory_manager.go``.

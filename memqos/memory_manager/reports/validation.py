@@ -26,7 +26,9 @@ from memqos.memory_manager.policy.config import ToleranceSource
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import WRONG_TOTAL, ConfigRejection, Reason
-from memqos.memory_manager.remediation.advice import (
+from memqos.memory_manager.remediation.changes import TOTAL, Changes, find_changes
+from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal
+from memqos.memory_manager.remediation.remedy import (
     Action,
     Remedy,
     advise,
@@ -35,8 +37,6 @@ from memqos.memory_manager.remediation.advice import (
     later_failures,
     with_unseen_cpu_state,
 )
-from memqos.memory_manager.remediation.changes import TOTAL, Changes, find_changes
-from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal
 from memqos.memory_manager.remediation.steps import (
     CORRECT_CONFIG,
     OPTION_FIELDS,
@@ -49,7 +49,7 @@ from memqos.memory_manager.remediation.steps import (
     reboot_advice,
 )
 from memqos.memory_manager.remediation.tolerances import kubelet_tolerance, repair_tolerance
-from memqos.memory_manager.remediation.undo import guard_advice, without_reset
+from memqos.memory_manager.remediation.undo import with_undo_first, without_reset
 from memqos.memory_manager.startup.prediction import (
     OtherMachineError,
     depends_on_machine,
@@ -115,7 +115,7 @@ class NodeContext:
         advice = plan_steps(remedy, self.access)
         return evolve(
             finding,
-            advice=guard_advice(advice, remedy, self.changes, self.access),
+            advice=with_undo_first(advice, remedy, self.changes, self.access),
             evidence={
                 **finding.evidence,
                 "action": remedy.action,

@@ -28,11 +28,11 @@ from memqos.kubelet.validation.node import (
 )
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
-    decide,
+    confirm_rejections,
     describe_changes,
     explain_lost_policy,
+    placeholder_fields,
     reject,
-    stand_ins,
     uncertain_refusal,
 )
 from memqos.kubelet.validation.review import cpu_errors
@@ -57,7 +57,7 @@ def check_numa_limit(config: KubeletConfig | None, node_count: int, minor_versio
         skipped = SkippedCheck(NUMA_NODE_LIMIT.code, _needed_config(config))
         return Report(skipped=[skipped] if node_count > DEFAULT_NUMA_LIMIT else [])
     error = numa_limit_error(config, minor_version, node_count)
-    return decide(config, [error] if error else [], minor_version)
+    return confirm_rejections(config, [error] if error else [], minor_version)
 
 
 def check_swap(
@@ -145,7 +145,10 @@ def check_cpu_state(
     if config is None or (config.source.is_partial and config.cpu_manager_policy == "none"):
         outcome = _check_without_config(state, config, online_cpus)
     elif any(
-        map(stand_ins, cpu_errors(config, minor_version, online_cpus, is_running=True).findings)
+        map(
+            placeholder_fields,
+            cpu_errors(config, minor_version, online_cpus, is_running=True).findings,
+        )
     ):  # A missing reservation does not prevent the comparison.
         outcome = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.VALID_KUBELET_CONFIG)
     else:
@@ -267,7 +270,7 @@ def _compare_cpu_count(
 def _lacks_reserved_cpus(config: KubeletConfig) -> bool:
     # kubelet fails either way, so the fix does not rely on flags that were not seen.
     config = with_source(config, may_hide_reserved_cpu=False)
-    return bool(decide(config, unreserved_cpu_errors(config)).findings)
+    return bool(confirm_rejections(config, unreserved_cpu_errors(config)).findings)
 
 
 def _changed_cpus(recorded: Iterable[int], available: Iterable[int]) -> Finding:

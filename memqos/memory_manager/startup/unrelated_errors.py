@@ -9,7 +9,7 @@ from typing import NamedTuple
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, effective_gates, resolve_gates
 from memqos.kubelet.validation import validate_config
-from memqos.kubelet.validation.rejections import MAX_CORRECTIONS, stand_ins
+from memqos.kubelet.validation.rejections import MAX_CORRECTIONS, placeholder_fields
 from memqos.memory_manager.policy.config import POD_LEVEL_GATE
 from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding
@@ -29,7 +29,8 @@ class Correction(NamedTuple):
 def correct_unrelated(config: KubeletConfig, minor_version: int, *, kep_6232: bool) -> Correction:
     """Apply the fix of each error, unless it changes a setting that the checkpoint depends on.
 
-    An error without an edit gets its `stand_ins`. The arguments are those of `validate_config`.
+    An error without an edit gets its `placeholder_fields`. The arguments are those of
+    `validate_config`.
     """
 
     def errors_of(candidate: KubeletConfig) -> tuple[Finding, ...]:
@@ -45,7 +46,8 @@ def correct_unrelated(config: KubeletConfig, minor_version: int, *, kep_6232: bo
         before = config
         # All rejected feature gates have the same fix.
         for fields, _errors in groupby(
-            errors_of(config), lambda error: edited_fields(error.advice) or stand_ins(error)
+            errors_of(config),
+            lambda error: edited_fields(error.advice) or placeholder_fields(error),
         ):
             corrected = config.with_fields(fields)
             if _checkpoint_settings(corrected, minor_version) == settings:

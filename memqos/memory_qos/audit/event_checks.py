@@ -294,7 +294,7 @@ def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
             reason = (
                 "No measured cgroup reached its limit, so the node may have run out of memory."
             )
-            advice = read_kernel_log()
+            advice = kernel_log_advice()
         scope = " (the whole cgroup)" if cgroup.count("oom_group_kill") else ""
         message = f"The OOM killer killed {counted(kills, 'process')}{scope}. {reason}"
         cause = (exhausted or cgroup).limit_cause
@@ -327,7 +327,7 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
             f"The OOM killer killed {counted(kills, 'process')} in a child cgroup that "
             "no longer exists."
         )
-        advice, cause = read_kernel_log(), None
+        advice, cause = kernel_log_advice(), None
         exhausted = cgroup.nearest_with("oom")
         child_reached_limit = events.get("oom", 0) > cgroup.count("oom")
         if exhausted and not child_reached_limit:
@@ -349,7 +349,7 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
         yield cgroup.finding(rules.THROTTLED, message, throttles, advice, cgroup.throttling_cause)
 
 
-def read_kernel_log() -> Advice:
+def kernel_log_advice() -> Advice:
     """Advise finding the cause of an OOM kill."""
     explain = Command(("journalctl", "-k"), pipe_to=("memqos", "explain-oom", "-"))
     return fix("Find the cause in the kernel log.", Step(command=explain))

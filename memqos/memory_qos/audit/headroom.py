@@ -31,7 +31,7 @@ from memqos.reporting.advice import (
     Advice,
     Command,
     MissingInput,
-    Reservation,
+    ReservationChange,
     SkippedCheck,
     Step,
     fix,
@@ -236,7 +236,7 @@ def missing_threshold(memory: NodeMemory, config: KubeletConfig) -> Finding:
         rule=rules.NO_EVICTION_THRESHOLD,
         message="kubelet will never evict a pod to free memory, because it has no eviction "
         "threshold for memory. When memory runs out, processes stall or are OOM-killed instead.",
-        advice=fix(explanation, setting=Reservation("evictionHard", value)),
+        advice=fix(explanation, setting=ReservationChange("evictionHard", value)),
     )
 
 
@@ -335,7 +335,7 @@ def _lower_reservation(memory: NodeMemory, node: AuditedNode) -> Advice | None:
         f"Lower {setting}, or move pods to other nodes. The reservations keep "
         f"{format_bytes(reserved)} from the pods, but the system daemons use only "
         f"{format_bytes(used)}.",
-        setting=Reservation(setting, is_lower=True),
+        setting=ReservationChange(setting, is_lower=True),
     )
 
 
@@ -806,5 +806,7 @@ def _check_daemons(
         "scheduler can therefore give pods memory that is already in use. The most memory is "
         f"used by {_list_daemons(largest)}.",
         evidence={"expected": str(reserved), "actual": str(used)},
-        advice=evolve(advice, explanation=explanation, setting=Reservation("systemReserved")),
+        advice=evolve(
+            advice, explanation=explanation, setting=ReservationChange("systemReserved")
+        ),
     )

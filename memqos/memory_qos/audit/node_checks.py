@@ -16,7 +16,7 @@ from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedN
 from memqos.memory_qos.hierarchy import stray_containers
 from memqos.memory_qos.plan.node_checks import kernel_livelock
 from memqos.memory_qos.plan.pod_edits import edit_memory
-from memqos.reporting.advice import Command, Reservation, Step, no_action, workaround
+from memqos.reporting.advice import Command, ReservationChange, Step, no_action, workaround
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 
@@ -125,7 +125,7 @@ def _check_total(node: AuditedNode) -> Iterator[Finding]:
                     "Also check what sets memory.min of the other top-level cgroups.",
                     for_any_pod=True,
                 ),
-                setting=Reservation("systemReserved", is_lower=True),
+                setting=ReservationChange("systemReserved", is_lower=True),
             ),
         )
 

@@ -19,7 +19,7 @@ from memqos.memory_qos.audit.event_checks import (
     PRESSURE_LIVELOCK,
     PRESSURE_SIGNIFICANT,
     event_findings,
-    read_kernel_log,
+    kernel_log_advice,
     stop_throttling,
 )
 from memqos.memory_qos.audit.events import CounterSample, event_delta
@@ -30,7 +30,7 @@ from memqos.memory_qos.hierarchy import CgroupNames, identify
 from memqos.memory_qos.model import KUBE_RESERVED, KUBEPODS, SYSTEM_RESERVED
 from memqos.memory_qos.plan.usage_checks import limit_with_headroom
 from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
-from memqos.reporting.advice import Reservation, fix, no_action
+from memqos.reporting.advice import ReservationChange, fix, no_action
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.postmortem import OUTSIDE_POD
@@ -311,7 +311,7 @@ def _check_kills(tree: CgroupTree) -> Iterator[Finding]:
             summary="a cgroup had an OOM kill at an unknown time",
             predicate="had an OOM kill at an unknown time",
             evidence={"actual": str(count), "count": count},
-            advice=read_kernel_log(),
+            advice=kernel_log_advice(),
         )
 
 
@@ -348,7 +348,7 @@ def _with_enforced_limit(finding: Finding, node: AuditedNode) -> Finding:
             f"{check} If their usage is normal, raise {setting}.memory. Alternatively, remove "
             f"{limited.role} from enforceNodeAllocatable, although the limit will stay until the "
             "node reboots.",
-            setting=Reservation(setting),
+            setting=ReservationChange(setting),
         ),
         cause=(limited.path, "limit"),
     )

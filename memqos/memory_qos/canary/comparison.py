@@ -29,7 +29,7 @@ _RATE_FIELDS = (
 )
 
 
-class Change(StrEnum):
+class Trend(StrEnum):
     """How a container's memory behavior changed. Usage and latency are not evaluated.
 
     Attributes:
@@ -99,7 +99,7 @@ class ContainerComparison:
     container: str
     earlier: ContainerRates | None
     current: ContainerRates | None
-    change: Change
+    change: Trend
     caveats: tuple[str, ...] = ()
 
 
@@ -252,11 +252,11 @@ def _compare(
     current: ContainerRates | None,
     node_caveats: tuple[str, ...],
 ) -> ContainerComparison:
-    change = Change.UNMATCHED
+    change = Trend.UNMATCHED
     caveats: tuple[str, ...] = ()
     if earlier and current:
         caveats = (*_container_caveats(earlier, current), *node_caveats)
-        change = Change.NOT_COMPARABLE if caveats else _classify(earlier, current)
+        change = Trend.NOT_COMPARABLE if caveats else _classify(earlier, current)
     return ContainerComparison(
         workload=workload,
         container=container,
@@ -267,7 +267,7 @@ def _compare(
     )
 
 
-def _classify(earlier: ContainerRates, current: ContainerRates) -> Change:
+def _classify(earlier: ContainerRates, current: ContainerRates) -> Trend:
     differences = [
         new - old
         for old, new in zip(earlier.event_rates, current.event_rates)
@@ -278,10 +278,10 @@ def _classify(earlier: ContainerRates, current: ContainerRates) -> Change:
         if abs(stall_difference) > STALL_TOLERANCE:
             differences.append(stall_difference)
     if not differences:
-        return Change.UNCHANGED
+        return Trend.UNCHANGED
     if min(differences) > 0:
-        return Change.WORSE
-    return Change.TRADE_OFF if max(differences) > 0 else Change.BETTER
+        return Trend.WORSE
+    return Trend.TRADE_OFF if max(differences) > 0 else Trend.BETTER
 
 
 def _account_for_throttling(
@@ -296,8 +296,8 @@ def _account_for_throttling(
         and (item.current.throttles_per_minute or 0) > (item.earlier.throttles_per_minute or 0)
     }
     for item in containers:
-        has_cost = item.change is Change.BETTER and item.workload in throttled
-        yield evolve(item, change=Change.TRADE_OFF) if has_cost else item
+        has_cost = item.change is Trend.BETTER and item.workload in throttled
+        yield evolve(item, change=Trend.TRADE_OFF) if has_cost else item
 
 
 def _differ(old: float, new: float) -> bool:

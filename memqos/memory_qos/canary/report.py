@@ -15,9 +15,9 @@ from memqos.manifests.pod import Pod
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import EventDelta, event_deltas
 from memqos.memory_qos.canary.comparison import (
-    Change,
     MeasurementComparison,
     QueryComparison,
+    Trend,
     compare_measurements,
 )
 from memqos.memory_qos.canary.measurement import Measurement, measure_workloads
@@ -67,7 +67,7 @@ class MeasuredEvents:
         """
         comparison = compare_measurements(earlier, self.measurement, queries)
         report = self.report + Report(skipped=comparison.skipped)
-        if all(item.change is Change.UNMATCHED for item in comparison.containers):
+        if all(item.change is Trend.UNMATCHED for item in comparison.containers):
             report += Report(unchecked=[Note("no container appears in both measurements")])
         return evolve(self, report=report, comparison=comparison)
 

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from attrs import evolve
 
 from memqos.base.qos import QOSClass
-from memqos.base.quantity import parse_quantity
+from memqos.base.quantity import parse_exact_quantity
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.base.wording import format_names, sentence
 from memqos.core.calculator import request_protection
@@ -434,7 +434,7 @@ def _parse_amounts(stated: ResourcesBlock) -> tuple[dict[tuple[str, str], int], 
 
 @lru_cache(maxsize=4096)
 def _nanos(text: str) -> int:
-    return parse_quantity(text.strip(" ")).nanos
+    return parse_exact_quantity(text.strip(" ")).nanos
 
 
 def _sets_min(plan: Plan) -> bool:

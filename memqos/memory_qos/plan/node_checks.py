@@ -21,7 +21,7 @@ from memqos.kubelet.validation.node import (
 )
 from memqos.kubelet.validation.rejections import (
     combine_stages,
-    decide,
+    confirm_rejections,
 )
 from memqos.kubelet.validation.review import Hardware, review_config
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
@@ -75,9 +75,10 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
 
 
 def startup_errors(plan: Plan, *, is_running: bool) -> Report:
-    """Return the reasons why kubelet does not start on this node, or may not; see `decide`.
+    """Return the reasons why kubelet does not start on this node, or may not.
 
-    `swap_rejection` checks swap separately. `review_config` describes `is_running`.
+    `confirm_rejections` tells the two apart. `swap_rejection` checks swap separately.
+    `review_config` describes `is_running`.
     """
     config, node = plan.config, plan.node
     if config.is_undecodable:
@@ -95,7 +96,9 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Report:
         kep_6232=config.may_have_kep_6232,
         is_running=is_running,
     )
-    others = decide(config.kubelet, _cgroup_errors(plan, review.corrected), config.minor_version)
+    others = confirm_rejections(
+        config.kubelet, _cgroup_errors(plan, review.corrected), config.minor_version
+    )
     # `config.validation` also says whether the errors depend on the assumed version.
     return combine_stages(config.validation, *review.settings, review.totals, others)
 

@@ -10,7 +10,7 @@ from attrs import evolve
 
 from memqos.base._util import parse_int
 from memqos.base.qos import ADVISED_RATIO, QOSClass, ReservationPolicy
-from memqos.base.quantity import format_bytes, parse_quantity
+from memqos.base.quantity import format_bytes, parse_exact_quantity
 from memqos.base.versions import Feature, kubelet_has
 from memqos.base.wording import counted
 from memqos.kubelet.feature_gates import effective_gates
@@ -403,7 +403,10 @@ def in_mebibytes(texts: Mapping[str, str], nanos: Mapping[str, int | None]) -> d
         match = re.fullmatch(r"\+?([0-9.]+)(m?)", text.strip(" "))
         if match and (match[2] or float(match[1]) >= _SMALLEST_PLAIN_MIB):
             corrected[side] = f"{match[1]}Mi"
-    results = {**nanos, **{side: parse_quantity(text).nanos for side, text in corrected.items()}}
+    results = {
+        **nanos,
+        **{side: parse_exact_quantity(text).nanos for side, text in corrected.items()},
+    }
     sizes = [size for size in results.values() if size is not None]
     return corrected if sizes == sorted(sizes) else {}
 

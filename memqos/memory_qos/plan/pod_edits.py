@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 
 from attrs import evolve
 
-from memqos.base.quantity import bytes_quantity, parse_quantity
+from memqos.base.quantity import bytes_quantity, parse_exact_quantity
 from memqos.manifests.admission import limit_range_violation
 from memqos.manifests.owners import STATIC_POD
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, to_bytes
@@ -153,7 +153,7 @@ def apply_edit(pod: Pod, edit: Edit) -> Pod:
         quantity = edit.fields.get(memory_field(container, section))
         if quantity is None:
             return resources
-        return evolve(resources, memory=parse_quantity(str(quantity)).nanos)
+        return evolve(resources, memory=parse_exact_quantity(str(quantity)).nanos)
 
     containers = tuple(
         evolve(

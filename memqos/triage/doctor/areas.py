@@ -15,7 +15,7 @@ from memqos.base.wording import counted, sentence
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.memory_manager.remediation.steps import service_limit
 from memqos.memory_manager.remediation.tolerances import repair_tolerance
-from memqos.memory_qos.audit.event_checks import read_kernel_log
+from memqos.memory_qos.audit.event_checks import kernel_log_advice
 from memqos.memory_qos.audit.headroom import NodeMemory
 from memqos.placement.site import Site
 from memqos.placement.steps import place
@@ -251,7 +251,7 @@ def cgroups_area(
 
 
 def _ask_for_older_log(finding: Finding) -> Advice:
-    if finding.advice.explanation != read_kernel_log().explanation:
+    if finding.advice.explanation != kernel_log_advice().explanation:
         return finding.advice
     return evolve(
         finding.advice,

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve
 
-from memqos.base.quantity import parse_quantity
+from memqos.base.quantity import parse_exact_quantity
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import (
     Pod,
@@ -267,7 +267,7 @@ def _sets_request_to_limit(finding: Finding) -> bool:
 def _sizes(finding: Finding) -> dict[str, int]:
     """Return the requests and limits that a fix gives to the finding's pod, by field."""
     return {
-        field: parse_quantity(str(value)).nanos
+        field: parse_exact_quantity(str(value)).nanos
         for edit in finding.advice.edits
         if edit.target == finding.pod
         for field, value in edit.fields.items()

@@ -33,7 +33,7 @@ if TYPE_CHECKING:  # A healthy node needs few of these.
     from memqos.cgroup.tree import CgroupTree
     from memqos.manifests.pod import Pod
     from memqos.memory_qos.audit.auditor import Audit
-    from memqos.triage.postmortem.changes import Change, CurrentNode
+    from memqos.triage.postmortem.changes import ChangeSinceKill, CurrentNode
     from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
     from memqos.triage.postmortem.parsing.parser import ParsedLog
     from memqos.triage.postmortem.parsing.pod_statuses import PodObjects
@@ -376,7 +376,7 @@ def _age(when: str, now: float | None, uptime: float | None) -> float | None:
 
 
 def _with_age(
-    finding: Finding, age: float | None, group: KillGroup, change: Change | None
+    finding: Finding, age: float | None, group: KillGroup, change: ChangeSinceKill | None
 ) -> Finding:
     count = group.count
     is_counted = change and change.name == "recurring"  # Its sentence counts the pods.

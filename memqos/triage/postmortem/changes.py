@@ -30,7 +30,7 @@ from memqos.triage.postmortem.summaries import name_victim
 _OWN_LIMITS = (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT, KillCause.OTHER_LIMIT)
 
 
-class Change(NamedTuple):
+class ChangeSinceKill(NamedTuple):
     """What has happened since a kill, which decides whether it is still an error.
 
     Attributes:
@@ -65,14 +65,14 @@ class Change(NamedTuple):
         )
 
 
-_POD_GONE = Change(
+_POD_GONE = ChangeSinceKill(
     "pod-gone",
     Severity.WARNING,
     "at least one OOM-killed pod is no longer on this node",
     "was OOM-killed and is no longer on this node",
     "The pod is no longer on this node, but that does not prove that the cause was fixed.",
 )
-_CAUSE_GONE = Change(
+_CAUSE_GONE = ChangeSinceKill(
     "cause-gone",
     Severity.WARNING,
     "a pod that caused an OOM kill is no longer on this node",
@@ -125,7 +125,7 @@ class CurrentNode:
         analysis: OOMAnalysis,
         age_of: Callable[[KillExplanation], float | None],
         recent_seconds: float,
-    ) -> Iterator[tuple[KillGroup, Change | None]]:
+    ) -> Iterator[tuple[KillGroup, ChangeSinceKill | None]]:
         """Split groups by what has changed. A fixed replica must not hide one that is not.
 
         `age_of` returns the seconds from a kill until the node was read, or None if unknown.
@@ -160,7 +160,7 @@ class CurrentNode:
                 else self._change_since(kill, last_limits)
                 for kill in group.events
             ]
-            parts: dict[tuple[Change | None, str], list[KillExplanation]] = {}
+            parts: dict[tuple[ChangeSinceKill | None, str], list[KillExplanation]] = {}
             for kill, change in zip(group.events, _with_recurrence(group, changes, series)):
                 is_named_by_logs = change is _POD_GONE or (kill.is_shared and kill.is_unlisted)
                 name = workload_name(kill.pod_name or "") if is_named_by_logs else ""
@@ -171,7 +171,7 @@ class CurrentNode:
 
     def _change_since(
         self, kill: KillExplanation, last_limits: Mapping[str, int | None]
-    ) -> Change | None:
+    ) -> ChangeSinceKill | None:
         """Return the first change that applies to one of the kills, or None."""
         if kill.cause not in _OWN_LIMITS or _holder(kill) not in last_limits:
             return None
@@ -187,7 +187,7 @@ class CurrentNode:
 
     def _change_of_culprit(
         self, kill: KillExplanation, culprit: Culprit, series: Mapping[Hashable, Series]
-    ) -> Change | None:
+    ) -> ChangeSinceKill | None:
         """Return whether what filled the node now has a lower limit, is gone, or keeps coming."""
         own, pod = culprit.kill, find_pod(culprit.cgroup)
         holder, limit = self._limit_of_culprit(culprit)
@@ -278,8 +278,8 @@ def _join_series(
 
 
 def _with_recurrence(
-    group: KillGroup, changes: list[Change | None], series: Mapping[Hashable, Series]
-) -> list[Change | None]:
+    group: KillGroup, changes: list[ChangeSinceKill | None], series: Mapping[Hashable, Series]
+) -> list[ChangeSinceKill | None]:
     """Replace "pod gone" if the kills recur in new pods, or drop it if a leak may continue."""
     kills = list(zip(group.events, changes))
     for kill, change in reversed(kills):
@@ -291,11 +291,11 @@ def _with_recurrence(
     return changes
 
 
-def _recurring(kill: KillExplanation, series: Series) -> Change:
+def _recurring(kill: KillExplanation, series: Series) -> ChangeSinceKill:
     limit = format_bytes(kill.event.limit_bytes or 0)
     event = "used up the memory" if kill.is_shared else f"was killed at a limit of {limit}"
     minutes = counted(math.ceil(series.quiet_seconds / 60), "minute")
-    return Change(
+    return ChangeSinceKill(
         "recurring",
         Severity.ERROR,
         name_victim(kill, f"was OOM-killed in {series.pods} successive pods"),
@@ -332,10 +332,10 @@ def _has_no_memory_min(kill: KillExplanation, in_pod: Mapping[str, CgroupFiles])
     return "" in sizes and is_read and not any(sizes.values())
 
 
-def _limit_raised(kill: KillExplanation, then: int, now: int) -> Change:
+def _limit_raised(kill: KillExplanation, then: int, now: int) -> ChangeSinceKill:
     state = f"is now {format_bytes(now)}" if now < MAX else "has been removed"
     predicate = f"was OOM-killed at {format_bytes(then)}, but its limit {state}"
-    return Change(
+    return ChangeSinceKill(
         "limit-raised",
         Severity.INFO,
         f"a workload {predicate}",
@@ -346,10 +346,10 @@ def _limit_raised(kill: KillExplanation, then: int, now: int) -> Change:
     )
 
 
-def _cause_limited(kill: KillExplanation, holder: str, limit: int) -> Change:
+def _cause_limited(kill: KillExplanation, holder: str, limit: int) -> ChangeSinceKill:
     outcome = "evicted" if kill.event.eviction else "OOM-killed"
     predicate = f"was {outcome}, but the cause now has a limit"
-    return Change(
+    return ChangeSinceKill(
         "cause-limited",
         Severity.WARNING,
         f"a workload {predicate}",
@@ -360,8 +360,8 @@ def _cause_limited(kill: KillExplanation, holder: str, limit: int) -> Change:
     )
 
 
-def _unprotected(kill: KillExplanation) -> Change:
-    return Change(
+def _unprotected(kill: KillExplanation) -> ChangeSinceKill:
+    return ChangeSinceKill(
         "no-memory-min",
         Severity.WARNING,
         "a pod was OOM-killed when its page cache was not reclaimed",

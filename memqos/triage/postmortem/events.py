@@ -10,7 +10,7 @@ from attrs import field, frozen
 from memqos.base._util import StrEnum
 from memqos.base.distributions import UPSTREAM, Distribution
 from memqos.base.qos import QOSClass
-from memqos.base.quantity import parse_quantity
+from memqos.base.quantity import parse_exact_quantity
 from memqos.cgroup.paths import find_pod
 from memqos.core.expression import OOMClass
 from memqos.errors import InputError
@@ -131,7 +131,7 @@ class EvictedContainer:
 def recorded_bytes(quantity: str) -> int:
     """Return the bytes of a quantity in an eviction message, or 0 if it is malformed."""
     try:
-        return to_bytes(parse_quantity(quantity).nanos)
+        return to_bytes(parse_exact_quantity(quantity).nanos)
     except InputError:
         return 0
 

@@ -12,7 +12,7 @@ from memqos.adapters.package_data import CodeText, check_names, code_texts
 from memqos.core.victim import Eligibility
 from memqos.manifests.node import NodeFacts
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
-from memqos.memory_manager.remediation.advice import Action
+from memqos.memory_manager.remediation.remedy import Action
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.handler import CycleOutcome
 from memqos.reporting.findings import Rule

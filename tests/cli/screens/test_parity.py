@@ -15,7 +15,7 @@ from memqos import Report, audit_cgroups, parse_quantity, plan_cgroups, validate
 from memqos.adapters import audit_node, read_cgroups, read_validation_input
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.audit import read_audit_input
-from memqos.adapters.node.checkpoint.reader import ReadOptions, read_node_inputs
+from memqos.adapters.node.checkpoint.reader import InputOverrides, read_node_inputs
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.base.versions import NEWEST_KUBELET, parse_version_argument
 from memqos.errors import MemqosError
@@ -128,7 +128,7 @@ def audit(options: Namespace) -> Report:
 
 
 def validate(options: Namespace) -> Report:
-    files = ReadOptions(machine_info=options.machine_info)
+    files = InputOverrides(machine_info=options.machine_info)
     node = read_node_inputs(open_host(root_of(options)), reader(options), files)
     return validate_checkpoint(node.require_validation()).report
 

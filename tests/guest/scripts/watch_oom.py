@@ -19,7 +19,7 @@ from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos.adapters.oom.watcher import Watcher
 from memqos.oom.config import parse_oom_config
 from memqos.oom.layout import detect_layout
-from memqos.oom.recording import Step, replay
+from memqos.oom.recording import ReplayedSample, replay
 from tests.guest.scripts.node import (
     BESTEFFORT,
     MIB,
@@ -178,7 +178,7 @@ def mechanics() -> dict[str, Any]:
     return answer
 
 
-def is_replayed(name: str, step: Step, live: Any) -> bool:
+def is_replayed(name: str, step: ReplayedSample, live: Any) -> bool:
     """Return whether a replay reproduces the watcher's value of a variable.
 
     The watcher divides a change by the configured interval, and a replay by the recording's.

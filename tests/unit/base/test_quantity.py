@@ -2,7 +2,7 @@
 
 import pytest
 
-from memqos.base.quantity import bytes_quantity, parse_quantity
+from memqos.base.quantity import bytes_quantity, parse_exact_quantity
 from memqos.errors import QuantityError
 from tests.support.vectors import Case, vectors
 
@@ -11,9 +11,9 @@ from tests.support.vectors import Case, vectors
 def test_parse_quantity_matches_the_vectors(case: Case) -> None:
     if not case["ok"]:
         with pytest.raises(QuantityError):
-            parse_quantity(case["text"])
+            parse_exact_quantity(case["text"])
         return
-    quantity = parse_quantity(case["text"])
+    quantity = parse_exact_quantity(case["text"])
 
     assert abs(quantity.value) == case["bytes"]
     assert (quantity.nanos > 0) - (quantity.nanos < 0) == case["sign"]
@@ -40,7 +40,7 @@ def test_parse_quantity_matches_the_vectors(case: Case) -> None:
     ],
 )
 def test_canonical_form_is_an_integer_with_the_largest_suffix(text: str, canonical: str) -> None:
-    assert str(parse_quantity(text)) == canonical
+    assert str(parse_exact_quantity(text)) == canonical
 
 
 def test_bytes_quantity_uses_the_largest_exact_binary_unit() -> None:
@@ -59,22 +59,22 @@ def test_bytes_quantity_uses_the_largest_exact_binary_unit() -> None:
     [("1n", 1), ("0.1", 1), ("-0.1", -1), ("1.0000000001", 2), ("1.1Mi", 1153434), ("-1500m", -2)],
 )
 def test_value_is_rounded_away_from_zero(text: str, value: int) -> None:
-    assert parse_quantity(text).value == value
+    assert parse_exact_quantity(text).value == value
 
 
 @pytest.mark.parametrize("text", ["10E", "1e30", "9" * 20, "1e" + "9" * 5000, "9" * 100_000])
 def test_decimal_above_int64_is_clamped_and_marked(text: str) -> None:
-    assert parse_quantity(text).value == 2**63 - 1
-    assert parse_quantity(text).saturated
+    assert parse_exact_quantity(text).value == 2**63 - 1
+    assert parse_exact_quantity(text).saturated
 
 
 def test_tiny_nonzero_value_is_rounded_to_one_nano() -> None:
-    assert parse_quantity("1e-" + "9" * 5000).nanos == 1
-    assert parse_quantity("0." + "0" * 100_000 + "1").nanos == 1
-    assert parse_quantity("-1e-99").nanos == -1
-    assert parse_quantity("0e-99").nanos == 0
+    assert parse_exact_quantity("1e-" + "9" * 5000).nanos == 1
+    assert parse_exact_quantity("0." + "0" * 100_000 + "1").nanos == 1
+    assert parse_exact_quantity("-1e-99").nanos == -1
+    assert parse_exact_quantity("0e-99").nanos == 0
 
 
 def test_is_integer_depends_on_the_value_and_not_the_suffix() -> None:
-    assert parse_quantity("1000m").is_integer
-    assert not parse_quantity("1001m").is_integer
+    assert parse_exact_quantity("1000m").is_integer
+    assert not parse_exact_quantity("1001m").is_integer

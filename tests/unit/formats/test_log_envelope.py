@@ -9,7 +9,7 @@ import yaml
 
 from memqos.errors import InputError
 from memqos.memory_manager.policy.machine import find_logged_machine
-from memqos.memory_manager.reports.kubelet_log import explain_log
+from memqos.memory_manager.reports.kubelet_log import explain_startup_log
 from memqos.triage.postmortem.report import explain_text
 from tests.support.oom_logs import assert_no_event, killed_line, pids
 
@@ -73,7 +73,7 @@ FORGED = (
 def assert_nothing_is_found(log: str) -> None:
     assert_no_event(log)
     with pytest.raises(InputError):
-        explain_log(log)
+        explain_startup_log(log)
 
 
 @pytest.mark.parametrize("form", COMPLETE | DAMAGED)
@@ -136,7 +136,7 @@ def test_both_readers_use_the_values_of_a_kubelet_record(form: str) -> None:
     failure = COMPLETE[form](record("command failed", err=ERROR))
     eviction = COMPLETE[form](record(EVICTED, pod={"name": "db", "namespace": "shop"}))
 
-    assert explain_log(failure).decision.reason == "no-system-reserved-memory"
+    assert explain_startup_log(failure).decision.reason == "no-system-reserved-memory"
     assert [item.event.pod for item in explain_text(eviction).events] == ["shop/db"]
 
 
@@ -148,7 +148,7 @@ def test_record_of_another_program_is_not_from_kubelet(key: str, name: str) -> N
         lines = (EVICTION, FAILURE, nested)
         return "\n".join(json.dumps({name: program, key: line}, indent=1) for line in lines)
 
-    assert explain_log(log("kubelet")).decision.log_line == 9
+    assert explain_startup_log(log("kubelet")).decision.log_line == 9
     assert explain_text(log("kubelet")).events[0].event.line == 1
     assert_nothing_is_found(log("app"))
 
@@ -175,12 +175,12 @@ def test_host_of_a_probe_is_not_a_second_node() -> None:
     records = (record("HTTP-Probe", host="w8"), record("command failed", err=ERROR))
     log = json.dumps([{"_HOSTNAME": "w7", "MESSAGE": json.dumps(item)} for item in records])
 
-    assert explain_log(log).node == "w7"
+    assert explain_startup_log(log).node == "w7"
 
 
 def test_incomplete_record_is_not_dropped_silently() -> None:
     with pytest.raises(InputError, match="incomplete JSON"):
-        explain_log(json.dumps({"MESSAGE": FAILURE})[:-1])
+        explain_startup_log(json.dumps({"MESSAGE": FAILURE})[:-1])
     with pytest.raises(InputError, match="mentions a kill"):
         explain_text(json.dumps({"MESSAGE": killed_line()})[:-1])
 
@@ -214,7 +214,7 @@ def test_kubelet_is_read_from_a_collector(fields: dict[str, str], prefix: str) -
         return json.dumps({**fields, "message": prefix + message})
 
     assert explain_text(log(EVICTION)).events
-    assert explain_log(log(FAILURE)).decision.reason == "no-system-reserved-memory"
+    assert explain_startup_log(log(FAILURE)).decision.reason == "no-system-reserved-memory"
     assert_no_event(log(f"\t{EVICTION}"))  # a line of a probe's output
 
 
@@ -234,7 +234,7 @@ def test_envelope_with_the_field_names_of_kubelet_does_not_hide_an_eviction() ->
 def test_failed_start_is_read_after_a_prefix(prefix: str) -> None:
     log = prefix + json.dumps(record("command failed", err=ERROR))
 
-    assert explain_log(log).decision.reason == "no-system-reserved-memory"
+    assert explain_startup_log(log).decision.reason == "no-system-reserved-memory"
     for item in carriers(FAILURE):
         assert_nothing_is_found(prefix + json.dumps(item))
 
@@ -341,7 +341,7 @@ def test_line_that_a_cri_runtime_has_split_is_not_forged() -> None:
     lines = [f"2026-03-11T08:14:07.1Z stderr {tag} {FAILURE}\n" for tag in "PPFF"]
 
     assert_nothing_is_found("".join(lines[:3]))
-    assert explain_log("".join(lines)).decision.log_line == 4
+    assert explain_startup_log("".join(lines)).decision.log_line == 4
 
 
 @pytest.mark.parametrize("prefix", ["Mar 11 08:14:07 w7 kernel: ", "[  12.345678] "])
@@ -384,7 +384,7 @@ def test_line_of_a_multi_line_value_is_not_forged(form: str) -> None:
 
     for forged in (FAILURE, JOURNAL + FAILURE, EVICTION, killed_line(), f" {FORGED[-1]}"):
         assert_nothing_is_found(log(f"{PROBE}<", "\tx", f"\t{forged}", " >"))
-    assert explain_log(log(FAILURE)).decision.reason == "no-system-reserved-memory"
+    assert explain_startup_log(log(FAILURE)).decision.reason == "no-system-reserved-memory"
 
 
 def test_message_that_gcloud_has_folded_is_one_line() -> None:
@@ -395,7 +395,7 @@ def test_message_that_gcloud_has_folded_is_one_line() -> None:
     for forged in FORGED:
         assert_nothing_is_found(log(PROBE + json.dumps(f"{'x' * 80} {forged}")))
     for message in (FAILURE, json.dumps(record("command failed", err=ERROR))):
-        assert explain_log(log(message)).decision.reason == "no-system-reserved-memory"
+        assert explain_startup_log(log(message)).decision.reason == "no-system-reserved-memory"
 
 
 def test_fields_that_a_collector_has_added_do_not_hide_an_eviction() -> None:

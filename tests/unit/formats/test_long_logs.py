@@ -13,7 +13,7 @@ from memqos.errors import InputError
 from memqos.formats.terminal import strip_colors
 from memqos.memory_manager.log_parsing.unrelated_lines import skip_unrelated
 from memqos.memory_manager.reports import kubelet_log
-from memqos.memory_manager.reports.kubelet_log import explain_log
+from memqos.memory_manager.reports.kubelet_log import explain_startup_log
 from memqos.triage.postmortem.parsing import kernel_log, parser, unrelated_lines, userspace_log
 from memqos.triage.postmortem.parsing.parser import parse_log
 from memqos.triage.postmortem.parsing.text_log import parse_text_log
@@ -95,7 +95,7 @@ def test_frequent_related_words_do_not_prevent_skipping(monkeypatch: pytest.Monk
 def test_stored_log_with_noise_gives_the_same_result(path: Path) -> None:
     text = path.read_text(errors="replace")
     messages = [line.text for line in parse_text_log(text)]
-    for read, prefix in ((parse_log, KERNEL), (parse_log, DMESG), (explain_log, KUBELET)):
+    for read, prefix in ((parse_log, KERNEL), (parse_log, DMESG), (explain_startup_log, KUBELET)):
         assert_same_without_skipping(read, noise(prefix) + text + noise(prefix))
         bare = (re.sub(r"^.*?\.go:\d+\] ", "", message) for message in messages)
         assert_same_without_skipping(read, "".join(among_noise(prefix, line) for line in bare))
@@ -161,23 +161,23 @@ def test_probe_output_among_noise_is_not_a_failure(prefix: str, newline: str) ->
     probe = f'"Probe failed" output=<\n{journal}\t{KLOG.format(0)}{FAILURE}\n{journal} >'
 
     with pytest.raises(InputError, match="no Memory Manager error"):
-        explain_log(among_noise(prefix, probe).replace("\n", newline))
+        explain_startup_log(among_noise(prefix, probe).replace("\n", newline))
 
 
 @pytest.mark.parametrize("prefix", [KLOG, KUBELET])
 def test_one_unrelated_kubelet_line_shows_a_later_start(prefix: str) -> None:
     text = among_noise(prefix, FAILURE)
 
-    assert explain_log(text).decision.log_line == 6
+    assert explain_startup_log(text).decision.log_line == 6
     with pytest.raises(InputError, match="only an earlier start failed"):
-        explain_log(text + noise(prefix.replace(" 900", " 901"), [0]) + noise(prefix))
+        explain_startup_log(text + noise(prefix.replace(" 900", " 901"), [0]) + noise(prefix))
 
 
 def test_one_unrelated_kubelet_line_shows_a_second_node() -> None:
     other = noise(KUBELET.replace("w7", "w8"), [0])
 
     with pytest.raises(InputError, match=r"2 kubelets \(w7, w8\)"):
-        explain_log(noise(KUBELET) + other + among_noise(KUBELET, FAILURE))
+        explain_startup_log(noise(KUBELET) + other + among_noise(KUBELET, FAILURE))
 
 
 @pytest.mark.parametrize("prefix", [KLOG, KUBELET])
@@ -185,9 +185,9 @@ def test_unrelated_kubelet_lines_show_a_reversed_order(prefix: str) -> None:
     def log(*seconds: int) -> str:
         return f"{prefix.format(5)}{FAILURE}\n{noise(prefix, seconds)}{prefix.format(5)}{STARTED}"
 
-    assert explain_log(log(5, 4, 3, 2, 5)).decision.log_line == 1
+    assert explain_startup_log(log(5, 4, 3, 2, 5)).decision.log_line == 1
     with pytest.raises(InputError, match="the last start succeeded"):
-        explain_log(log(5, 6, 7, 8, 5))
+        explain_startup_log(log(5, 6, 7, 8, 5))
 
 
 @pytest.mark.parametrize(
@@ -201,7 +201,7 @@ def test_unrelated_kubelet_lines_show_a_reversed_order(prefix: str) -> None:
     ],
 )
 def test_kubelet_log_without_a_failure_keeps_its_description(message: str) -> None:
-    assert_same_without_skipping(explain_log, among_noise(KUBELET, message))
+    assert_same_without_skipping(explain_startup_log, among_noise(KUBELET, message))
 
 
 def mixed(seconds: Iterable[int] = (0,) * 3) -> str:

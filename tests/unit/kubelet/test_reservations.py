@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from memqos.base.distributions import TALOS
-from memqos.base.quantity import parse_quantity
+from memqos.base.quantity import parse_exact_quantity
 from memqos.kubelet.reservations import (
     TALOS_RESERVED,
     allocatable_reservation,
@@ -70,7 +70,7 @@ def test_reservation_has_the_exact_total_of_each_resource_of_the_node(
     reservation = allocatable_reservation(config_of(settings), 4096 * MIB, hugepages)
 
     assert {name: total.nanos for name, total in reservation.items()} == {
-        name: parse_quantity(text).nanos for name, text in expected.items()
+        name: parse_exact_quantity(text).nanos for name, text in expected.items()
     }
 
 

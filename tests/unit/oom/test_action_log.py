@@ -9,8 +9,8 @@ from memqos.errors import InputError
 from memqos.oom.action_log import (
     ActionRecord,
     append_record,
+    parse_action_log,
     parse_actions,
-    parse_log,
     record_line,
     trigger_context,
 )
@@ -46,15 +46,15 @@ def test_log_lines_survive_a_round_trip() -> None:
         id=0, time=0.0, outcome="none", trigger_context="{}", processes=("a\n\u2028\x85b",)
     )
     lines = append_record(append_record((), record), record)
-    assert parse_log("".join(f"{line}\n" for line in lines)) == lines
-    assert parse_log("") == ()
+    assert parse_action_log("".join(f"{line}\n" for line in lines)) == lines
+    assert parse_action_log("") == ()
 
 
 @pytest.mark.parametrize("line", ["", "x", "1", "[]", "{}", '{"id": "0"}', "[" * 100_000])
 def test_line_that_is_not_a_record_is_rejected(line: str) -> None:
     record = ActionRecord(id=0, time=0.0, outcome="none", trigger_context="{}")
     with pytest.raises(InputError) as caught:
-        parse_log(f"{record_line(record)}\n{line}\n")
+        parse_action_log(f"{record_line(record)}\n{line}\n")
     assert caught.value.line == 2
 
 

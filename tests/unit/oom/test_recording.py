@@ -14,7 +14,7 @@ from memqos.errors import InputError
 from memqos.oom.candidates import Guards
 from memqos.oom.config import parse_oom_config
 from memqos.oom.layout import detect_layout
-from memqos.oom.recording import Sample, Step, parse_sample, replay, summarize
+from memqos.oom.recording import ReplayedSample, Sample, parse_sample, replay, summarize
 
 
 RECORDINGS = Path(__file__).parents[2] / "data" / "recordings"
@@ -30,14 +30,14 @@ def samples(name: str) -> tuple[Sample, ...]:
 
 def run(
     name: str, *, summed: bool = False, trigger: str | None = None, **options: Any
-) -> list[Step]:
+) -> list[ReplayedSample]:
     """Replay a recording with the defaults."""
     layout = detect_layout((), "talos", summed=summed or None)
     config = parse_oom_config(trigger=trigger)
     return list(replay(config, samples(name), layout=lambda _: layout, **options))
 
 
-def fires(steps: list[Step]) -> list[int]:
+def fires(steps: list[ReplayedSample]) -> list[int]:
     """Return the numbers of the samples in which the trigger fires."""
     return [k for k, step in enumerate(steps) if step.fired]
 

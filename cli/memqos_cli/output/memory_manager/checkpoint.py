@@ -9,7 +9,7 @@ from memqos.base.quantity import format_bytes, format_change, format_size
 from memqos.base.wording import counted
 from memqos.memory_manager.policy.result import ValidationResult, first_failure
 from memqos.memory_manager.reasons import Reason, Verdict
-from memqos.memory_manager.remediation.advice import Remedy
+from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.reports.validation import (
     CheckpointContents,
     CheckpointValidation,

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from memqos.base.quantity import format_bytes, format_size
 from memqos.base.wording import counted
-from memqos.memory_manager.remediation.advice import Action, Remedy
+from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
 from memqos.memory_manager.remediation.reserved_memory import Reservation
 from memqos.placement.settings import introduce_edit

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
 from memqos.memory_qos.canary.comparison import (
-    Change,
     ContainerComparison,
     ContainerRates,
     MeasurementComparison,
     QueryComparison,
+    Trend,
 )
 from memqos_cli.output.memory_qos.labels import short_text
 from memqos_cli.output.screen import paragraph, sections
@@ -44,7 +44,7 @@ def comparison_text(comparison: MeasurementComparison) -> str:
 def comparison_summary(comparison: MeasurementComparison) -> str:
     """Return a sentence that states how many containers had each kind of change."""
     counts = Counter(item.change for item in comparison.containers)
-    summary = ", ".join(f"{counts[change]} {change}" for change in Change if counts[change])
+    summary = ", ".join(f"{counts[change]} {change}" for change in Trend if counts[change])
     return f"Compared {counted(len(comparison.containers), 'container')}: {summary or 'none'}."
 
 
@@ -56,7 +56,7 @@ def _container_table(containers: Sequence[ContainerComparison]) -> str:
     """Format a table with a heading and two rows for each container."""
     if not containers:
         return ""
-    ordered = sorted(containers, key=lambda item: item.change is Change.UNCHANGED)
+    ordered = sorted(containers, key=lambda item: item.change is Trend.UNCHANGED)
     rows = [
         row
         for item in ordered

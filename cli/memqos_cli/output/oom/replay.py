@@ -14,7 +14,7 @@ from memqos.core.expression import NEVER_NS, SINCE_TRIGGER
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.config import OOMConfig
 from memqos.oom.handler import Cycle, CycleOutcome
-from memqos.oom.recording import Step
+from memqos.oom.recording import ReplayedSample
 from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay
 from memqos.reporting.findings import Note, Report
 from memqos_cli.output.model import Screen
@@ -150,7 +150,7 @@ def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bo
         for name, count in summary.outcomes.items()
     ]
     # By default, show each combination of true clauses only once.
-    first_by_clauses: dict[tuple[str, ...], Step] = {}
+    first_by_clauses: dict[tuple[str, ...], ReplayedSample] = {}
     for step in fired:
         first_by_clauses.setdefault(step.true_clauses, step)
     detailed = fired if is_wide else first_by_clauses.values()
@@ -162,7 +162,9 @@ def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bo
     )
 
 
-def _trigger_table(steps: Sequence[Step], pod_names: Mapping[str, str], *, is_wide: bool) -> str:
+def _trigger_table(
+    steps: Sequence[ReplayedSample], pod_names: Mapping[str, str], *, is_wide: bool
+) -> str:
     rows = []
     for step in steps:
         victim = step.selection.victim if step.selection else None
@@ -176,13 +178,13 @@ def _trigger_table(steps: Sequence[Step], pod_names: Mapping[str, str], *, is_wi
     return table(("TIME", "VICTIM", "SCORE", "AVAILABLE MEMORY"), rows, align_right=(2, 3))
 
 
-def _time(step: Step) -> str:
+def _time(step: ReplayedSample) -> str:
     if step.time is None:
         return f"{step.seconds:.2f}s"
     return utc(step.time, "%Y-%m-%d %H:%M:%S UTC")
 
 
-def _step_text(step: Step, pod_names: Mapping[str, str]) -> str:
+def _step_text(step: ReplayedSample, pod_names: Mapping[str, str]) -> str:
     text = f"Conditions of the trigger at {_time(step)}:\n{_clause_lines(step)}"
     exempt = step.spared
     if exempt is not None and exempt.memory_current:
@@ -194,7 +196,7 @@ def _step_text(step: Step, pod_names: Mapping[str, str]) -> str:
     return text
 
 
-def _clause_lines(cycle: Step | Cycle) -> str:
+def _clause_lines(cycle: ReplayedSample | Cycle) -> str:
     labels = {True: "true ", False: "false", None: "error"}
     return "".join(
         paragraph(f"{labels[clause.value]} {' '.join(clause.text.split())}", 2, hanging=6)

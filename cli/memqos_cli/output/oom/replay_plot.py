@@ -11,7 +11,7 @@ from attrs import evolve
 from memqos.base.quantity import format_size
 from memqos.base.wording import counted
 from memqos.core import OOMClass
-from memqos.oom.recording import Step
+from memqos.oom.recording import ReplayedSample
 from memqos_cli.output.oom.labels import cgroup_label, class_label
 from memqos_cli.output.plot import BLUE, GRAY, INK, ORANGE, VERMILION, save_plot
 from memqos_cli.output.terminal import elide, printable, utc
@@ -40,7 +40,7 @@ _AVERAGE = "PSI full avg10 (%)"
 _LIMIT = re.compile(r"(?:qos_)?memory_full_avg10(?:\[(\w+)\])?\s*>=?\s*([0-9.]+)")
 
 
-def draw(replays: Sequence[list[Step]], pod_names: Mapping[str, str], path: str) -> None:
+def draw(replays: Sequence[list[ReplayedSample]], pod_names: Mapping[str, str], path: str) -> None:
     """Plot one replay, or two replays of the same recording, to a file.
 
     Raises:
@@ -78,11 +78,11 @@ def draw(replays: Sequence[list[Step]], pod_names: Mapping[str, str], path: str)
     )
 
 
-def _names(replays: Sequence[list[Step]]) -> tuple[str, ...]:
+def _names(replays: Sequence[list[ReplayedSample]]) -> tuple[str, ...]:
     return _NAMES if len(replays) > 1 else ("",)
 
 
-def _use_wall_clock(steps: list[Step]) -> list[Step]:
+def _use_wall_clock(steps: list[ReplayedSample]) -> list[ReplayedSample]:
     """If every step has a wall-clock time, use those times to recalculate `seconds`.
 
     Wall-clock time is preferred because a restart resets the recorded monotonic time.
@@ -101,7 +101,7 @@ class _Line(NamedTuple):
     width: float = 1.8
 
 
-def _pressures(steps: Sequence[Step]) -> dict[str, list[_Line]]:
+def _pressures(steps: Sequence[ReplayedSample]) -> dict[str, list[_Line]]:
     """Return the pressure series in percent, keyed by the label of their panel."""
     values = [step.values for step in steps if step.values]
 
@@ -123,7 +123,7 @@ def _pressures(steps: Sequence[Step]) -> dict[str, list[_Line]]:
 
 
 def _draw_panels(
-    figure: Figure, replays: Sequence[list[Step]], caption: list[str], title: str
+    figure: Figure, replays: Sequence[list[ReplayedSample]], caption: list[str], title: str
 ) -> None:
     """Draw the panels for memory pressure and available memory.
 
@@ -188,7 +188,7 @@ def _draw_panels(
 
 
 def _draw_triggers(
-    rows: Sequence[Axes], clause_axes: Axes, steps: list[Step], number: int, name: str
+    rows: Sequence[Axes], clause_axes: Axes, steps: list[ReplayedSample], number: int, name: str
 ) -> None:
     """Draw a vertical line at each time that the OOM trigger fired.
 
@@ -222,7 +222,7 @@ def _draw_triggers(
         )
 
 
-def _draw_thresholds(axes: Axes, steps: list[Step], name: str) -> None:
+def _draw_thresholds(axes: Axes, steps: list[ReplayedSample], name: str) -> None:
     """Draw a horizontal line for each pressure threshold in the trigger."""
     for clause in steps[0].clauses if steps else ():
         match = _LIMIT.fullmatch(clause.text.strip())
@@ -241,7 +241,7 @@ def _draw_thresholds(axes: Axes, steps: list[Step], name: str) -> None:
             )
 
 
-def _draw_clauses(axes: Axes, steps: list[Step], label: str) -> None:
+def _draw_clauses(axes: Axes, steps: list[ReplayedSample], label: str) -> None:
     """Draw one row per clause, with a bar wherever the clause is true."""
     clauses = steps[0].clauses if steps else ()
     values = [[clause.value is True for clause in step.clauses] for step in steps]
@@ -272,7 +272,7 @@ def _draw_clauses(axes: Axes, steps: list[Step], label: str) -> None:
     axes.set_ylabel(label)
 
 
-def _describe_trigger(step: Step, pod_names: Mapping[str, str]) -> str:
+def _describe_trigger(step: ReplayedSample, pod_names: Mapping[str, str]) -> str:
     victim = step.victim
     when = f"at {step.seconds:.1f} s"
     if step.time is not None:

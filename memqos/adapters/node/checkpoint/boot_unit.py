@@ -29,7 +29,7 @@ _SECRETS = ("pods", "plugins", "pki")
 _PLAIN_WORD = re.compile(r"[\w@+.,=/-]+", re.ASCII)
 
 
-class Installation(NamedTuple):
+class MemqosInstallation(NamedTuple):
     """The installation of memqos that the unit runs.
 
     Attributes:
@@ -45,7 +45,7 @@ class Installation(NamedTuple):
 
 def prepare_unit(
     host: Host,
-    installation: Installation,
+    installation: MemqosInstallation,
     *,
     checkpoint: str | None = None,
     options: Sequence[str] = (),

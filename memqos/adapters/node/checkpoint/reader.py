@@ -112,7 +112,7 @@ def find_origin(
     )
 
 
-class ReadOptions(NamedTuple):
+class InputOverrides(NamedTuple):
     """The files and settings that `read_node_inputs` uses instead of the node's own.
 
     Any file name can be ``-`` for standard input.
@@ -214,7 +214,7 @@ def read_validation_input(root: Root = "/") -> ValidationInput:
 
 
 def read_node_inputs(
-    host: Host, kubelet: KubeletReader | None = None, options: ReadOptions | None = None
+    host: Host, kubelet: KubeletReader | None = None, options: InputOverrides | None = None
 ) -> NodeInputs:
     """Read the inputs of checkpoint validation from a node.
 
@@ -229,7 +229,7 @@ def read_node_inputs(
     """
     host.check()
     kubelet = kubelet or KubeletReader(host)
-    options = options or ReadOptions()
+    options = options or InputOverrides()
     source = _read_source(host, kubelet, options)
     image, image_note = _read_image(host, options.iomem, is_remote=source.origin.is_remote)
     validation = None
@@ -277,7 +277,7 @@ def read_node_inputs(
     )
 
 
-def _read_source(host: Host, kubelet: KubeletReader, options: ReadOptions) -> _Source:
+def _read_source(host: Host, kubelet: KubeletReader, options: InputOverrides) -> _Source:
     """Read the checkpoint or log that `options` names, or else the node's own checkpoint."""
     name, configured_dir = options.checkpoint, kubelet.given_root_dir
     if name is None:
@@ -303,7 +303,7 @@ def _read_source(host: Host, kubelet: KubeletReader, options: ReadOptions) -> _S
 def _read_node(
     host: Host,
     kubelet: KubeletReader,
-    options: ReadOptions,
+    options: InputOverrides,
     source: _Source,
     image: KernelImage | None,
     image_note: Note | None,
@@ -491,7 +491,7 @@ def _check_checkpoint(
     return content, (Note.for_file(path, warning),) if warning else ()
 
 
-def _uses_local_machine(host: Host, options: ReadOptions) -> bool:
+def _uses_local_machine(host: Host, options: InputOverrides) -> bool:
     """Return whether this machine is read for a checkpoint outside kubelet's default directory."""
     if options.checkpoint is None or options.machine_info is not None or not host.is_local:
         return False
@@ -511,8 +511,8 @@ def read_reservation_input(
 
     This machine counts as the node only if it has kubelet's root directory. Without its /sys,
     the topology is what the checkpoint records, or a placeholder. Only root can read the node's
-    own checkpoint, so a failure is an error only if `needs_checkpoint` is set. See `ReadOptions`
-    for the other arguments, and `read_node_inputs` for the errors.
+    own checkpoint, so a failure is an error only if `needs_checkpoint` is set. See
+    `InputOverrides` for the other arguments, and `read_node_inputs` for the errors.
     """
     host.check()
     root_dir = find_root_dir(host, kubelet.given_root_dir)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from memqos.adapters.fs.roots import Root, open_host
-from memqos.adapters.node.checkpoint.reader import NodeInputs, ReadOptions, read_node_inputs
+from memqos.adapters.node.checkpoint.reader import InputOverrides, NodeInputs, read_node_inputs
 from memqos.adapters.node.distribution import read_talos_version
 from memqos.adapters.node.kubelet.config import KubeletReader, includes_copy
 from memqos.adapters.node.kubelet.setting_lines import locate_setting, read_setting_sources
@@ -83,10 +83,10 @@ def report_node(
         InputError: The result depends on unknown data, or the log has no known error.
     """
     if inputs.validation is None:
-        from memqos.memory_manager.reports.kubelet_log import explain_log  # noqa: PLC0415  # startup time
+        from memqos.memory_manager.reports.kubelet_log import explain_startup_log  # noqa: PLC0415  # startup time
 
         try:
-            diagnosis = explain_log(inputs.log or "", inputs.image)
+            diagnosis = explain_startup_log(inputs.log or "", inputs.image)
         except InputError as error:
             raise error.locate(source=inputs.checkpoint_path) from None
         return report_log(diagnosis, inputs.image, node_context(inputs, program))
@@ -148,4 +148,4 @@ def read_root(
     version = None if kubelet_version is None else parse_version_argument(kubelet_version)
     host = open_host(root)
     kubelet = KubeletReader(host, version=version, allow_unread=allow_unread)
-    return read_node_inputs(host, kubelet, ReadOptions(drift_tolerance=drift_tolerance))
+    return read_node_inputs(host, kubelet, InputOverrides(drift_tolerance=drift_tolerance))

@@ -19,7 +19,15 @@ from memqos.memory_qos.sizing import (
     raise_request,
 )
 from memqos.oom.killable import control_plane_limit
-from memqos.reporting.advice import Advice, Command, Reservation, Step, fix, no_action, workaround
+from memqos.reporting.advice import (
+    Advice,
+    Command,
+    ReservationChange,
+    Step,
+    fix,
+    no_action,
+    workaround,
+)
 from memqos.reporting.rules.memory_qos import EVICTS_PODS
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.events import CONTAINER_ID, KillCause
@@ -39,7 +47,7 @@ _TMPFS_CAUTION = (
 )
 
 
-def run(description: str, *argv: str, needs_root: bool = False) -> Step:
+def command_step(description: str, *argv: str, needs_root: bool = False) -> Step:
     """Build a step that runs a command."""
     return Step(description, Command(argv, needs_root))
 
@@ -47,13 +55,15 @@ def run(description: str, *argv: str, needs_root: bool = False) -> Step:
 KERNEL_MEMORY = fix(
     "Find the growing slab cache. Then fix the workload, or update the kernel or driver. Adding "
     "memory only delays the next kill.",
-    run("List the slab caches on the node:", "slabtop", "--once", "--sort=c", needs_root=True),
+    command_step(
+        "List the slab caches on the node:", "slabtop", "--once", "--sort=c", needs_root=True
+    ),
 )
 PAGE_TABLES = fix(
     "Run fewer processes that map the same large memory region, or use hugepages for that region."
 )
 _LIST_SOCKETS = ("ss", "--memory", "--processes", "--tcp", "--udp")
-_HOST_SOCKETS = run("List the sockets on the node:", *_LIST_SOCKETS, needs_root=True)
+_HOST_SOCKETS = command_step("List the sockets on the node:", *_LIST_SOCKETS, needs_root=True)
 _POD_SOCKETS = Step(
     "List the sockets in a pod's network namespace. Run this on the node, with the PID of a "
     "running process of that pod:",
@@ -84,13 +94,13 @@ HUGEPAGES = fix(
 HOST_TMPFS = fix(
     "If a database uses this memory, shrink its shared buffers. Otherwise, delete the files in "
     "tmpfs, and limit its size with the size= mount option, or with sizeLimit for an emptyDir.",
-    run("Find the full tmpfs:", "df", "-h", "-t", "tmpfs", needs_root=True),
-    run("Check System V shared memory:", "ipcs", "-m", needs_root=True),
+    command_step("Find the full tmpfs:", "df", "-h", "-t", "tmpfs", needs_root=True),
+    command_step("Check System V shared memory:", "ipcs", "-m", needs_root=True),
 )
 JVM_HEAP = fix(
     "Keep the container's total heap near 75% of its memory limit, with -Xmx or "
     "-XX:MaxRAMPercentage. If the JDK does not detect the limit, update the JDK.",
-    run(
+    command_step(
         "To see which limit the JDK detects, run this in the container:",
         "java",
         "-XshowSettings:system",
@@ -221,7 +231,7 @@ def reduce_overcommitment(incident: Incident) -> Advice:
             for_any_pod=True,
             raises_request=True,
         )
-        return evolve(advice, setting=Reservation("systemReserved"))
+        return evolve(advice, setting=ReservationChange("systemReserved"))
     # A larger reservation would lower the limit that was reached.
     explanation = (
         "Raise resources.requests.memory of the pods that use more than they request, so that "
@@ -289,7 +299,7 @@ def free_numa_nodes(incident: Incident) -> Advice:
         remedy = f", or widen the cpuset of {incident.pinned}"
     return fix(
         f"Free up memory on the full NUMA nodes{remedy}.",
-        run("Show the free memory of each NUMA node:", "numastat", "-m"),
+        command_step("Show the free memory of each NUMA node:", "numastat", "-m"),
     )
 
 
@@ -305,7 +315,7 @@ def _node_service_advice(name: str) -> Advice:
     return fix(
         f"Check {name} for a memory leak. If its usage is normal, add memory or raise "
         "kubeReserved.",
-        setting=Reservation("kubeReserved"),
+        setting=ReservationChange("kubeReserved"),
     )
 
 
@@ -444,7 +454,8 @@ def fit_pod_to_node(incident: Incident, usage_bytes: int | None = None) -> Advic
     if incident.cause is KillCause.PODS_LIMIT:
         return fix(f"{start} Move {move}")
     return fix(
-        f"{start} Raise systemReserved, or move {move}", setting=Reservation("systemReserved")
+        f"{start} Raise systemReserved, or move {move}",
+        setting=ReservationChange("systemReserved"),
     )
 
 
@@ -455,7 +466,7 @@ def _fit_service_to_node(incident: Incident) -> Advice:
             return _node_service_advice(name)
     start = f"Reduce the memory usage of {subject}"
     name = _talos_reservation(event.cgroup) or "systemReserved"
-    on_talos = fix(f"{start}, add memory, or raise {name}.", setting=Reservation(name))
+    on_talos = fix(f"{start}, add memory, or raise {name}.", setting=ReservationChange(name))
     advice = fix(f"{start}, or cap it with {_limit_setting(subject)}.")
     return evolve(_with_unit_cautions(advice, subject), on_talos=on_talos)
 
@@ -467,14 +478,14 @@ def _raise_other_limit(incident: Incident) -> Advice:
         return fix(
             f"The limit of {cgroup} comes from {reservation}, which kubelet enforces. Raise "
             f"{reservation} above the peak usage.",
-            setting=Reservation(reservation),
+            setting=ReservationChange(reservation),
         )
     name = cgroup.rpartition("/")[2]
     if NODE_SERVICE.fullmatch(name):
         advice = fix(
             f"Remove the limit of {name}, because every pod on the node depends on this service. "
             "Reserve its memory with kubeReserved instead.",
-            setting=Reservation("kubeReserved"),
+            setting=ReservationChange("kubeReserved"),
         )
         return change_unit(advice, "MemoryMax=infinity", cgroup)
     size, usage = event.combined_limit_bytes or event.limit_bytes, event.usage_bytes
@@ -516,7 +527,7 @@ def _with_unit_cautions(advice: Advice, cgroup: str) -> Advice:
     if not _is_unit(cgroup):
         return advice
     if cgroup.endswith(".slice"):
-        advice = evolve(advice, setting=Reservation("systemReserved"))
+        advice = evolve(advice, setting=ReservationChange("systemReserved"))
     return limit_daemon(advice)
 
 
@@ -538,7 +549,7 @@ def collect_log(incident: Incident) -> Advice:
         return evolve(_with_fallback(incident, condition), steps=(COLLECT_LOG,))
     if reservation := _talos_reservation(incident.event.limited_cgroup or ""):
         explanation = f"{condition}, raise {reservation}, which sets this limit."
-        return fix(explanation, COLLECT_LOG, setting=Reservation(reservation))
+        return fix(explanation, COLLECT_LOG, setting=ReservationChange(reservation))
     return fix(explanation, COLLECT_LOG)
 
 

@@ -15,7 +15,7 @@ from memqos.oom.killable import component_limit, control_plane_limit
 from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
 from memqos.reporting.advice import Advice, Step, fix
 from memqos.triage.postmortem.causes.incident import Incident
-from memqos.triage.postmortem.causes.remedies import run
+from memqos.triage.postmortem.causes.remedies import command_step
 from memqos.triage.postmortem.events import KillOutcome, TalosAction
 
 
@@ -68,11 +68,11 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
     event, action = incident.event, incident.event.action
     if action is None:
         return None
-    stalls = run(
+    stalls = command_step(
         "Find the pod with the highest memory pressure:",
         *talosctl(event.node, "cgroups", "--preset=psi"),
     )
-    peaks = run(
+    peaks = command_step(
         "Compare the peak memory usage of the node's cgroups:",
         *talosctl(event.node, "cgroups", "--preset=memory"),
     )

@@ -26,12 +26,12 @@ from memqos.reporting.rules import postmortem as rules
 from memqos.reporting.rules.oom import LIMIT_MOVES_KILL
 from memqos.triage.postmortem.causes.incident import Incident, diagnosis
 from memqos.triage.postmortem.causes.remedies import (
+    command_step,
     declared_limit,
     fit_pod_to_node,
     lower_limit,
     may_fill,
     reached_limit,
-    run,
 )
 from memqos.triage.postmortem.causes.talos_memory import (
     TALOS_WAIT_SECONDS,
@@ -62,7 +62,7 @@ _HANDLER_ADVICE = {
     Killer.NOHANG: fix("Adjust nohang's thresholds, or disable it and let kubelet evict pods."),
     Killer.OOMD: fix(
         "Set ManagedOOMMemoryPressure=auto and ManagedOOMSwap=auto on the monitored slice.",
-        run("List the monitored slices:", "oomctl"),
+        command_step("List the monitored slices:", "oomctl"),
     ),
 }
 # An evicted container may leak if it used at least one of these (bytes, multiple of its request).
@@ -193,7 +193,7 @@ def _diagnose_eviction(incident: Incident, eviction: Eviction) -> Finding:
     else:
         namespace, _, name = (incident.pod or "").rpartition("/")
         scope = ("-n", namespace) if namespace else ()
-        get_pod = run(
+        get_pod = command_step(
             "Print the pod with its status:", "kubectl", "get", "pod", *scope, name, "-o", "yaml"
         )
         return diagnosis(
@@ -310,7 +310,7 @@ def _talos_without_victim(event: OOMEvent) -> Finding:
             fix(
                 "Find the cgroup that is under memory pressure. Give it more memory, or reduce "
                 "its load.",
-                run(
+                command_step(
                     "Show the memory pressure of each cgroup:",
                     *talosctl(event.node, "cgroups", "--preset=psi"),
                 ),
@@ -367,7 +367,7 @@ def _relieve_pressure(event: OOMEvent) -> Advice:
             "See which pod Talos would kill next:",
             Command(usage, pipe_to=("memqos", "select-victim", "-")),
         ),
-        run(
+        command_step(
             "Show the memory pressure of each cgroup:",
             *talosctl(event.node, "cgroups", "--preset=psi"),
         ),

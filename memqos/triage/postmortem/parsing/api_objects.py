@@ -14,7 +14,7 @@ from attrs import evolve
 
 from memqos.base.distributions import TALOS
 from memqos.base.qos import QOSClass
-from memqos.base.quantity import MAX_INT64, parse_quantity
+from memqos.base.quantity import MAX_INT64, parse_exact_quantity
 from memqos.core.expression import OOMClass
 from memqos.errors import InputError
 from memqos.formats.timestamps import parse_timestamp
@@ -170,7 +170,7 @@ def _memory_limit(*holders: Mapping[str, Any] | None) -> int | None:
     for holder in filter(None, holders):
         if limit := _mapping(_mapping(holder, "resources"), "limits").get("memory"):
             try:
-                return max(to_bytes(parse_quantity(str(limit)).nanos), 0)
+                return max(to_bytes(parse_exact_quantity(str(limit)).nanos), 0)
             except InputError:
                 return None
     return 0

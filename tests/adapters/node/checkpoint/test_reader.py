@@ -10,7 +10,7 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint.access import find_unit
 from memqos.adapters.node.checkpoint.reader import (
-    ReadOptions,
+    InputOverrides,
     _uses_local_machine,
     find_origin,
     read_node_inputs,
@@ -54,15 +54,15 @@ def test_saved_node_is_read_with_an_assumed_version() -> None:
 @pytest.mark.parametrize(
     ("root", "options", "expected"),
     [
-        ("/", ReadOptions("state.json"), True),
-        ("/", ReadOptions(), False),
-        ("/", ReadOptions("/var/lib/kubelet/memory_manager_state.backup"), False),
-        ("/", ReadOptions("state.json", machine_info="machine.json"), False),
-        ("/copy", ReadOptions("state.json"), False),
+        ("/", InputOverrides("state.json"), True),
+        ("/", InputOverrides(), False),
+        ("/", InputOverrides("/var/lib/kubelet/memory_manager_state.backup"), False),
+        ("/", InputOverrides("state.json", machine_info="machine.json"), False),
+        ("/copy", InputOverrides("state.json"), False),
     ],
 )
 def test_only_an_external_checkpoint_may_be_from_another_machine(
-    root: str, options: ReadOptions, *, expected: bool
+    root: str, options: InputOverrides, *, expected: bool
 ) -> None:
     assert _uses_local_machine(Host(root), options) is expected
 
@@ -71,7 +71,7 @@ def test_checkpoint_next_to_pods_is_compared_with_this_machine(fs: FakeFilesyste
     fs.add_real_directory(DRIFTED / "sys", target_path="/sys")
     fs.add_real_directory(DRIFTED / "proc", target_path="/proc")
     fs.add_real_file(DRIFTED / CHECKPOINT, target_path="/data/state.json")
-    options = ReadOptions("/data/state.json")
+    options = InputOverrides("/data/state.json")
     with pytest.raises(OtherMachineError):
         read_node_inputs(Host("/"), options=options)
     fs.create_dir("/data/pods")
@@ -83,11 +83,11 @@ def test_checkpoint_next_to_pods_is_compared_with_this_machine(fs: FakeFilesyste
 
 def test_snapshot_passed_as_a_checkpoint_raises(tmp_path: Path) -> None:
     with pytest.raises(InputError, match="is a directory"):
-        read_node_inputs(Host("/"), options=ReadOptions(checkpoint=str(tmp_path)))
+        read_node_inputs(Host("/"), options=InputOverrides(checkpoint=str(tmp_path)))
     for kind in ("tar", "gztar"):
         archive = shutil.make_archive(str(tmp_path / "node"), kind, "examples/kep-6232")
         with pytest.raises(InputError, match="is a snapshot"):
-            read_node_inputs(Host("/"), options=ReadOptions(checkpoint=archive))
+            read_node_inputs(Host("/"), options=InputOverrides(checkpoint=archive))
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
     MEMORY_CHECKPOINT,
-    decide,
+    confirm_rejections,
     reject,
     state_caution,
 )
@@ -29,7 +29,7 @@ def test_rejection_stands_unless_a_missing_file_can_cure_it(
 ) -> None:
     error = reject(RESERVATION_INVALID, "a setting is missing", {}, unless=[cure])
 
-    report = decide(config_of({}, missing_files=missing_files), [error])
+    report = confirm_rejections(config_of({}, missing_files=missing_files), [error])
 
     assert [name for name in ("findings", "unchecked", "skipped") if getattr(report, name)] == [
         outcome

@@ -6,7 +6,7 @@ import pytest
 
 from memqos import NodeFacts, plan_cgroups, validate_checkpoint
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.validation.rejections import stand_ins
+from memqos.kubelet.validation.rejections import placeholder_fields
 from memqos.manifests.node import resolve_node
 from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Report
@@ -82,7 +82,7 @@ def test_plan_and_validation_advise_the_same_fields_and_those_pass(
 
         assert starts(plan) == starts(validation), settings
         assert advised_fields(plan).keys() == advised_fields(validation).keys(), settings
-        if any(map(stand_ins, plan.findings)):  # Only the operator knows the right size.
+        if any(map(placeholder_fields, plan.findings)):  # Only the operator knows the right size.
             continue
         for fields in filter(None, map(advised_fields, (plan, validation))):
             assert all(map(starts, reports(config.with_fields(fields)))), settings

@@ -9,7 +9,7 @@ from attrs import evolve
 from memqos.core import parse_iomem
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.memory_manager.remediation.advice import Action, advise
+from memqos.memory_manager.remediation.remedy import Action, advise
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import ValidationInput

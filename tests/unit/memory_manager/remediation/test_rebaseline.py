@@ -18,8 +18,8 @@ from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encod
 from memqos.memory_manager.policy.config import Tolerance, ToleranceSource
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.reasons import Reason, Verdict
-from memqos.memory_manager.remediation.advice import Action
-from memqos.memory_manager.remediation.rebaseline import Change, rebaseline
+from memqos.memory_manager.remediation.rebaseline import StateChange, rebaseline
+from memqos.memory_manager.remediation.remedy import Action
 from memqos.memory_manager.reports.validation import validate_checkpoint
 from memqos.memory_manager.startup.validate import with_coverage
 from memqos.memory_manager.state import CheckpointContent
@@ -60,7 +60,7 @@ def test_sizes_change_but_the_format_and_the_assignments_stay(
     assert result.checkpoint == encode(content(document)).encode()
     assert result.decision.verdict is Verdict.TOLERATED
     assert result.changes == tuple(
-        Change(f"$.machineState.0.memoryMap.memory.{name}", size, size - 40 * MIB)
+        StateChange(f"$.machineState.0.memoryMap.memory.{name}", size, size - 40 * MIB)
         for name, size in sizes.items()
     )
 

@@ -8,10 +8,10 @@ from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config, with_source
 from memqos.kubelet.validation.rejections import UNPINNED
 from memqos.memory_manager.reasons import Reason, Verdict
-from memqos.memory_manager.remediation.advice import (
+from memqos.memory_manager.remediation.remedy import (
     Action,
     Remedy,
-    WhatIf,
+    ToleranceOutcome,
     advise,
     advise_with_excess,
     complete_remedy,
@@ -225,9 +225,9 @@ def test_configured_tolerance_that_is_too_small_becomes_auto() -> None:
 
 def test_each_alternative_tolerance_has_its_verdict() -> None:
     assert remedy_for(static_node(machine=machine((-256 * MIB, 0)))).what_if == (
-        WhatIf("off", Verdict.REJECTED, Reason.TOTAL_DIFFERS),
-        WhatIf("auto", Verdict.REJECTED, Reason.DRIFT_EXCEEDS_TOLERANCE),
-        WhatIf("268435456", Verdict.TOLERATED, Reason.DRIFT_WITHIN_TOLERANCE),
+        ToleranceOutcome("off", Verdict.REJECTED, Reason.TOTAL_DIFFERS),
+        ToleranceOutcome("auto", Verdict.REJECTED, Reason.DRIFT_EXCEEDS_TOLERANCE),
+        ToleranceOutcome("268435456", Verdict.TOLERATED, Reason.DRIFT_WITHIN_TOLERANCE),
     )
 
 

@@ -5,7 +5,7 @@ from attrs import evolve
 
 from memqos.base.distributions import TALOS
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
-from memqos.memory_manager.remediation.advice import Action, Remedy
+from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps, reboot_advice
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Edit
 

@@ -15,8 +15,8 @@ from attrs import astuple
 from memqos.core import parse_iomem
 from memqos.errors import InputError
 from memqos.memory_manager.log_parsing.startup_lines import startup_lines
-from memqos.memory_manager.remediation.advice import Action
-from memqos.memory_manager.reports.kubelet_log import explain_log, is_kubelet_log
+from memqos.memory_manager.remediation.remedy import Action
+from memqos.memory_manager.reports.kubelet_log import explain_startup_log, is_kubelet_log
 from memqos.memory_manager.reports.validation import NodeContext, report_log
 
 
@@ -57,7 +57,7 @@ def test_every_log_format_gives_the_same_diagnosis(form: str) -> None:
     text = f"Started kubelet.service\n{wrapped(TOTAL)[form]}\nkubelet.service: Failed\n"
 
     assert is_kubelet_log(text.encode())
-    decision = explain_log(text, None).decision
+    decision = explain_startup_log(text, None).decision
     assert (str(decision.reason), decision.where) == (
         "total-differs",
         {"node": 1, "resource": "memory"},
@@ -70,7 +70,7 @@ def test_drift_is_parsed_from_the_json_tables_of_kubelet_1_28() -> None:
         'field="TotalMemSize" TotalMemSize1=8589934592 TotalMemSize2=8589930496 ', ""
     )
 
-    decision = explain_log(HEAD + line).decision
+    decision = explain_startup_log(HEAD + line).decision
 
     assert [astuple(drift) for drift in decision.drifts] == [(1, -4096, 8589934592)]
 
@@ -83,11 +83,11 @@ def test_drift_without_a_resource_is_attributed_to_kaslr_unless_hugepage_aligned
         f'{HEAD}"Memory states for the NUMA node and resource are different" field="TotalMemSize" '
         f"TotalMemSize1=2073047040 TotalMemSize2={now}"
     )
-    assert ("KASLR" in explain_log(text).advice.explanation) is is_drift
+    assert ("KASLR" in explain_startup_log(text).advice.explanation) is is_drift
 
 
 def test_node_set_mismatch_reports_node_counts() -> None:
-    decision = explain_log(
+    decision = explain_startup_log(
         f'{HEAD}"Node states are different" lengthNode1=1 lengthNode2=4'
     ).decision
 
@@ -107,7 +107,7 @@ def test_json_logging_is_parsed_behind_any_prefix() -> None:
     text = json.dumps(line)
     for wrapper in (text, f"w7 kubelet[9]: {text}", f"w7: {text}", json.dumps({"MESSAGE": text})):
         assert is_kubelet_log(wrapper.encode())
-        decision = explain_log(wrapper, None).decision
+        decision = explain_startup_log(wrapper, None).decision
 
         assert str(decision.reason) == "allocatable-differs"
         assert "is 5 in the checkpoint, but kubelet expects 3" in decision.message
@@ -116,7 +116,7 @@ def test_json_logging_is_parsed_behind_any_prefix() -> None:
 @pytest.mark.parametrize("line", (DATA / "log-lines.txt").read_text().splitlines())
 def test_each_known_error_maps_to_its_reason_and_advises_only_a_check(line: str) -> None:
     reason, _, message = line.partition("\t")
-    result = explain_log(HEAD + message, None)
+    result = explain_startup_log(HEAD + message, None)
 
     assert str(result.decision.reason) == reason
     assert not result.decision.starts
@@ -141,7 +141,7 @@ def test_advice_depends_on_drift_relative_to_the_kernel_image(
 ) -> None:
     line = TOTAL.replace("8589930496", str(now)).replace("8589934592", str((8 << 30) - 1024))
 
-    diagnosis = explain_log(HEAD + line, IMAGE)
+    diagnosis = explain_startup_log(HEAD + line, IMAGE)
 
     assert ("update the sizes" in diagnosis.instruction) is is_repairable
     assert words in diagnosis.advice.explanation
@@ -160,7 +160,7 @@ def failed_start(node: int, now: int, *, host: str = "w7", recorded: int = 8 << 
 def test_loss_of_gigabytes_is_not_attributed_to_kaslr() -> None:
     lines = failed_start(0, 4 << 30) + failed_start(1, (8 << 30) + 4096)
 
-    advice = explain_log(lines, None).advice
+    advice = explain_startup_log(lines, None).advice
 
     assert "-4Gi is too large to come from the kernel" in advice.explanation
 
@@ -168,10 +168,10 @@ def test_loss_of_gigabytes_is_not_attributed_to_kaslr() -> None:
 def test_errors_before_a_successful_start_or_reboot_are_ignored() -> None:
     started = f'Mar 11 09:00:00 w7 kubelet[9121]: {HEAD}"Starting Kubelet Plugin Manager"\n'
     with pytest.raises(InputError, match="the last start succeeded"):
-        explain_log(failed_start(0, 4 << 30) + started, None)
+        explain_startup_log(failed_start(0, 4 << 30) + started, None)
 
     boot = "-- Boot 0b0c0d0e00004000800000000000000a --\n"
-    decision = explain_log(
+    decision = explain_startup_log(
         failed_start(0, 4 << 30) + boot + failed_start(1, (8 << 30) + 4096), None
     ).decision
     assert [astuple(drift) for drift in decision.drifts] == [(1, 4096, 8 << 30)]
@@ -185,7 +185,7 @@ def test_reversed_log_is_read_in_chronological_order() -> None:
     ]
     lines = [line.replace("08:14", f"08:{20 - number}") for number, line in enumerate(lines)]
     with pytest.raises(InputError, match="the last start succeeded"):
-        explain_log("".join(lines), None)
+        explain_startup_log("".join(lines), None)
 
 
 def test_log_from_several_nodes_is_rejected() -> None:
@@ -194,7 +194,7 @@ def test_log_from_several_nodes_is_rejected() -> None:
     talos = (f"{host}: {json.dumps({'msg': TOTAL})}" for host in ("w7", "w8"))
     for text in (lines, "\n".join(map(json.dumps, entries)), "\n".join(talos)):
         with pytest.raises(InputError, match=r"2 kubelets \(w7, w8\)"):
-            explain_log(text, None)
+            explain_startup_log(text, None)
 
 
 @pytest.mark.parametrize(
@@ -206,7 +206,7 @@ def test_hosts_are_detected_under_each_kubelet_program_name(program: str) -> Non
         "kubelet[9120]", program
     )
     with pytest.raises(InputError, match=r"2 kubelets \(w7, w8\)"):
-        explain_log(lines, None)
+        explain_startup_log(lines, None)
 
 
 @pytest.mark.parametrize(
@@ -215,7 +215,7 @@ def test_hosts_are_detected_under_each_kubelet_program_name(program: str) -> Non
 )
 def test_colors_and_typographic_quotes_are_ignored(old: str, new: str) -> None:
     text = failed_start(1, (8 << 30) + 4096)
-    assert explain_log(text.replace(old, new), None) == explain_log(text, None)
+    assert explain_startup_log(text.replace(old, new), None) == explain_startup_log(text, None)
 
 
 @pytest.mark.parametrize(
@@ -230,7 +230,7 @@ def test_colors_and_typographic_quotes_are_ignored(old: str, new: str) -> None:
 )
 def test_wrapped_or_escaped_lines_give_the_same_diagnosis(change: Callable[[str], str]) -> None:
     for line in (failed_start(0, (8 << 30) + 4096).strip(), f"{HEAD}{MISMATCH}"):
-        plain, changed = explain_log(line), explain_log(f"{change(line)}\n")
+        plain, changed = explain_startup_log(line), explain_startup_log(f"{change(line)}\n")
 
         assert changed.decision == plain.decision
         assert changed.advice == plain.advice
@@ -239,20 +239,20 @@ def test_wrapped_or_escaped_lines_give_the_same_diagnosis(change: Callable[[str]
 def test_truncated_message_is_not_joined_with_another_table() -> None:
     truncated = TOTAL.replace("node=1", "node=0").partition(" field")[0]
 
-    drifts = explain_log(f"{TOTAL}\n{truncated}").decision.drifts
+    drifts = explain_startup_log(f"{TOTAL}\n{truncated}").decision.drifts
 
     assert [drift.numa_node for drift in drifts] == [1]
 
 
 def test_total_that_is_not_a_multiple_of_kib_is_reported_as_truncated() -> None:
-    advice = explain_log(failed_start(0, 85899), None).advice
+    advice = explain_startup_log(failed_start(0, 85899), None).advice
     assert "the log line is truncated" in advice.explanation
 
 
 def test_ellipsized_line_suggests_no_pager() -> None:
     line = f'{HEAD}"Failed to start ContainerManager" err="start memory manager error: [memo\u2026'
     with pytest.raises(InputError, match="--no-pager"):
-        explain_log(line, None)
+        explain_startup_log(line, None)
 
 
 @pytest.mark.sweep
@@ -270,7 +270,7 @@ def test_ellipsized_line_suggests_no_pager() -> None:
 )
 def test_hostile_line_never_hangs_or_advises_a_change(line: str) -> None:
     try:
-        result = explain_log(f"{HEAD}\n{line}", None)
+        result = explain_startup_log(f"{HEAD}\n{line}", None)
     except InputError:
         return
     assert result.advice.action is Action.INVESTIGATE
@@ -278,9 +278,9 @@ def test_hostile_line_never_hangs_or_advises_a_change(line: str) -> None:
 
 def test_log_without_a_specific_error_raises() -> None:
     with pytest.raises(InputError, match="contains no Memory Manager error"):
-        explain_log(HEAD + '"Started kubelet"', None)
+        explain_startup_log(HEAD + '"Started kubelet"', None)
     with pytest.raises(InputError, match="without details"):
-        explain_log(
+        explain_startup_log(
             HEAD
             + 'err="[memorymanager] the expected machine state is different from the real one"',
             None,
@@ -308,7 +308,7 @@ def test_fatal_error_of_another_component_is_quoted(line: str, words: str) -> No
     started = f'{HEAD}"Starting Kubelet Plugin Manager"\n'
     rejected = f'{HEAD}"Allocate error" err="[memorymanager] no node has it"\n'
     with pytest.raises(InputError, match=f"unrelated error: .*{words}$"):
-        explain_log(f"{started}{rejected}{HEAD}{line}\nkubelet.service: Failed\n", None)
+        explain_startup_log(f"{started}{rejected}{HEAD}{line}\nkubelet.service: Failed\n", None)
 
 
 @pytest.mark.parametrize(
@@ -322,35 +322,35 @@ def test_fatal_error_of_another_component_is_quoted(line: str, words: str) -> No
 def test_pod_admission_error_is_not_a_startup_failure(line: str) -> None:
     assert is_kubelet_log(line.encode())
     with pytest.raises(InputError, match=r"rejects a pod: no node has it$") as raised:
-        explain_log(line, None)
+        explain_startup_log(line, None)
     assert getattr(raised.value, "needs", None) == "pod-size"
 
 
 def test_missing_reservation_advises_reserving_memory() -> None:
     text = "[memorymanager] you should specify the system reserved memory"
-    assert "reserve memory" in explain_log(text, None).instruction
+    assert "reserve memory" in explain_startup_log(text, None).instruction
 
 
 @pytest.mark.parametrize("program", ["docker", "podman", "sh", "bash"])
 def test_messages_under_a_launcher_are_those_of_kubelet(program: str) -> None:
     log = failed_start(0, 4 << 30)
 
-    assert explain_log(log.replace("kubelet[", f"{program}[")) == explain_log(log)
+    assert explain_startup_log(log.replace("kubelet[", f"{program}[")) == explain_startup_log(log)
 
 
 @pytest.mark.parametrize("program", ["dockerd", "sshd", "ssh", "backup.sh"])
 def test_program_that_only_resembles_a_launcher_is_ignored(program: str) -> None:
     with pytest.raises(InputError, match="no Memory Manager error"):
-        explain_log(failed_start(0, 4 << 30).replace("kubelet[", f"{program}["))
+        explain_startup_log(failed_start(0, 4 << 30).replace("kubelet[", f"{program}["))
 
 
 def test_later_process_of_a_launcher_counts_only_if_that_launcher_runs_kubelet() -> None:
     later = 'Mar 11 08:15:00 w7 bash[77]: E0311 08:15:00.000001 77 memcache.go:265] "Error"'
     log = failed_start(0, 4 << 30) + later
 
-    assert explain_log(log).decision.reason == "total-differs"
+    assert explain_startup_log(log).decision.reason == "total-differs"
     with pytest.raises(InputError, match="only an earlier start failed"):
-        explain_log(log.replace("kubelet[", "bash["))
+        explain_startup_log(log.replace("kubelet[", "bash["))
 
 
 def test_errors_of_other_programs_are_ignored() -> None:
@@ -359,21 +359,21 @@ def test_errors_of_other_programs_are_ignored() -> None:
         for time, program in (("Mar 11 08:14:07", "kubelet"), ("Mar 11 08:14:08", "kube-proxy"))
     )
     with pytest.raises(InputError, match="unrelated error: kubelet has no file"):
-        explain_log("\n".join(lines), None)
+        explain_startup_log("\n".join(lines), None)
 
 
 def test_unknown_policy_is_attributed_by_its_name() -> None:
     line = '"command failed" err="failed to run Kubelet: unknown policy: \\"{}\\""'
-    result = explain_log(HEAD + line.format("static"), None)
+    result = explain_startup_log(HEAD + line.format("static"), None)
     assert "memoryManagerPolicy to Static" in result.instruction
-    assert explain_log(HEAD + line.format("single")).decision.reason == "config-invalid"
+    assert explain_startup_log(HEAD + line.format("single")).decision.reason == "config-invalid"
 
 
 def test_known_error_is_quoted_without_credentials() -> None:
     error = "failed to validate kubelet configuration, error: bad https://me:secret@example.com"
     log = f'{HEAD}"command failed" err="{error}"\n'
 
-    assert explain_log(log).decision.detail == "bad https://***@example.com"
+    assert explain_startup_log(log).decision.detail == "bad https://***@example.com"
 
 
 @pytest.mark.parametrize(
@@ -382,9 +382,12 @@ def test_known_error_is_quoted_without_credentials() -> None:
 def test_rejected_setting_is_quoted_without_credentials_until_a_later_start(later: str) -> None:
     log = f'{HEAD}"command failed" err="--kube-reserved value: https://me:secret@example.com"\n'
 
-    assert explain_log(log).decision.detail == "--kube-reserved value: https://***@example.com"
+    assert (
+        explain_startup_log(log).decision.detail
+        == "--kube-reserved value: https://***@example.com"
+    )
     with pytest.raises(InputError):
-        explain_log(f"{log}{HEAD}{later}\n")
+        explain_startup_log(f"{log}{HEAD}{later}\n")
 
 
 @pytest.mark.parametrize(
@@ -398,7 +401,7 @@ def test_rejected_setting_is_quoted_without_credentials_until_a_later_start(late
     ],
 )
 def test_fatal_error_about_a_reservation_is_quoted(error: str) -> None:
-    assert explain_log(f'{HEAD}"command failed" err="{error}"').decision.detail == error
+    assert explain_startup_log(f'{HEAD}"command failed" err="{error}"').decision.detail == error
 
 
 @pytest.mark.parametrize(
@@ -414,7 +417,7 @@ def test_fatal_error_of_k3s_is_quoted(line: str) -> None:
 
     log = "".join(f"Oct 24 17:35:43 node k3s[7]: {line}\n" for line in lines)
 
-    assert explain_log(log).decision.detail == error
+    assert explain_startup_log(log).decision.detail == error
 
 
 def test_missing_configuration_file_points_to_kubeadm() -> None:
@@ -422,7 +425,7 @@ def test_missing_configuration_file_points_to_kubeadm() -> None:
         '"command failed" err="failed to load kubelet config file, path: /k, error: failed '
         'to read kubelet config file \\"/k\\", error: open /k: no such file or directory"'
     )
-    assert "kubeadm join" in explain_log(HEAD + line, None).instruction
+    assert "kubeadm join" in explain_startup_log(HEAD + line, None).instruction
 
 
 def test_checkpoint_containing_log_phrases_is_not_a_log() -> None:
@@ -437,10 +440,10 @@ def test_reservation_mismatch_advises_the_logged_sum() -> None:
         'determined by Node Allocatable feature"'
     )
     assert is_kubelet_log(text.encode())
-    advice = explain_log(text, None).advice
+    advice = explain_startup_log(text, None).advice
     assert "must add up to 993Mi" in advice.explanation
     hugepages = text.replace('"memory', '"hugepages-2Mi')
-    assert "remove hugepages-2Mi" in explain_log(hugepages, None).instruction
+    assert "remove hugepages-2Mi" in explain_startup_log(hugepages, None).instruction
 
 
 @pytest.mark.parametrize(
@@ -453,7 +456,7 @@ def test_reservation_mismatch_advises_the_logged_sum() -> None:
 )
 def test_error_without_a_log_header_is_recognized(text: str) -> None:
     assert is_kubelet_log(text.encode())
-    assert explain_log(text, None).decision.message.endswith(('"static"', "of 8000"))
+    assert explain_startup_log(text, None).decision.message.endswith(('"static"', "of 8000"))
 
 
 @pytest.mark.parametrize(
@@ -468,7 +471,7 @@ def test_error_without_the_manager_prefix_is_recognized(line: str) -> None:
     reason, _, text = line.partition("\t")
     bare = text.rpartition("[memorymanager] ")[2]
     assert is_kubelet_log(bare.encode())
-    assert str(explain_log(bare, None).decision.reason) == reason
+    assert str(explain_startup_log(bare, None).decision.reason) == reason
 
 
 @pytest.mark.parametrize(
@@ -481,7 +484,7 @@ def test_error_without_the_manager_prefix_is_recognized(line: str) -> None:
 def test_generic_mismatch_asks_for_the_preceding_lines(text: str) -> None:
     assert is_kubelet_log(text.encode())
     with pytest.raises(InputError, match="without details"):
-        explain_log(text, None)
+        explain_startup_log(text, None)
 
 
 @pytest.mark.parametrize(
@@ -493,11 +496,11 @@ def test_generic_mismatch_asks_for_the_preceding_lines(text: str) -> None:
 )
 def test_similar_errors_of_other_managers_are_ignored(text: str) -> None:
     with pytest.raises(InputError, match="contains no Memory Manager error"):
-        explain_log(text, None)
+        explain_startup_log(text, None)
 
 
 def test_advice_names_the_logged_node() -> None:
-    diagnosis = explain_log(
+    diagnosis = explain_startup_log(
         'Mar 11 08:14:07 w7 kubelet[9120]: err="[memorymanager] configured policy "None" differs '
         'from state checkpoint policy "Static""',
         None,
@@ -513,12 +516,12 @@ def test_error_about_another_checkpoint_names_that_file() -> None:
         "before restarting Kubelet"
     )
     with pytest.raises(InputError, match="pod_status_manager_state"):
-        explain_log(f"goroutine\n{text}", None)
+        explain_startup_log(f"goroutine\n{text}", None)
 
 
 def test_cpu_manager_error_is_quoted_and_names_its_state_file() -> None:
     line = r'"Failed to start ContainerManager" err="start cpu manager error: \"0-7\" differ"'
-    result = explain_log(HEAD + line, None)
+    result = explain_startup_log(HEAD + line, None)
     assert '"0-7" differ' in result.decision.message
     assert "cpu_manager_state" in result.advice.explanation
 
@@ -542,7 +545,7 @@ def test_indented_journal_line_is_not_a_kubelet_message(forged_prefix: str) -> N
     ],
 )
 def test_instruction_is_part_of_the_fix_and_not_of_the_cause(line: str, instruction: str) -> None:
-    diagnosis = explain_log(HEAD + line, IMAGE)
+    diagnosis = explain_startup_log(HEAD + line, IMAGE)
 
     (finding,) = report_log(diagnosis, IMAGE, NodeContext()).report.findings
 

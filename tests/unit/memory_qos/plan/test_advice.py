@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from memqos.kubelet.validation.rejections import stand_ins
+from memqos.kubelet.validation.rejections import placeholder_fields
 from memqos.memory_qos.advice import reset_file
 from memqos.memory_qos.plan.planner import PLAN_AGAIN, compare_plans
 from memqos.reporting.advice import AdviceType
@@ -106,7 +106,7 @@ def check_rejection_is_fixed(settings: Any, inputs: Mapping[str, Any]) -> None:
         plan = plan_of(settings, inputs)
         if plan.kubelet_starts:
             return
-        if chosen := next(filter(None, map(stand_ins, plan.report.findings)), None):
+        if chosen := next(filter(None, map(placeholder_fields, plan.report.findings)), None):
             settings = settings | chosen  # Without an edit, the operator chooses a valid value.
             continue
         assert check_fixes(settings, inputs) == {item.code for item in plan.report.findings}

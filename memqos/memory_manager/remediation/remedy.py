@@ -27,8 +27,8 @@ from memqos.kubelet.validation.rejections import (
     combine_edits,
     describe_changes,
     explain_lost_policy,
-    has_unclear_memory,
-    stand_ins,
+    has_placeholder_memory,
+    placeholder_fields,
 )
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.policy.assignments import AssignmentFailure
@@ -112,7 +112,7 @@ class Action(StrEnum):
 
 
 @frozen
-class WhatIf:
+class ToleranceOutcome:
     """The result for an alternative ``memory-drift-tolerance``."""
 
     option: str
@@ -150,7 +150,7 @@ class Remedy:
     action: Action
     explanation: str
     fields: Mapping[str, object] = field(factory=dict)
-    what_if: tuple[WhatIf, ...] = ()
+    what_if: tuple[ToleranceOutcome, ...] = ()
     type: AdviceType = AdviceType.FIX
     side_effects: tuple[str, ...] = ()
     state_files: tuple[str, ...] = Factory(_usual_state_files, takes_self=True)
@@ -230,7 +230,7 @@ def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     only part of the fix would stop a kubelet that is still running.
     """
     errors = setting_errors(inputs, remedy.fields)
-    if any(map(stand_ins, errors)):
+    if any(map(placeholder_fields, errors)):
         return _ask_operator(inputs, errors, remedy.explanation)
     if remedy.action in (Action.NONE, Action.INVESTIGATE):
         return remedy
@@ -280,7 +280,7 @@ def _ask_operator(inputs: ValidationInput, errors: Sequence[Finding], explanatio
     calculated = next_remedy(fields).fields
     fields |= {name: value for name, value in calculated.items() if name in MEMORY_FIELDS}
     repair = next_remedy(fields)
-    instructions = (error.advice.explanation for error in errors if stand_ins(error))
+    instructions = (error.advice.explanation for error in errors if placeholder_fields(error))
     return Remedy(
         action=repair.action if repair.action is Action.REBASELINE else Action.CONFIGURE,
         explanation=explanation,
@@ -314,7 +314,7 @@ def later_failures(
             result = predict_startup(inputs)
         except MissingInputError:
             return
-        is_guess = has_unclear_memory(errors) and (
+        is_guess = has_placeholder_memory(errors) and (
             result.reason in _CONFIG_ERRORS or result.excess
         )
         if result.memory_checks_pass or is_guess:
@@ -760,7 +760,7 @@ def _describe_difference(cause: Difference, too_large: str) -> str:
     return "the memory assignments of the pinned pods no longer match this machine"
 
 
-def _try_tolerances(inputs: ValidationInput) -> tuple[WhatIf, ...]:
+def _try_tolerances(inputs: ValidationInput) -> tuple[ToleranceOutcome, ...]:
     """Return the verdicts for the tolerances ``off``, ``auto`` and the exact size of the drift."""
     if inputs.resolved.settings.policy_name != "Static":
         return ()
@@ -774,5 +774,6 @@ def _try_tolerances(inputs: ValidationInput) -> tuple[WhatIf, ...]:
         if tolerant.verdict in STARTING:
             results[str(drift_bytes)] = tolerant
     return tuple(
-        WhatIf(option, result.verdict, result.reason) for option, result in results.items()
+        ToleranceOutcome(option, result.verdict, result.reason)
+        for option, result in results.items()
     )
