@@ -1,8 +1,11 @@
-"""Run one cycle of the OOM handler as a pure function."""
+"""Evaluate the OOM handler's trigger for one sample, and carry its state to the next cycle.
+
+If the trigger fires, the caller selects the victim. A live handler reads the candidates only then.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from attrs import Factory, evolve, frozen
@@ -13,8 +16,7 @@ from memqos.cgroup.values import has_mglru
 from memqos.core.expression import NEVER_NS, CompiledExpression
 from memqos.core.policy import DEFAULT_TRIGGER
 from memqos.core.trigger import ClauseValue, clause_values, trigger_fires
-from memqos.core.victim import Candidate, Selection, select_victim
-from memqos.oom.candidates import find_candidates
+from memqos.core.victim import Selection
 from memqos.oom.config import OOMConfig
 from memqos.oom.layout import Layout, Members, children, detect_layout, expand_selectors
 from memqos.oom.variables import CollectError, Variables, derivative_baseline, is_psi_missing
@@ -55,7 +57,7 @@ class Cycle:
         outcome: Whether the trigger fired, or which step failed.
         values: The trigger's variables. Empty after a collection error.
         clauses: The value of each clause. Set only by `explain_trigger`.
-        selection: The victim selection, if the trigger fired.
+        selection: The victim selection, which the caller adds if the trigger fired.
         error: The error message, if the cycle failed.
         is_psi_missing: Whether the trigger needs PSI, but no cgroup provides it.
         trigger: The evaluated trigger.
@@ -96,9 +98,8 @@ def run_cycle(
     *,
     before: Cycle = _FIRST,
     layout: Layout | None = None,
-    candidates: Callable[[], Iterable[Candidate]] | None = None,
 ) -> Cycle:
-    """Evaluate the trigger for one sample, and select a victim if it fires.
+    """Evaluate the trigger for one sample.
 
     As in Talos, ``time_since_trigger`` restarts when the trigger fires, even without a victim.
 
@@ -110,10 +111,9 @@ def run_cycle(
         now_ns: The monotonic time in nanoseconds.
         before: The previous cycle.
         layout: The assignment of cgroups to classes. Detected from `tree` by default.
-        candidates: Returns the candidates when the trigger fires. Defaults to those in `tree`.
 
     Returns:
-        The trigger's outcome, any victim selection, and the state for the next cycle.
+        The trigger's outcome, and the state for the next cycle.
     """
     layout = layout or detect_layout(tree)
     state = before.state
@@ -157,13 +157,7 @@ def run_cycle(
     if outcome is CycleOutcome.EVAL_ERROR:
         text = f"cannot evaluate OOM trigger expression: {failure}"
         return evolve(cycle, outcome=outcome, error=text)
-    cgroups = find_candidates(tree, layout) if candidates is None else candidates()
-    return evolve(
-        cycle,
-        outcome=CycleOutcome.FIRE,
-        selection=select_victim(cgroups, config),
-        state=evolve(state, last_trigger_ns=now_ns),
-    )
+    return evolve(cycle, outcome=CycleOutcome.FIRE, state=evolve(state, last_trigger_ns=now_ns))
 
 
 def _evaluate(
@@ -176,7 +170,7 @@ def _evaluate(
 
 
 def explain_trigger(trigger: CompiledExpression, values: Mapping[str, Any]) -> Cycle:
-    """Evaluate a trigger and its clauses on known values, without selecting a victim.
+    """Evaluate a trigger and its clauses on known values.
 
     The outcome is ``eval-error`` if the result depends on a variable that is not in `values`.
     """

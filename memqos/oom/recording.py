@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from functools import partial
 from itertools import chain, islice
 from typing import Any, NamedTuple
 
@@ -18,7 +17,7 @@ from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import MGLRU, has_mglru
 from memqos.core.expression import CompiledExpression, OOMClass
 from memqos.core.trigger import ClauseValue, clause_values
-from memqos.core.victim import Candidate, ScoredCandidate, Selection
+from memqos.core.victim import Candidate, ScoredCandidate, Selection, select_victim
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.meminfo import meminfo_bytes
@@ -263,16 +262,12 @@ def replay(
         if detected is None or detected.directories != sample.tree.keys():
             detected = _redetect_layout(sample.tree, layout, config, detected)
         tree = _remove_cgroups(sample.tree, killed) if killed else sample.tree
-        cycle = run_cycle(
-            as_recorded,
-            tree,
-            now,
-            before=cycle,
-            layout=detected.layout,
-            candidates=partial(guarded_candidates, tree, detected.layout, guards),
-        )
-        if cycle.outcome is CycleOutcome.FIRE and sample.acted is not None:
-            cycle = cycle.acted(round(sample.acted * 1e9))
+        cycle = run_cycle(as_recorded, tree, now, before=cycle, layout=detected.layout)
+        if cycle.outcome is CycleOutcome.FIRE:
+            candidates = guarded_candidates(tree, detected.layout, guards)
+            cycle = evolve(cycle, selection=select_victim(candidates, as_recorded))
+            if sample.acted is not None:
+                cycle = cycle.acted(round(sample.acted * 1e9))
         step = _make_step(config, sample, cycle, detected, guards, spacing_ns=spacing_ns)
         if follow_kills and step.victim is not None:
             killed.add(step.victim.candidate.path.removeprefix(f"{MOUNT}/"))

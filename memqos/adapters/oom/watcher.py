@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
-from functools import partial
 from typing import Final, NamedTuple
 
 from attrs import define, evolve, field
@@ -157,15 +156,12 @@ class Watcher:
             self._detect_layout()
         tree = self._read_metrics()
         proc = self._read_proc(*PATHS) if self.record else {}
-        cycle = run_cycle(
-            self.config,
-            tree,
-            now,
-            before=self._last,
-            layout=self.layout,
+        cycle = run_cycle(self.config, tree, now, before=self._last, layout=self.layout)
+        if cycle.outcome is CycleOutcome.FIRE:
             # Select from the recorded values, so that a replay selects the same victim.
-            candidates=partial(self._candidates, tree if self.record else None),
-        )
+            candidates = self._candidates(tree if self.record else None)
+            cycle = evolve(cycle, selection=select_victim(candidates, self.config))
+        # The state changes last, so that a failed selection does not start the cooldown.
         previous_state = self._last.state
         self._last = cycle
         return Observation(
