@@ -25,7 +25,7 @@ from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.pipeline import finish_plan
+from memqos.memory_qos.plan.pipeline import filter_plan, finish_plan
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
 from memqos.memory_qos.plan.usage import NodeUsage, unread_usage
 from memqos.memory_qos.plan.what_if import WhatIf, mark_existing
@@ -71,7 +71,10 @@ class PlanInput:
         hidden_pods: Collection[str] | None = None,
         source_dir: str = ".",
     ) -> Plan:
-        """Run `plan_targets` and `finish_plan`. They and `sources` describe the arguments."""
+        """Run `plan_targets`, `finish_plan` and `filter_plan`.
+
+        They and `sources` describe the arguments.
+        """
         plan = plan_targets(
             _current_config(self.kubelet),
             self.node,
@@ -84,25 +87,20 @@ class PlanInput:
             colocated=colocated,
             allow_empty=allow_empty,
         )
-
-        def locate(plan: Plan) -> Report:
-            return self.sources(plan, source_dir).add_locations(plan.report)
-
         host, files = self.kubelet.host, None
         if host and not (self.change or plan.kubelet_starts):
             plan = evolve(plan, report=self._startup_fixes(host, plan))
             files = self.kubelet.config_files
-        return finish_plan(
+        plan = finish_plan(
             plan,
             self.kubelet.config,
             self.report,
             installed_version=self.installed_version,
-            suppressions=suppressions,
-            fail_on=fail_on,
-            hidden_pods=hidden_pods,
             files=files,
-            locate=locate if self.scan.options.lines else None,
         )
+        if suppressions.baseline and self.scan.options.lines:  # A baseline can match by file.
+            plan = evolve(plan, report=self.sources(plan, source_dir).add_locations(plan.report))
+        return filter_plan(plan, suppressions, fail_on=fail_on, hidden_pods=hidden_pods)
 
     def _startup_fixes(self, host: Host, plan: Plan) -> Report:
         version = None if plan.version_assumed else plan.config.minor_version

@@ -1,8 +1,8 @@
-"""Turn parsed inputs into a finished plan, with `plan_targets` and then `finish_plan`."""
+"""Turn parsed inputs into a plan, with `plan_targets`, `finish_plan` and then `filter_plan`."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from typing import Literal
 
 from attrs import evolve
@@ -101,13 +101,8 @@ def plan_cgroups(
         colocated=colocated,
         allow_empty=allow_empty,
     )
-    return finish_plan(
-        plan,
-        kubelet,
-        Report(notes=notes),
-        installed_version=installed_version,
-        suppressions=Suppressions(reads_annotations=use_ignores),
-    )
+    plan = finish_plan(plan, kubelet, Report(notes=notes), installed_version=installed_version)
+    return filter_plan(plan, Suppressions(reads_annotations=use_ignores))
 
 
 def finish_plan(
@@ -116,24 +111,16 @@ def finish_plan(
     input_report: Report,
     *,
     installed_version: int | None,
-    suppressions: Suppressions,
-    fail_on: Collection[str] = (),
-    hidden_pods: Collection[str] | None = None,
     files: ConfigFiles | None = None,
-    locate: Callable[[Plan], Report] | None = None,
 ) -> Plan:
-    """Check the feature gates of an upgrade, place the fixes, and suppress and order findings.
+    """Check the feature gates of an upgrade, and place the fixes.
 
     Args:
         plan: The result of `plan_targets`.
         config: The configuration before any change, or None for the defaults.
         input_report: What could not be read, and what was assumed.
         installed_version: The minor version that the node reports, if any.
-        suppressions: The ignore rules and the baseline.
-        fail_on: See `Plan.escalate`. A baseline depends on the final severity.
-        hidden_pods: If the plan is for a selection of pods, the others; see `Plan.without_pods`.
         files: The files that edits of kubelet's configuration should name, if any.
-        locate: Returns the report with the file and line of each finding.
     """
     site = site_of(plan.config.kubelet, files=files)
     current = site_of(config, site.distribution, minor_version=installed_version)
@@ -145,9 +132,24 @@ def finish_plan(
     if config and (start := config.source.next_start):
         input_report += Report(skipped=report_next_start(start, report).skipped)
     gates = unchecked_upgrade(plan.config.kubelet, installed_version, plan.config.minor_version)
-    plan = evolve(plan, report=input_report + report + Report(unchecked=gates))
-    if locate and suppressions.baseline:  # Its entries can match by file.
-        plan = evolve(plan, report=locate(plan))
+    return evolve(plan, report=input_report + report + Report(unchecked=gates))
+
+
+def filter_plan(
+    plan: Plan,
+    suppressions: Suppressions,
+    *,
+    fail_on: Collection[str] = (),
+    hidden_pods: Collection[str] | None = None,
+) -> Plan:
+    """Leave out the hidden pods, suppress the accepted findings, and order the others.
+
+    Args:
+        plan: The result of `finish_plan`.
+        suppressions: The ignore rules and the baseline.
+        fail_on: See `Plan.escalate`. A baseline depends on the final severity.
+        hidden_pods: If the plan is for a selection of pods, the others; see `Plan.without_pods`.
+    """
     if hidden_pods:
         plan = plan.without_pods(hidden_pods)
         plan = evolve(plan, summary=summarize_change(plan))

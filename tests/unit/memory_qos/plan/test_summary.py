@@ -10,9 +10,8 @@ from memqos.manifests.manifest_set import with_unique_paths
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.reader import read_argument
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.pipeline import finish_plan
+from memqos.memory_qos.plan.pipeline import filter_plan
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
-from memqos.reporting.findings import Report
 from memqos.reporting.suppressions import ANNOTATIONS
 from tests.support.plans import FACTOR, GUARANTEED, PLAIN, SMALL, TIERED, pod, resources
 
@@ -155,14 +154,7 @@ def test_change_of_a_node_cgroup_names_its_target() -> None:
 
 
 def test_hidden_pods_are_not_counted() -> None:
-    plan = finish_plan(
-        compare({}, HALF),
-        None,
-        Report(),
-        installed_version=None,
-        suppressions=ANNOTATIONS,
-        hidden_pods=["Pod/default/search"],
-    )
+    plan = filter_plan(compare({}, HALF), ANNOTATIONS, hidden_pods=["Pod/default/search"])
 
     assert counts(plan) == [3, 3, 0]
 
