@@ -58,9 +58,8 @@ class SourceMap:
     def add_locations(self, report: Report) -> Report:
         """Return the report with the location of each finding filled in."""
         findings = expand_findings(report.findings)
-        return evolve(
-            report, findings=(evolve(item, location=self.locate(item)) for item in findings)
-        )
+        located = [evolve(item, location=self.locate(item)) for item in findings]
+        return evolve(report, findings=located)
 
     def locate(self, finding: Finding) -> Location | None:
         """Return the line to change for a finding, or None if it is unknown."""
