@@ -89,9 +89,9 @@ def _wants_rebaseline(host: Host, unit: str) -> bool:
         if _starts_unit(host, f"{unit}.service.{kind}/{_UNIT}") and not _unit_lacks_program(host):
             return True
     names = list_or_empty(host, f"{unit_path}.d")
-    drop_ins = (
+    drop_ins = [
         host.find_text(f"{unit_path}.d/{name}") for name in names if name.endswith(".conf")
-    )
+    ]
     commands = filter(_REBASELINE_COMMAND.search, pre_start_commands(drop_ins))
     return any(not _is_missing(host, command.split()[0]) for command in commands)
 
