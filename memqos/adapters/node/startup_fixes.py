@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from functools import cache
-
 from attrs import evolve
 
 from memqos.adapters.fs.host import Host
@@ -11,9 +9,9 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.base.distributions import Distribution
 from memqos.errors import MemqosError
 from memqos.kubelet.validation.next_start import explain_failures
-from memqos.kubelet.validation.rejections import placeholder_fields
-from memqos.reporting.advice import Advice, edited_fields
-from memqos.reporting.findings import Finding, Report
+from memqos.kubelet.validation.rejections import needs_startup_fix
+from memqos.reporting.advice import Advice
+from memqos.reporting.findings import Finding, Report, expand_findings
 
 
 def complete_fixes(
@@ -23,16 +21,18 @@ def complete_fixes(
 
     Those checks also read the NUMA nodes and the state files.
     """
-    startup_fixes = cache(lambda: _startup_fixes(host, kubelet, distribution))
+    report = explain_failures(report, kubelet.config)
+    findings = (*expand_findings(report.findings), *report.suppressed)
+    if not any(needs_startup_fix(finding) for finding in findings):
+        return report
+    startup_fixes = _startup_fixes(host, kubelet, distribution)
 
     def complete(finding: Finding) -> Advice:
-        if finding.prevents_startup and (
-            edited_fields(finding.advice) or placeholder_fields(finding)
-        ):
-            return startup_fixes().get(finding.code, finding.advice)
+        if needs_startup_fix(finding):
+            return startup_fixes.get(finding.code, finding.advice)
         return finding.advice
 
-    return explain_failures(report, kubelet.config).with_advice(complete)
+    return report.with_advice(complete)
 
 
 def _startup_fixes(

@@ -155,6 +155,13 @@ def has_placeholder_memory(errors: Iterable[Finding]) -> bool:
     return any(name in MEMORY_FIELDS for error in errors for name in placeholder_fields(error))
 
 
+def needs_startup_fix(finding: Finding) -> bool:
+    """Return whether a finding is a rejected setting, whose fix the startup checks can refine."""
+    if not finding.prevents_startup:
+        return False
+    return bool(edited_fields(finding.advice) or placeholder_fields(finding))
+
+
 def combine_edits(errors: Sequence[Finding]) -> dict[str, object]:
     """Return the last advised value of each field, unless it has a mistake without an edit."""
     unclear = {name for error in errors for name in placeholder_fields(error)}
