@@ -8,7 +8,7 @@ from typing import Final
 from attrs import define, evolve, field, frozen
 
 from memqos.adapters.cluster.api import in_cluster_client
-from memqos.adapters.node.audit import read_audit_input
+from memqos.adapters.node.audit import prepare_audit
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.errors import InputError, MemqosError
 from memqos.manifests.node import parse_node
@@ -60,13 +60,13 @@ class NodeCollectors:
     def audit(self) -> str:
         """Audit the cgroup tree."""
         host, version = self.options.host, self.options.kubelet_version
-        inputs = read_audit_input(
+        auditor = prepare_audit(
             host,
             KubeletReader(host, self.options.kubelet_config, version=version, allow_unread=True),
             feature_gates=self.options.feature_gates,
             events=True,
         )
-        return audit_metrics(inputs.audit_for_metrics(), inputs.tree)
+        return audit_metrics(auditor.audit_for_metrics(), auditor.inputs.tree)
 
 
 @frozen

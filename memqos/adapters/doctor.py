@@ -12,7 +12,7 @@ from attrs import evolve
 from memqos.adapters.errors import describe_error
 from memqos.adapters.fs.files import read_log
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.audit import read_audit_input, require_node
+from memqos.adapters.node.audit import NodeAuditor, prepare_audit, require_node
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
 from memqos.adapters.node.cgroup.tree import POD_LOGS, read_log_names
 from memqos.adapters.node.checkpoint.access import find_unit
@@ -51,7 +51,6 @@ from memqos.triage.doctor.kills import (
     oom_area,
     was_log_read,
 )
-from memqos.triage.node_audit import AuditInput
 from memqos.triage.postmortem.parsing.unrelated_lines import shorten_log
 
 
@@ -109,9 +108,10 @@ def diagnose_node(
         startup = with_process_age(startup, age)
     inputs = audit = names = tree = None
     try:
-        inputs = _read_cgroups(host, kubelet.for_audit(), pods)
+        auditor = _read_cgroups(host, kubelet.for_audit(), pods)
+        inputs = auditor.inputs
         require_node(host, inputs)
-        audit = inputs.audit(hidden_pods=hidden_pods, suppressions=suppressions)
+        audit = auditor.audit(hidden_pods=hidden_pods, suppressions=suppressions)
         names, tree = inputs.names, inputs.tree
     except MemqosError as error:
         cgroups = _unreadable(AreaName.CGROUPS, error)
@@ -151,7 +151,7 @@ def _unreadable(name: AreaName, error: MemqosError) -> Area:
     return unreadable_area(name, describe_error(error))
 
 
-def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | None) -> AuditInput:
+def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | None) -> NodeAuditor:
     """Read the input of the audit. An unusable configuration must not hide a stall."""
     config, unchecked = None, []
     try:
@@ -165,8 +165,8 @@ def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | No
         )
         unchecked.append(describe_error(error) if config is None else note)
         kubelet = KubeletReader(None, version=kubelet.version)
-    inputs = read_audit_input(host, kubelet, pods=pods)
-    return evolve(inputs, unchecked=(*inputs.unchecked, *unchecked))
+    auditor = prepare_audit(host, kubelet, pods=pods)
+    return auditor.with_unchecked((*auditor.inputs.unchecked, *unchecked))
 
 
 def _check_kubelet(

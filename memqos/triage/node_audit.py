@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
-
 from attrs import evolve, frozen
 
 from memqos.base.versions import NEWEST_KUBELET
@@ -21,7 +19,7 @@ from memqos.placement.steps import place
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.rules.memory_qos import CODES
-from memqos.reporting.suppressions import ANNOTATIONS, Suppressions, suppress_for_pods
+from memqos.reporting.suppressions import Suppressions, suppress_for_pods
 
 
 _PAGE_SIZE_ASSUMED = Note("a page size of 4Ki is assumed", MissingInput.PAGE_SIZE)
@@ -38,11 +36,9 @@ class AuditInput:
         pods: The running pods, or None if none were passed.
         names: The names of the pods and containers in `tree`.
         notes: What was assumed about the node.
-        reread: Reads the tree again.
         page_size_assumed: Whether the page size of `node` is a default.
         is_copy: Whether the files are not those of this machine.
         site: Where the fixes are made.
-        startup_fixes: Gives each rejected setting the fix of the startup checks, if they can run.
         assignments: The Memory Manager's assignments, or None if they are unknown.
         unchecked: Why the configuration or the assignments could not be used.
     """
@@ -53,11 +49,9 @@ class AuditInput:
     pods: tuple[Pod, ...] | None
     names: CgroupNames
     notes: tuple[Note, ...]
-    reread: Callable[[], CgroupTree]
     page_size_assumed: bool
     is_copy: bool
     site: Site
-    startup_fixes: Callable[[Report], Report] | None = None
     assignments: NUMAAssignments | None = None
     unchecked: tuple[Note, ...] = ()
 
@@ -102,30 +96,16 @@ class AuditInput:
         is_static = loaded.policy_name == "Static"
         return evolve(self, assignments=NUMAAssignments(nodes, containers, is_static=is_static))
 
-    def audit(
+    def draft(
         self,
         *,
-        reclaim_root: str = "/",
-        rollback: bool = False,
-        resets: bool = False,
-        subtrees: Collection[str] | None = None,
-        hidden_pods: Collection[str] = (),
-        shows_protection: bool = False,
-        suppressions: Suppressions = ANNOTATIONS,
+        reclaim_root: str,
+        rollback: bool,
+        resets: bool,
+        second_reading: CgroupTree | None = None,
     ) -> Audit:
-        """Run `draft_audit`, suppress the ignored findings and place the fixes.
-
-        Args:
-            reclaim_root: See `audit_cgroups`.
-            rollback: See `audit_cgroups`.
-            resets: See `audit_cgroups`.
-            subtrees: The cgroups to report on, with their descendants. Defaults to all.
-            hidden_pods: The UIDs of pods to leave out.
-            shows_protection: Whether the caller shows the effective protection, which depends on
-                the page size.
-            suppressions: Defaults to the ``memqos/ignore`` annotations of the pods.
-        """
-        audit = draft_audit(
+        """Run `draft_audit` on these inputs."""
+        return draft_audit(
             evolve(self.tree, page_size=self.node.page_size),  # The user can override it.
             self.config,
             self.node,
@@ -133,38 +113,35 @@ class AuditInput:
             reclaim_root=reclaim_root,
             rollback=rollback,
             resets=resets,
-            reread=self.reread,
+            second_reading=second_reading,
             names=self.names,
             assignments=self.assignments,
         )
-        if subtrees is not None:
-            audit = audit.below(subtrees)
-        audit = audit.without_pods(hidden_pods)
-        labels = self.names.labels
-        pods = self.pods or ()
-        report = suppress_for_pods(audit.report, pods, CODES, suppressions, labels=labels)
-        report = place(self.startup_fixes(report) if self.startup_fixes else report, self.site)
+
+    def suppress(self, audit: Audit, suppressions: Suppressions) -> Audit:
+        """Suppress the findings of a draft that an ignore rule or a baseline accepts."""
+        report = suppress_for_pods(
+            audit.report, self.pods or (), CODES, suppressions, labels=self.names.labels
+        )
+        return evolve(audit, report=report)
+
+    def finish(self, audit: Audit, *, shows_protection: bool) -> Audit:
+        """Place the fixes of a draft, and add what was assumed or could not be read."""
+        report = place(audit.report, self.site)
         notes = [*self.notes]
         if self.page_size_assumed and (self.pods is not None or shows_protection):
             notes.append(_PAGE_SIZE_ASSUMED)
         if self.is_copy and any(finding.advice.commands for finding in report.findings):
             notes.append(Note("this is a copy of a node's files, so apply any fix on the node"))
-        report += Report(notes=notes, unchecked=() if rollback else self.unchecked)
-        return evolve(audit, report=report, labels=labels)
+        report += Report(notes=notes, unchecked=() if audit.rollback else self.unchecked)
+        return evolve(audit, report=report, labels=self.names.labels)
 
-    def audit_for_metrics(self) -> Audit:
-        """Run `audit` for metrics, in which an absent finding must mean that there is no problem.
 
-        An unreadable checkpoint or unseen drop-ins are no error here: the checkpoint's metrics
-        report them.
-
-        Raises:
-            InputError: The audit is not conclusive.
-        """
-        audit = evolve(self, unchecked=()).audit()
-        if audit.report.is_conclusive:
-            return audit
-        reason = audit.report.unchecked[0]
-        if reason.needs is not None:
-            raise MissingInputError(reason.needs, reason.message)
-        raise InputError(reason.message)
+def require_conclusive(report: Report) -> None:
+    """Raise an InputError for the first thing that an audit could not check, if there is one."""
+    if report.is_conclusive:
+        return
+    reason = report.unchecked[0]
+    if reason.needs is not None:
+        raise MissingInputError(reason.needs, reason.message)
+    raise InputError(reason.message)

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.metrics_file import MetricsFile
-from memqos.adapters.node.audit import read_audit_input
+from memqos.adapters.node.audit import prepare_audit
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.formats.api_fields import FieldValidation
 from memqos.reporting.rules.kubelet import REJECTED
@@ -111,7 +111,7 @@ def command(
         allow_unread=needs_metrics,
     )
     facts, pods = node.read(), selection.read_pods()
-    inputs = read_audit_input(
+    auditor = prepare_audit(
         host,
         kubelet,
         node=facts,
@@ -120,9 +120,9 @@ def command(
         recursive=recursive,
         events=needs_metrics,
     )
-    tree, names = inputs.tree, inputs.names
+    tree, names = auditor.inputs.tree, auditor.inputs.names
     check = partial(
-        inputs.audit,
+        auditor.audit,
         reclaim_root=reclaim_root,
         rollback=rollback,
         resets=output.verbose,

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 
-from attrs import evolve
+from attrs import evolve, frozen
 
 from memqos.adapters.errors import describe_error
 from memqos.adapters.fs.host import Host
@@ -35,18 +35,94 @@ from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
-from memqos.memory_qos.audit.auditor import Audit
+from memqos.memory_qos.audit.auditor import (
+    Audit,
+    confirm_ineffective_protection,
+    needs_second_reading,
+)
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS
 from memqos.placement.site import site_of
 from memqos.reporting.advice import MissingInput, MissingInputError
-from memqos.reporting.suppressions import Suppressions
-from memqos.triage.node_audit import AuditInput
+from memqos.reporting.findings import Note
+from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
+from memqos.triage.node_audit import AuditInput, require_conclusive
 
 
-def read_audit_input(
+@frozen(kw_only=True)
+class NodeAuditor:
+    """Audits what was read from a node, and reads more only if a finding calls for it.
+
+    Attributes:
+        host: The node.
+        inputs: What every audit needs.
+        kubelet: The reader for the startup checks, or None if they cannot run.
+        read_tree: Reads the cgroups again.
+    """
+
+    host: Host
+    inputs: AuditInput
+    kubelet: KubeletReader | None
+    read_tree: Callable[[], CgroupTree]
+
+    def audit(
+        self,
+        *,
+        reclaim_root: str = "/",
+        rollback: bool = False,
+        resets: bool = False,
+        subtrees: Collection[str] | None = None,
+        hidden_pods: Collection[str] = (),
+        shows_protection: bool = False,
+        suppressions: Suppressions = ANNOTATIONS,
+    ) -> Audit:
+        """Run the checks, suppress the ignored findings, and complete and place the fixes.
+
+        Args:
+            reclaim_root: See `audit_cgroups`.
+            rollback: See `audit_cgroups`.
+            resets: See `audit_cgroups`.
+            subtrees: The cgroups to report on, with their descendants. Defaults to all.
+            hidden_pods: The UIDs of pods to leave out.
+            shows_protection: Whether the caller shows the effective protection, which depends on
+                the page size.
+            suppressions: Defaults to the ``memqos/ignore`` annotations of the pods.
+        """
+        inputs = self.inputs
+        draft = partial(inputs.draft, reclaim_root=reclaim_root, rollback=rollback, resets=resets)
+        audit = draft()
+        if needs_second_reading(audit):
+            audit = confirm_ineffective_protection(audit, draft(second_reading=self.read_tree()))
+        if subtrees is not None:
+            audit = audit.below(subtrees)
+        audit = inputs.suppress(audit.without_pods(hidden_pods), suppressions)
+        if self.kubelet is not None:
+            distribution = inputs.site.distribution
+            report = complete_fixes(self.host, self.kubelet, distribution, audit.report)
+            audit = evolve(audit, report=report)
+        return inputs.finish(audit, shows_protection=shows_protection)
+
+    def audit_for_metrics(self) -> Audit:
+        """Run `audit` for metrics, in which an absent finding must mean that there is no problem.
+
+        An unreadable checkpoint or unseen drop-ins are no error here: the checkpoint's metrics
+        report them.
+
+        Raises:
+            InputError: The audit is not conclusive.
+        """
+        audit = self.with_unchecked(()).audit()
+        require_conclusive(audit.report)
+        return audit
+
+    def with_unchecked(self, unchecked: tuple[Note, ...]) -> NodeAuditor:
+        """Return a copy in which these notes replace `AuditInput.unchecked`."""
+        return evolve(self, inputs=evolve(self.inputs, unchecked=unchecked))
+
+
+def prepare_audit(
     host: Host,
     kubelet: KubeletReader,
     *,
@@ -57,7 +133,7 @@ def read_audit_input(
     cgroup_root: str | None = None,
     recursive: bool | None = None,
     events: bool = False,
-) -> AuditInput:
+) -> NodeAuditor:
     """Read a node's cgroups, kubelet configuration and version, capacity and pod names.
 
     Args:
@@ -117,13 +193,9 @@ def read_audit_input(
         pods=pods,
         names=names,
         notes=notes,
-        reread=read_tree,
         page_size_assumed=tree.page_size is None and node.page_size is None,
         is_copy=not has_node or not host.is_local,
         site=site,
-        startup_fixes=partial(complete_fixes, host, reader, site.distribution)
-        if is_read
-        else None,
     )
     if gap:
         inputs = inputs.with_config_gap(gap, is_given=bool(kubelet.files))
@@ -131,7 +203,9 @@ def read_audit_input(
         inputs = _add_checkpoint(host, inputs)
     if tree.version != 2:  # The only finding would advise draining and rebooting this machine.
         require_node(host, inputs)
-    return inputs
+    return NodeAuditor(
+        host=host, inputs=inputs, kubelet=reader if is_read else None, read_tree=read_tree
+    )
 
 
 def require_node(host: Host, inputs: AuditInput) -> None:
@@ -196,13 +270,13 @@ def audit_node(
     """
     require_booleans(rollback=rollback, use_ignores=use_ignores)
     host = open_host(root)
-    inputs = read_audit_input(
+    auditor = prepare_audit(
         host,
         KubeletReader(host, version=known_minor_version(kubelet_version)),
         config=None if config is None else as_config(config),
         pods=None if pods is None else pods_to_audit(pods),
         node=None if node is None else NodeChoice(nodes=[as_node(node)]),
     )
-    return inputs.audit(
+    return auditor.audit(
         rollback=rollback, suppressions=Suppressions(reads_annotations=use_ignores)
     )

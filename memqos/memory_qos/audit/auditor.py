@@ -343,7 +343,8 @@ def audit_cgroups(
     kubelet = None if config is None else as_config(config)
     running = None if pods is None else ignore_false_mirrors(pods_to_audit(pods), facts.name)
     names = names or name_cgroups((cgroup.path for cgroup in tree.cgroups), running)
-    audit = draft_audit(
+    draft = partial(
+        draft_audit,
         tree,
         kubelet,
         facts,
@@ -352,10 +353,12 @@ def audit_cgroups(
         reclaim_root=reclaim_root,
         rollback=rollback,
         resets=resets,
-        reread=reread,
         names=names,
         assignments=assignments,
     )
+    audit = draft()
+    if reread is not None and needs_second_reading(audit):
+        audit = confirm_ineffective_protection(audit, draft(second_reading=reread().ordered()))
     report, labels = audit.report, names.labels
     if use_ignores:
         report = suppress_for_pods(report, running or (), rules.CODES, labels=labels)
@@ -381,11 +384,15 @@ def draft_audit(
     reclaim_root: str = "/",
     rollback: bool = False,
     resets: bool = False,
-    reread: Callable[[], CgroupTree] | None = None,
+    second_reading: CgroupTree | None = None,
     names: CgroupNames | None = None,
     assignments: NUMAAssignments | None = None,
 ) -> Audit:
-    """Run the checks of `audit_cgroups`. No fix is placed, and no finding is suppressed."""
+    """Run the checks of `audit_cgroups`. No fix is placed, and no finding is suppressed.
+
+    If there is a `second_reading`, its cgroups are audited. The facts about the node, such as its
+    page size, still come from `tree`.
+    """
     detected = NodeFacts(page_size=tree.page_size or DEFAULT_PAGE_SIZE, swap_bytes=tree.swap_bytes)
     # A Node object does not report the page size, whether it is parsed or not.
     node = merge_node_facts(detected, node)
@@ -404,37 +411,25 @@ def draft_audit(
     settings = resolve_config(config, minor_version=minor_version)
     reclaim_root = tree.locate(reclaim_root)
 
-    def audit_tree(reading: CgroupTree) -> Audit:
-        if reading.version != 2:
-            report = Report(findings=[cgroup_v1(reading, node.name)])
-            audit = Audit(config=settings, report=report, protected={})
+    reading = (second_reading or tree).ordered()
+    if reading.version != 2:
+        report = Report(findings=[cgroup_v1(reading, node.name)])
+        audit = Audit(config=settings, report=report, protected={})
+    else:
+        survey = _survey(reading, node, pods, names, has_config=has_config)
+        if rollback:
+            audit = _rollback_or_preview(survey, settings)
         else:
-            survey = _survey(reading, node, pods, names, has_config=has_config)
-            if rollback:
-                audit = _rollback_or_preview(survey, settings)
-            else:
-                files = set(SIZES).difference(set_by_other_versions(settings)) if resets else ()
-                audit_with = partial(_audit, survey, assignments=assignments, reset_files=files)
-                audit = _match_version(audit_with(settings), audit_with)
-        return evolve(audit, effective=effective_protection(reading, node.page_size, reclaim_root))
-
-    audit = audit_tree(tree.ordered())
-    report = audit.report
-    ineffective = _files_limited_by_ancestor(audit)
-    if reread is not None and ineffective:
-        audit = audit_tree(reread().ordered())
-        report = audit.report.select(
-            lambda finding: (
-                finding.rule != rules.INEFFECTIVE_ANCESTOR
-                or (finding.path, finding.file) in ineffective
-            )
-        )
+            files = set(SIZES).difference(set_by_other_versions(settings)) if resets else ()
+            audit_with = partial(_audit, survey, assignments=assignments, reset_files=files)
+            audit = _match_version(audit_with(settings), audit_with)
     notes = (*source_notes(settings.kubelet, node.minor_version), *audit.config.notes)
     return evolve(
         audit,
         report=Report(notes=notes)
-        + report
+        + audit.report
         + Report(findings=misspellings(settings.kubelet, is_node=True)),
+        effective=effective_protection(reading, node.page_size, reclaim_root),
         reclaim_root=reclaim_root,
         page_size=node.page_size,
         cgroup_version=tree.version,
@@ -443,6 +438,31 @@ def draft_audit(
         version_assumed=settings.version_assumed,
         rollback=bool(rollback),  # It can be NumPy's boolean.
     )
+
+
+def needs_second_reading(audit: Audit) -> bool:
+    """Return whether a finding could be due to usage that changed while the tree was read."""
+    return bool(_files_limited_by_ancestor(audit))
+
+
+def confirm_ineffective_protection(first: Audit, second: Audit) -> Audit:
+    """Return the second audit, with only the ineffective protection that both readings show."""
+    limited_files = _files_limited_by_ancestor(first)
+    report = second.report.select(
+        lambda finding: (
+            finding.rule != rules.INEFFECTIVE_ANCESTOR
+            or (finding.path, finding.file) in limited_files
+        )
+    )
+    return evolve(second, report=report)
+
+
+def _files_limited_by_ancestor(audit: Audit) -> set[tuple[str | None, str | None]]:
+    return {
+        (finding.path, finding.file)
+        for finding in expand_findings(audit.report.findings)
+        if finding.rule == rules.INEFFECTIVE_ANCESTOR
+    }
 
 
 def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit]) -> Audit:
@@ -482,14 +502,6 @@ def _may_have_stale_values(report: Report) -> bool:
         item.rule in rules.STALE or item.prevents_startup
         for item in expand_findings(report.findings)
     )
-
-
-def _files_limited_by_ancestor(audit: Audit) -> set[tuple[str | None, str | None]]:
-    return {
-        (finding.path, finding.file)
-        for finding in expand_findings(audit.report.findings)
-        if finding.rule == rules.INEFFECTIVE_ANCESTOR
-    }
 
 
 def _survey(

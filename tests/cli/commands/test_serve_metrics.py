@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.audit import read_audit_input
+from memqos.adapters.node.audit import prepare_audit
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.process import SignalClock
 from memqos.errors import InputError
@@ -119,11 +119,11 @@ def test_audit_for_metrics_overrides_gates_and_ignores_a_damaged_checkpoint(
     gates = {"MemoryQoS": True, "NodeSwap": True}
     config = KubeletConfig(memory_manager_policy="Static", feature_gates=gates)
 
-    inputs = read_audit_input(
+    auditor = prepare_audit(
         Host(host), KubeletReader(None), config=config, feature_gates={"MemoryQoS": False}
     )
 
-    assert inputs.config
-    assert inputs.config.feature_gates == {"MemoryQoS": False, "NodeSwap": True}
-    assert not inputs.audit().report.is_conclusive
-    assert inputs.audit_for_metrics().report.is_conclusive
+    assert auditor.inputs.config
+    assert auditor.inputs.config.feature_gates == {"MemoryQoS": False, "NodeSwap": True}
+    assert not auditor.audit().report.is_conclusive
+    assert auditor.audit_for_metrics().report.is_conclusive

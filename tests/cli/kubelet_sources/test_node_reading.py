@@ -215,10 +215,10 @@ def test_cgroups_are_audited_without_the_drop_ins(tmp_path: Path) -> None:
     shutil.rmtree(root / "etc/k.d")
     host = Host(root)
 
-    inputs = audit.read_audit_input(host, kubelet_config.KubeletReader(host))
+    auditor = audit.prepare_audit(host, kubelet_config.KubeletReader(host))
 
-    assert inputs.audit_for_metrics().report.is_conclusive
-    assert [note.needs for note in inputs.audit().report.unchecked] == ["drop-ins"]
+    assert auditor.audit_for_metrics().report.is_conclusive
+    assert [note.needs for note in auditor.audit().report.unchecked] == ["drop-ins"]
 
 
 def test_k3s_creates_its_own_drop_in_directory(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from attrs import evolve
 from memqos import Report, audit_cgroups, parse_quantity, plan_cgroups, validate_checkpoint
 from memqos.adapters import audit_node, read_cgroups, read_validation_input
 from memqos.adapters.fs.roots import open_host
-from memqos.adapters.node.audit import read_audit_input
+from memqos.adapters.node.audit import prepare_audit
 from memqos.adapters.node.checkpoint.reader import InputOverrides, read_node_inputs
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.base.versions import NEWEST_KUBELET, parse_version_argument
@@ -113,7 +113,7 @@ def plan(options: Namespace) -> Report:
 
 
 def audit(options: Namespace) -> Report:
-    node = read_audit_input(open_host(root_of(options)), reader(options))
+    node = prepare_audit(open_host(root_of(options)), reader(options)).inputs
     return audit_cgroups(
         node.tree,
         node.config,
