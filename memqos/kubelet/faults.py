@@ -1,9 +1,7 @@
-"""The reasons why kubelet cannot decode a file or its flags, and their record in a snapshot."""
+"""The reasons why kubelet cannot decode a file or its flags."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterable, Mapping
 from typing import Final
 
 from attrs import frozen
@@ -11,14 +9,10 @@ from attrs import frozen
 from memqos.base._util import StrEnum
 from memqos.base.versions import VERIFIED_KUBELETS
 from memqos.errors import InputError
-from memqos.formats import fields
-from memqos.formats.documents import parse_documents
-from memqos.reporting.serialize import pick
 
 
 #: The oldest minor version for which the field types and the rules for drop-ins are known.
 OLDEST_DECODER: Final = min(VERIFIED_KUBELETS)
-_MAX_NUMBER: Final = 2**31
 
 
 @frozen(kw_only=True)
@@ -171,54 +165,3 @@ class NextStart:
         refused = (self.rejected_file, self.masking_file, self.clearing_file)
         files = (*refused, self.missing_file, self.malformed_file, self.replacing_file)
         return any(files) or (bool(self.edits) and not self.has_full_command)
-
-
-def encode_faults(main: Iterable[DecodeFault], drop_ins: Iterable[DecodeFault]) -> bytes:
-    """Return the faults of a node's main file and of its drop-ins as JSON, for a snapshot."""
-    names = "file line field problem fix first_minor hides_settings"
-    record = {
-        "main": [pick(fault, names) for fault in main],
-        "dropIns": [pick(fault, names) for fault in drop_ins],
-    }
-    return json.dumps(record, indent=2).encode() + b"\n"
-
-
-def decode_faults(
-    data: bytes, source: str
-) -> tuple[tuple[DecodeFault, ...], tuple[DecodeFault, ...]]:
-    """Return the arguments of `encode_faults`, whose result was read from the file `source`.
-
-    Raises:
-        InputError: The record is damaged.
-    """
-    try:
-        documents = parse_documents(data, source)
-        record = fields.mapping(documents[0].data if documents else None, "$")
-        main, drop_ins = _recorded_faults(record, "main"), _recorded_faults(record, "dropIns")
-    except InputError as error:
-        error.message += ". Take a new snapshot"
-        raise error.locate(source=source) from None
-    if not main and not drop_ins:
-        raise InputError(
-            "this file lists no errors, so it is damaged. Take a new snapshot", source=source
-        )
-    return main, drop_ins
-
-
-def _recorded_faults(record: Mapping[str, object], key: str) -> tuple[DecodeFault, ...]:
-    path = f"$.{key}"
-    items = fields.items(record.get(key), path)
-    return tuple(_recorded_fault(fields.mapping(item, path), path) for item in items)
-
-
-def _recorded_fault(item: Mapping[str, object], path: str) -> DecodeFault:
-    line = item.get("line")
-    return DecodeFault(
-        file=fields.string(item.get("file"), path),
-        line=None if line is None else fields.integer(line, path, low=1, high=_MAX_NUMBER),
-        field=fields.string(item.get("field"), path),
-        problem=fields.string(item.get("problem"), path),
-        fix=fields.string(item.get("fix"), path),
-        first_minor=fields.integer(item.get("firstMinor"), path, low=0, high=_MAX_NUMBER),
-        hides_settings=fields.boolean(item.get("hidesSettings"), path),
-    )

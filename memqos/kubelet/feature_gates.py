@@ -6,19 +6,24 @@ Source: component-base/featuregate. hack/generate_gate_table.py extracts the dat
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import cache, lru_cache
+from functools import lru_cache
 
 from attrs import field, frozen
 
 from memqos.base.versions import LAST_WITHOUT_KEP_6232, OTHER_KUBELETS, may_have_kep_6232
-from memqos.base.wording import format_names, nearest
+from memqos.base.wording import format_names
 from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.known_gates import (
+    NEWEST_IN_TABLE,
+    OLDEST_IN_TABLE,
+    gates_of_version,
+    intended_gate,
+    versions_with_gate,
+)
 from memqos.reporting.findings import Note
 
 
-_OLDEST = min(KNOWN_GATES)
-_NEWEST = max(KNOWN_GATES)
 #: The gate of KEP-6232.
 DRIFT_TOLERANCE_GATE = "MemoryManagerDriftTolerance"
 _STAGE_GATES = {"AllAlpha": "a", "AllBeta": "b"}
@@ -58,7 +63,7 @@ def _resolve_gates(
     settings: tuple[tuple[str, bool], ...], minor_version: int, *, kep_6232: bool
 ) -> FeatureGates:
     configured = dict(settings)
-    known = _gates(minor_version)
+    known = gates_of_version(minor_version)
     values = {name: "+" in marks for name, marks in known.items()}
     for name, stage in _STAGE_GATES.items():
         if name in configured:
@@ -66,12 +71,12 @@ def _resolve_gates(
     errors: list[str] = []
     for name, value in configured.items():
         is_assumed = kep_6232 and name == DRIFT_TOLERANCE_GATE
-        if not is_assumed and (error := _gate_error(name, minor_version, value=value)):
+        if not is_assumed and (error := gate_error(name, minor_version, value=value)):
             errors.append(error)
         else:
             values[name] = value
     on = frozenset(name for name, value in values.items() if value)
-    if errors or minor_version < _OLDEST:
+    if errors or minor_version < OLDEST_IN_TABLE:
         return FeatureGates(on, tuple(errors))
     cures = dict(_dependency_errors(on, known, configured))
     return FeatureGates(on, tuple(cures), cures)
@@ -82,7 +87,7 @@ def effective_gates(config: KubeletConfig, minor_version: int) -> Mapping[str, b
     gates = config.feature_gates
     if not config.source.distribution.ignores_unknown_gates:
         return gates
-    known = set(_gates(minor_version))
+    known = set(gates_of_version(minor_version))
     if may_have_kep_6232(minor_version):
         known.add(DRIFT_TOLERANCE_GATE)
     return {name: value for name, value in gates.items() if name in known}
@@ -94,7 +99,7 @@ def versions_to_try(config: KubeletConfig) -> tuple[int, ...]:
     OpenShift 4.18 to 4.20 set gates that no version in `KNOWN_GATES` accepts together. A
     running kubelet has accepted the gates on its command line, but its files may have changed.
     """
-    earlier = _OLDEST - 1
+    earlier = OLDEST_IN_TABLE - 1
     if config.source.distribution.ignores_unknown_gates and unverified_gates(config, earlier):
         return (*OTHER_KUBELETS, earlier)
     running = config.source.running_gates or {}
@@ -111,12 +116,17 @@ def _suits_known_version(gates: Mapping[str, bool]) -> bool:
 def unverified_gates(config: KubeletConfig, minor_version: int) -> tuple[Note, ...]:
     """Return a note if the gates are accepted only because the version predates `KNOWN_GATES`."""
     configured = effective_gates(config, minor_version)
-    errors = resolve_gates(configured, _OLDEST).errors if minor_version < _OLDEST else ()
+    errors = (
+        resolve_gates(configured, OLDEST_IN_TABLE).errors
+        if minor_version < OLDEST_IN_TABLE
+        else ()
+    )
     if not errors or resolve_gates(configured, minor_version).errors:
         return ()
     message = (
         f"featureGates is not checked for kubelet 1.{minor_version}, because memqos does not know "
-        f"the feature gates of that version. kubelet 1.{_OLDEST} would report: {errors[0]}"
+        f"the feature gates of that version. "
+        f"kubelet 1.{OLDEST_IN_TABLE} would report: {errors[0]}"
     )
     return (Note(message, is_essential=True),)
 
@@ -129,10 +139,15 @@ def unchecked_upgrade(
     Any release can remove or lock a gate. There is no upgrade if `current_version` is None.
     """
     configured = effective_gates(config, new_version)
-    if not configured or current_version is None or new_version <= max(current_version, _NEWEST):
+    if (
+        not configured
+        or current_version is None
+        or new_version <= max(current_version, NEWEST_IN_TABLE)
+    ):
         return ()
     message = (
-        f"memqos knows feature gates only up to kubelet 1.{_NEWEST}, and 1.{new_version} will not "
+        f"memqos knows feature gates only up to kubelet 1.{NEWEST_IN_TABLE}, "
+        f"and 1.{new_version} will not "
         f"start if it has removed or locked a configured gate ({format_names(configured)}). "
         "Upgrade memqos, or check the Kubernetes release notes"
     )
@@ -141,16 +156,17 @@ def unchecked_upgrade(
 
 def is_upstream_gate(name: str) -> bool:
     """Return whether the named feature gate exists in any known Kubernetes release."""
-    return name in _STAGE_GATES or bool(_versions_with(name))
+    return name in _STAGE_GATES or bool(versions_with_gate(name))
 
 
-def _gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
-    marks = _gates(minor_version).get(name)
+def gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
+    """Return kubelet's error for one entry of ``featureGates``, or None if it may be valid."""
+    marks = gates_of_version(minor_version).get(name)
     if marks is None:
         if _may_exist(name, minor_version):
             return None
         return f"unrecognized feature gate: {name}{_unknown_gate_hint(name, minor_version)}"
-    if minor_version >= _OLDEST and "!" in marks and ("+" in marks) is not value:
+    if minor_version >= OLDEST_IN_TABLE and "!" in marks and ("+" in marks) is not value:
         return (
             f"cannot set feature gate {name} to {str(value).lower()}, feature is locked to "
             f"{str(not value).lower()}"
@@ -161,11 +177,11 @@ def _gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
 def _may_exist(name: str, minor_version: int) -> bool:
     """Return whether an unrecognized feature gate might still exist in this kubelet version."""
     if name == DRIFT_TOLERANCE_GATE:
-        return may_have_kep_6232(minor_version) and not _versions_with(name)
-    if minor_version > _NEWEST:
-        return not _versions_with(name)  # Removed gates do not come back.
+        return may_have_kep_6232(minor_version) and not versions_with_gate(name)
+    if minor_version > NEWEST_IN_TABLE:
+        return not versions_with_gate(name)  # Removed gates do not come back.
     # A removed gate can be one letter from a known one, as KMSv2 is. None differs only in case.
-    known = _nearest(name) or name
+    known = intended_gate(name) or name
     is_miscased = known != name and known.lower() == name.lower()
     return minor_version not in KNOWN_GATES and not is_miscased
 
@@ -184,88 +200,11 @@ def _dependency_errors(
             )
 
 
-def repair_gates(configured: Mapping[str, bool], minor_version: int) -> dict[str, bool]:
-    """Correct misspelled gates, and remove those that the kubelet version rejects.
-
-    If a gate depends on a disabled gate, remove the dependent one. Enabling the dependency could
-    undo a deliberate rollback.
-    """
-    candidates = {}
-    for name, value in configured.items():
-        spelling = (
-            (_nearest(name) or name) if _gate_error(name, minor_version, value=value) else name
-        )
-        if not _gate_error(spelling, minor_version, value=value):
-            candidates[spelling] = configured.get(spelling, value)
-    if not resolve_gates(candidates, minor_version).errors:
-        return candidates
-    gates: dict[str, bool] = {}
-    disabled_first = sorted(candidates, key=candidates.__getitem__)
-    for name in disabled_first * 2:  # A gate may depend on a later one.
-        if not resolve_gates({**gates, name: candidates[name]}, minor_version).errors:
-            gates[name] = candidates[name]
-    return gates
-
-
-def describe_gate_repairs(configured: Mapping[str, bool], minor_version: int) -> str:
-    """Describe which entries of ``featureGates`` the user must rename or remove."""
-    repaired = repair_gates(configured, minor_version)
-    sentences = []
-    removed = []
-    for name, enabled in configured.items():
-        if name in repaired:
-            continue
-        spelling = _nearest(name)
-        if spelling in repaired and spelling not in configured:
-            sentences.append(f"Rename {name} to {spelling} in featureGates")
-        else:
-            removed.append(f'"{name}: {str(enabled).lower()}"')
-    if removed:
-        sentences.append(f"Remove {', '.join(removed)} from featureGates")
-    return ". ".join(sentences)
-
-
-def _versions_with(name: str) -> list[int]:
-    return [minor_version for minor_version in KNOWN_GATES if name in _gates(minor_version)]
-
-
 def _unknown_gate_hint(name: str, minor_version: int) -> str:
     if name == DRIFT_TOLERANCE_GATE:
         last = LAST_WITHOUT_KEP_6232
         return f". KEP-6232 proposes this gate, but it is not in any release up to 1.{last}"
-    if versions := _versions_with(name):
+    if versions := versions_with_gate(name):
         return f". This feature gate exists in 1.{versions[-1]}, but not in 1.{minor_version}"
-    similar = _nearest(name)
+    similar = intended_gate(name)
     return f". Did you mean {similar}?" if similar else ""
-
-
-@lru_cache(maxsize=4096)  # the search is slow, and several checks ask about each rejected gate
-def _nearest(name: str) -> str | None:
-    """Return the gate of any version that a name misspells by one letter, or None.
-
-    A name that differs more may be a gate that was removed before the oldest known version.
-    So may one with another number, such as KMSv2.
-    """
-    names = _names_by_lower_case()
-    similar = nearest(name.lower(), names, max(0.8, 1 - 1.2 / (len(name) or 1)))
-    if similar is None:
-        return None
-    has_other_number = name[-1] != similar[-1] and (name[-1] + similar[-1]).isdigit()
-    return None if has_other_number else names[similar]
-
-
-@cache
-def _names_by_lower_case() -> Mapping[str, str]:
-    return {name.lower(): name for minor_version in KNOWN_GATES for name in _gates(minor_version)}
-
-
-@cache
-def _gates(minor_version: int) -> Mapping[str, str]:
-    """Return the encoded stage, default and dependencies of each gate, keyed by gate name.
-
-    `memqos.kubelet._gate_table` explains the encoding.
-    """
-    table_version = min(max(minor_version, _OLDEST), _NEWEST)
-    words = [words for minor, words in KNOWN_GATES.items() if minor <= table_version]
-    pairs = (word.split(":") for word in " ".join(words).split())
-    return {name: marks for name, marks in dict(pairs).items() if marks[0] != "-"}

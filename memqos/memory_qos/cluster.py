@@ -18,7 +18,8 @@ from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.config import find_misspelled_fields, with_source
 from memqos.kubelet.sources.configz import parse_configz
-from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay
+from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.kubelet.sources.merging import apply_overlay
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod, owner_path, pod_limit
@@ -42,11 +43,7 @@ from memqos.reporting.advice import MissingInput, edited_fields
 from memqos.reporting.findings import Finding, Note, Report, Severity, group_notes
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.serialize import document, pick
-from memqos.reporting.suppressions import (
-    Suppressions,
-    parse_ignore_annotations,
-    suppress,
-)
+from memqos.reporting.suppressions import Suppressions, parse_ignore_annotations, suppress
 
 
 _NO_SOURCE: Final = Document(None, 1, 1, lambda _path: None)

@@ -27,12 +27,16 @@ from memqos.formats import documents, gojson, log_documents, log_envelope
 from memqos.formats.cpu_list import parse_cpu_list
 from memqos.formats.journal import indent_binary_fields
 from memqos.formats.json_stream import JSONStream
-from memqos.kubelet.faults import decode_faults
 from memqos.kubelet.sources import flags as kubelet_flags
 from memqos.kubelet.sources import loader as kubelet
-from memqos.kubelet.sources.command_line import CommandLine, check_flags, decode_next_start
+from memqos.kubelet.sources.arguments import split_flags
+from memqos.kubelet.sources.command_line import CommandLine, check_flags
 from memqos.kubelet.sources.node_file import parse_node_file
-from memqos.kubelet.sources.overrides import decode_overrides
+from memqos.kubelet.sources.snapshot_records import (
+    decode_faults,
+    decode_next_start,
+    decode_overrides,
+)
 from memqos.kubelet.sources.systemd import parse_unit
 from memqos.manifests.clients import as_documents, as_node
 from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
@@ -204,7 +208,7 @@ def files(*patterns: str) -> Callable[[], Iterable[bytes]]:
 def check_unit(source: str) -> None:
     """Check the flags of a systemd unit, as on a node."""
     if unit := parse_unit(source, [source]):
-        check_flags(CommandLine(kubelet_flags.split_flags(unit.text), {"unit": source}, unit))
+        check_flags(CommandLine(split_flags(unit.text), {"unit": source}, unit))
 
 
 def words(*strings: str) -> Callable[[], Iterable[bytes]]:
@@ -420,7 +424,7 @@ TARGETS = (
     ),
     Target(
         "flags",
-        text(lambda source: kubelet_flags.parse_flags(kubelet_flags.split_flags(source))),
+        text(lambda source: kubelet_flags.parse_flags(split_flags(source))),
         words("--system-reserved=memory=1Gi --feature-gates=MemoryQoS=true --v 2 --config /x"),
     ),
     Target(

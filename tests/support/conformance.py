@@ -11,8 +11,8 @@ from typing import Any, TypeAlias
 from memqos.base.quantity import parse_exact_quantity
 from memqos.core.iomem import parse_iomem
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
-from memqos.kubelet.sources.fragment import apply_overlay
 from memqos.kubelet.sources.loader import parse_fragment
+from memqos.kubelet.sources.merging import apply_overlay
 from memqos.manifests.admission import default_requests
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod

@@ -14,8 +14,8 @@ from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.kubelet.sources.fragment import merge_patch
 from memqos.kubelet.sources.loader import parse_fragment
+from memqos.kubelet.sources.merging import merge_patch
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos.memory_qos.plan.usage import NodeUsage, parse_summary

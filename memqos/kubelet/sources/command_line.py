@@ -7,7 +7,7 @@ accepted, because vendors add their own.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from types import MappingProxyType
 from typing import Final, NamedTuple
@@ -18,14 +18,15 @@ from memqos.base.versions import REMOVED_FLAGS
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.kubelet.config import FIELDS
-from memqos.kubelet.faults import EditedFlag, FlagFault, FlagProblem, NextStart
+from memqos.kubelet.faults import FlagFault, FlagProblem
+from memqos.kubelet.sources.arguments import group_flags
 from memqos.kubelet.sources.field_names import flag_spelling
+from memqos.kubelet.sources.flag_locations import locate_flag
 from memqos.kubelet.sources.flags import (
     FLAGS,
     PATH_FLAGS,
     FlagError,
     Flags,
-    group_flags,
     has_flag,
     has_joined_flags,
     may_be_vendor_flag,
@@ -34,8 +35,6 @@ from memqos.kubelet.sources.flags import (
     similar_flag,
 )
 from memqos.kubelet.sources.systemd import Unit
-from memqos.reporting.findings import Location
-from memqos.reporting.serialize import pick
 
 
 READ_FLAGS: Final = (*PATH_FLAGS, *FLAGS)
@@ -53,12 +52,6 @@ _CHECKPOINT_ITEMS: Final = {
     "kube-reserved": "mem|huge|^[0-9]",
     "eviction-hard": "mem|^[0-9]",
     "feature-gates": "PodLevelResourceManagers|MemoryManagerDriftTolerance|AllAlpha|AllBeta",
-}
-#: The flags for which each problem can be reported.
-_NAMES: Final[Mapping[FlagProblem, Collection[str]]] = {
-    FlagProblem.VALUE: FLAGS,
-    FlagProblem.JOINED: READ_FLAGS,
-    FlagProblem.REMOVED: REMOVED_FLAGS,
 }
 
 
@@ -217,35 +210,6 @@ def _affects_checkpoint(name: str, item: str) -> bool:
     return pattern is not None and re.search(pattern, item, re.IGNORECASE) is not None
 
 
-def locate_flag(name: str, text: str, texts: Mapping[str, str]) -> tuple[str, int | None]:
-    """Return the last line with both a flag and the rejected text, or else with one of them."""
-    lines = [
-        (file, number, line)
-        for file, content in texts.items()
-        for number, line in enumerate(content.split("\n"), start=1)
-        if not line.lstrip().startswith(("#", ";"))
-    ]
-    # A list such as kubelet-arg has no dashes.
-    spelling = "[-_]".join(map(re.escape, name.split("-")))
-    flag = re.compile(rf"--{spelling}(?![\w-])|(?<![\w-]){spelling}=")
-    with_text = [item for item in lines if text and text in item[2]]
-    with_flag = [item for item in lines if name and flag.search(item[2])]
-    found = [item for item in with_flag if text in item[2]] or with_text or with_flag
-    return found[-1][:2] if found else (next(iter(texts), ""), None)
-
-
-def locate_flags(flags: Flags, texts: Mapping[str, str]) -> dict[str, Location]:
-    """Return the line of each flag by its field, unless the files have another value or none."""
-    locations = {}
-    for name in filter(flags.get, FLAGS):
-        value = flags[name][-1].rpartition("<")[2]  # Go escapes "<" in JSON, such as Rancher's.
-        file, line = locate_flag(name, value, texts)
-        text = texts[file].split("\n")[line - 1] if line else ""
-        if name in text.replace("_", "-") and (value in text or "$" in text):
-            locations[flag_setting(name)] = Location(file, line)
-    return locations
-
-
 def for_version(
     faults: Iterable[FlagFault], version: int | None, installed_version: int | None
 ) -> Iterator[FlagFault]:
@@ -265,69 +229,3 @@ def for_version(
             yield evolve(fault, needs_executable=False)
         elif installed_version is not None and fault.needs_executable:
             yield fault
-
-
-def encode_flag_fault(fault: FlagFault) -> Mapping[str, object]:
-    """Return a fault as plain data, for a snapshot."""
-    return pick(fault, "problem flag file line affects_checkpoint is_running needs_executable")
-
-
-def decode_flag_fault(value: object, path: str) -> FlagFault:
-    """Parse the result of `encode_flag_fault`. Raise InputError if it is damaged."""
-    item = fields.mapping(value, path)
-    name, line = fields.string(item.get("flag"), path), item.get("line")
-    problem = next((kind for kind in FlagProblem if kind == item.get("problem")), None)
-    if problem is None or not _can_have_problem(name, problem):
-        raise InputError("this version of memqos does not know the rejected flag", path=path)
-    return FlagFault(
-        problem=problem,
-        flag=name,
-        setting=flag_setting(name),
-        file=fields.string(item.get("file"), path),
-        line=None if line is None else fields.integer(line, path, low=1, high=2**31),
-        affects_checkpoint=fields.boolean(item.get("affectsCheckpoint"), path),
-        is_running=fields.boolean(item.get("isRunning"), path),
-        needs_executable=fields.boolean(item.get("needsExecutable", False), path),
-    )
-
-
-def _can_have_problem(name: str, problem: FlagProblem) -> bool:
-    if problem is FlagProblem.CONFIG_ONLY:
-        return mistaken_field(name) is not None
-    return problem not in _NAMES or name in _NAMES[problem]
-
-
-def decode_next_start(value: object) -> NextStart:
-    """Parse the attributes of a `NextStart`. Raise InputError if they are damaged."""
-    # Snapshots of 0.7.0 have only the list of edits.
-    item = fields.mapping({"edits": value} if isinstance(value, list) else value, "$")
-    edits = fields.items(item.get("edits"), "$.edits")
-    return NextStart(
-        has_full_command=fields.boolean(item.get("isWhole", False), "$.isWhole"),
-        may_need_reload=fields.boolean(item.get("mayNeedReload", False), "$.mayNeedReload"),
-        edits=tuple(_decode_edit(edit, "$.edits") for edit in edits),
-        missing_file=fields.string(item.get("missingFile", ""), "$.missingFile"),
-        unread_file=fields.string(item.get("unreadFile", ""), "$.unreadFile"),
-        rejected_file=fields.string(item.get("rejectedFile", ""), "$.rejectedFile"),
-        masking_file=fields.string(item.get("maskingFile", ""), "$.maskingFile"),
-        clearing_file=fields.string(item.get("clearingFile", ""), "$.clearingFile"),
-        computes_flags=fields.boolean(item.get("computesFlags", False), "$.computesFlags"),
-        malformed_file=fields.string(item.get("malformedFile", ""), "$.malformedFile"),
-        replacing_file=fields.string(item.get("replacingFile", ""), "$.replacingFile"),
-    )
-
-
-def _decode_edit(value: object, path: str) -> EditedFlag:
-    item = fields.mapping(value, path)
-    name = fields.string(item.get("flag"), path)
-    values, line = item.get("values"), item.get("line")
-    is_known = name in KNOWN_FLAGS or mistaken_field(name)
-    if not is_known or (values and name not in FLAGS):
-        raise InputError("this version of memqos does not know the edited flag", path=path)
-    return EditedFlag(
-        flag=name,
-        values=None if values is None else fields.strings(values, path),
-        file=fields.string(item.get("file"), path),
-        line=None if line is None else fields.integer(line, path, low=1, high=2**31),
-        is_deleted=fields.boolean(item.get("isDeleted", False), path),
-    )

@@ -16,30 +16,26 @@ from memqos.base.distributions import EKS, K0S_PRESETS, OPENSHIFT, TALOS, recogn
 from memqos.base.quantity import NANO, bytes_quantity, nearest_quantity
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.api_fields import (
-    require_known,
-    unknown_fields,
-)
+from memqos.formats.api_fields import require_known, unknown_fields
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import require_kubelet_fields
 from memqos.kubelet.reservations import TALOS_MEMORY, TALOS_RESERVED
-from memqos.kubelet.sources.flags import (
-    FlagError,
+from memqos.kubelet.sources.arguments import (
     config_paths,
     group_literal_flags,
     list_flags,
-    parse_flags,
     root_dir_flag,
-    split_words,
 )
+from memqos.kubelet.sources.flags import FlagError, parse_flags
 from memqos.kubelet.sources.fragment import (
     API_VERSION,
     KIND,
     NO_THRESHOLD_NOTE,
     TALOS_CONFLICT,
     ConfigFragment,
-    reserialize,
 )
+from memqos.kubelet.sources.merging import reserialize
+from memqos.kubelet.sources.shell_words import split_words
 from memqos.kubelet.sources.talos_patch import DELETE, DIRECTIVE, TalosPatchError, has_directive
 from memqos.kubelet.sources.unread import settings_in_data
 

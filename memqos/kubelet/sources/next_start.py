@@ -15,24 +15,23 @@ from attrs import evolve
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.errors import MemqosError
 from memqos.kubelet.faults import EditedFlag, FlagFault, NextStart
+from memqos.kubelet.sources.arguments import group_flags, split_flags
 from memqos.kubelet.sources.command_line import (
     KNOWN_FLAGS,
     READ_FLAGS,
     CommandLine,
     is_valid,
     kubelet_flags,
-    locate_flag,
 )
+from memqos.kubelet.sources.flag_locations import locate_flag
 from memqos.kubelet.sources.flags import (
     DEFAULT_ROOT_DIR,
     FLAGS,
     PATH_FLAGS,
     Flags,
-    group_flags,
     has_flag,
     mistaken_field,
     parse_flag,
-    split_flags,
 )
 from memqos.kubelet.sources.systemd import Unit
 

@@ -28,7 +28,8 @@ from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
 from memqos.kubelet.sources.distribution_formats import openshift_reservations
 from memqos.kubelet.sources.field_types import Decoding, check_types
 from memqos.kubelet.sources.fragment import API_VERSION, KIND, ConfigFragment
-from memqos.kubelet.sources.loader import merge_members, parse_fragment, repeated_key_notes
+from memqos.kubelet.sources.loader import parse_fragment
+from memqos.kubelet.sources.repeated_keys import merge_members, repeated_key_notes
 
 
 _HEADER: Final = {"apiVersion": API_VERSION, "kind": KIND}

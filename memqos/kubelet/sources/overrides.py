@@ -5,7 +5,6 @@ Source: ``mergeKubeletConfigurations`` in ``cmd/kubelet/app/server.go``.
 
 from __future__ import annotations
 
-import json
 import posixpath
 from collections.abc import Iterable, Mapping, Sequence
 from functools import reduce
@@ -13,23 +12,14 @@ from typing import Any, Final, NamedTuple
 
 from attrs import evolve
 
-from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.documents import parse_documents
-from memqos.kubelet.config import FIELDS, parse_kubelet_config, read_gates
-from memqos.kubelet.sources.command_line import decode_flag_fault, encode_flag_fault
+from memqos.kubelet.config import FIELDS
 from memqos.kubelet.sources.flags import parse_flag
-from memqos.kubelet.sources.fragment import (
-    NO_FILE_DEFAULTS,
-    ConfigFragment,
-    apply_overlay,
-    find_unread,
-    reserialize,
-)
+from memqos.kubelet.sources.fragment import ConfigFragment, find_unread
+from memqos.kubelet.sources.merging import apply_overlay, reserialize
 
 
 DROP_IN_SUFFIX: Final = ".conf"
-_MAX_DROP_INS: Final = 1000
 #: kubeReserved is left out, because EKS always adds it.
 _MEMORY_KEYS: Final = {"systemReserved": "memory", "evictionHard": "memory.available"}
 #: The base for a kubelet without --config, which has no default eviction thresholds.
@@ -136,79 +126,3 @@ def is_drop_in(file: str, referenced: Iterable[str]) -> bool:
     """Return whether a file is named like a drop-in, and not known to be kubelet's main file."""
     main_files = {"kubelet.conf", *map(posixpath.basename, referenced)}  # the first is OpenShift's
     return file.endswith(DROP_IN_SUFFIX) and posixpath.basename(file) not in main_files
-
-
-def used_fields(config: Mapping[str, Any] | None) -> dict[str, Any]:
-    """Return the KubeletConfiguration fields that memqos uses. The others can hold secrets."""
-    return {name: config[name] for name in FIELDS if config and name in config}
-
-
-def encode_overrides(overrides: Overrides) -> bytes:
-    """Return the `used_fields` of the overrides as JSON, for a snapshot."""
-    command, drop_ins, earlier = overrides
-    record: dict[str, object] = {
-        "flags": used_fields(command.flags),
-        "defaults": used_fields(command.defaults),
-        "dropIns": None if drop_ins is None else [used_fields(part.fields) for part in drop_ins],
-        "earlierDropIns": [used_fields(part.fields) for part in earlier],
-        "showsFlags": command.shows_flags,
-        "missingConfigDir": command.missing_config_dir,
-    }
-    if command.running_gates is not None:
-        record["runningGates"] = command.running_gates
-    if command.flag_faults:
-        record["flagFaults"] = list(map(encode_flag_fault, command.flag_faults))
-    return json.dumps(record, indent=2).encode() + b"\n"
-
-
-def decode_overrides(data: bytes, source: str) -> Overrides:
-    """Parse the result of `encode_overrides`, which was read from the file `source`.
-
-    Raises:
-        InputError: The record is damaged.
-    """
-    try:
-        documents = parse_documents(data, source)
-        record = fields.mapping(documents[0].data if documents else None, "$")
-        directory, drop_ins = record.get("missingConfigDir"), record.get("dropIns")
-        defaults = _settings(record.get("defaults"), "$.defaults")
-        faults = fields.items(record.get("flagFaults"), "$.flagFaults")
-        gates = record.get("runningGates")
-        command = ConfigFragment(
-            running_gates=None if gates is None else read_gates(gates, "$.runningGates"),
-            flag_faults=tuple(decode_flag_fault(item, "$.flagFaults") for item in faults),
-            flags=_settings(record.get("flags"), "$.flags"),
-            # Snapshots of 0.3.0 record these, which must not apply to a file that the user passes.
-            defaults={} if defaults == NO_FILE_DEFAULTS else defaults,
-            shows_flags=fields.boolean(record.get("showsFlags"), "$.showsFlags"),
-            missing_config_dir=(
-                None if directory is None else fields.string(directory, "$.missingConfigDir")
-            ),
-        )
-        return Overrides(
-            command,
-            None if drop_ins is None else _drop_ins(drop_ins, "$.dropIns"),
-            _drop_ins(record.get("earlierDropIns"), "$.earlierDropIns"),
-        )
-    except InputError as error:
-        error.message += ". Take a new snapshot"
-        raise error.locate(source=source) from None
-
-
-def _settings(value: object, path: str) -> Mapping[str, Any]:
-    settings = used_fields(fields.mapping(value, path))
-    if None in settings.values():
-        raise InputError("a field has no value", path=path)
-    if settings:
-        parse_kubelet_config(settings)  # checks the types
-    return settings
-
-
-def _drop_ins(value: object, path: str) -> list[ConfigFragment]:
-    items = fields.items(value, path)
-    if len(items) > _MAX_DROP_INS:  # merging takes quadratic time
-        raise InputError(f"there are more than {_MAX_DROP_INS} drop-ins", path=path)
-    parts = [used_fields(fields.mapping(item, path)) for item in items]
-    # A snapshot does not record the names of the files.
-    by_file = {"the node's kubelet drop-ins": frozenset(name for part in parts for name in part)}
-    return [ConfigFragment(fields=part, fields_by_file=by_file) for part in parts]

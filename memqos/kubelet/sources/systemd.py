@@ -13,7 +13,8 @@ from typing import Final, NamedTuple
 
 from memqos.base._util import parse_int
 from memqos.errors import InputError
-from memqos.kubelet.sources.flags import MAX_COMMAND_LENGTH, split_flags, split_words
+from memqos.kubelet.sources.arguments import split_flags
+from memqos.kubelet.sources.shell_words import MAX_COMMAND_LENGTH, split_words
 
 
 _SETTING: Final = r"([A-Za-z][\w-]*)\s*=(.*)"

@@ -16,19 +16,10 @@ from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.kubelet.sources import distribution_formats
-from memqos.kubelet.sources.flags import (
-    FLAGS,
-    config_paths,
-    group_literal_flags,
-    has_flag,
-    mistaken_field,
-    parse_flags,
-    root_dir_flag,
-    similar_flag,
-    split_command,
-    split_words,
-)
+from memqos.kubelet.sources.arguments import config_paths, group_literal_flags, root_dir_flag
+from memqos.kubelet.sources.flags import FLAGS, has_flag, mistaken_field, parse_flags, similar_flag
 from memqos.kubelet.sources.fragment import ConfigFragment, find_unread
+from memqos.kubelet.sources.shell_words import split_command, split_words
 from memqos.kubelet.sources.systemd import format_environment, parse_environment, parse_unit
 from memqos.kubelet.sources.unread import settings_in_text
 

@@ -13,47 +13,22 @@ from typing import Final, NamedTuple, Union
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
 from memqos.formats.fields import member
-from memqos.kubelet.config import FIELDS, QOS_GATE
-from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS
+from memqos.kubelet.sources.setting_names import (
+    OTHER_COMPONENT,
+    OTHER_PROGRAM,
+    SETTINGS_BY_NAME,
+    find_setting_names,
+)
 
 
-#: The field that each name in flag style stands for.
-_FIELDS_BY_FLAG: Final[Mapping[str, str]] = {
-    **{flag: field for flag, (field, _) in FLAGS.items()},
-    **CONFIG_ONLY_FIELDS,
-    # Bottlerocket
-    "memory-manager-reserved-memory": "reservedMemory",
-    "memory-swap-behavior": "memorySwap",
-    # RKE
-    "fail_swap_on": "failSwapOn",
-}
-#: Every component has featureGates, so only the gate that decides the cgroup values counts.
-_SETTINGS: Final = {
-    name: setting
-    for name, setting in {**{field: field for field in FIELDS}, **_FIELDS_BY_FLAG}.items()
-    if setting not in ("apiVersion", "kind", "featureGates")
-} | {QOS_GATE: QOS_GATE}
-
-_COMPONENT: Final = r"api-?server|controller[-_]?manager|scheduler|proxy|etcd"
 #: A key, kind, name or path segment whose object is not about kubelet.
 _UNRELATED_NAME: Final = rf"""(?ix)
-    (?:kube-?)? (?:cloud-)? (?:{_COMPONENT}) (?:-?(?:extra-?)?args?\+?|config(?:uration)?|\.yaml)?
+    (?:kube-?)? (?:cloud-)? (?:{OTHER_COMPONENT})
+      (?:-?(?:extra-?)?args?\+?|config(?:uration)?|\.yaml)?
     | (?:kube-)?api | kube-(?:cloud-)?controller(?:-arg\+?)?
     | (?:match|node-?)?(?:label|taint)s?\+? | nodeSelector | tags
     | description | managedFields | last-applied-configuration
 """
-_QUOTED: Final = r"""(?:"(?:\\\n|[^"\n]){0,9999}"|'(?:\\\n|[^'\n]){0,9999}')"""
-#: Comments, and the options and variables that hold labels or the arguments of other components.
-#: A quote ends an unquoted value, because it may close an enclosing string.
-_UNRELATED_TEXT: Final = rf"""(?imx)
-    (?<!\S)\#.* | ^[ \t]*;.* | ^Description=.*
-    | (?:--|node[-_]|with-)(?:label|taint)s?[= ](?:{_QUOTED}|[^\s'"\\]+)
-    | (?:{_COMPONENT}|kube-controller)[-_](?:extra[-_])?(?:args?|opts|options)[= ]
-      (?:(?:[\w-]+=)?{_QUOTED}|[^\s'"]+)
-"""
-_OTHER_PROGRAM: Final = r"(?<![\w-])kube-(?:apiserver|controller-manager|scheduler|proxy)(?![\w-])"
-#: What follows a name that is set: a value, also after a dotted key of TOML or in a ``value`` key.
-_ASSIGNMENT: Final = r"""["']?(?: *[=:]|\.[\w."'-]+ *=|,?\s+["']?value)"""
 
 _Keys = tuple[Union[str, int], ...]
 
@@ -74,7 +49,7 @@ class NamedSetting(NamedTuple):
     @property
     def setting(self) -> str:
         """The KubeletConfiguration field, or `QOS_GATE`."""
-        return _SETTINGS[self.name]
+        return SETTINGS_BY_NAME[self.name]
 
 
 def settings_in_text(text: str, active: str | None = None) -> list[NamedSetting]:
@@ -84,8 +59,8 @@ def settings_in_text(text: str, active: str | None = None) -> list[NamedSetting]
         text: The file.
         active: The part of it that is in effect, if some lines are overridden.
     """
-    places = {name: NamedSetting(name, line) for name, line in _scan(text)}
-    names = places if active is None else {name for name, _ in _scan(active)}
+    places = {name: NamedSetting(name, line) for name, line in find_setting_names(text)}
+    names = places if active is None else {name for name, _ in find_setting_names(active)}
     return [place for name, place in places.items() if name in names]
 
 
@@ -148,14 +123,18 @@ def _walk(
         ]
     for key, child in children:
         if isinstance(key, str):
-            names = (name for name, _ in _scan(f"{key}=") if _SETTINGS[name] not in skip)
+            names = (
+                name
+                for name, _ in find_setting_names(f"{key}=")
+                if SETTINGS_BY_NAME[name] not in skip
+            )
             yield from ((name, (*keys, key)) for name in names)
         yield from _walk(child, (*keys, key), skip, parses_strings=parses_strings)
 
 
 def _is_other_command(words: list[object]) -> bool:
     program = words[0] if words and isinstance(words[0], str) else ""
-    return bool(re.fullmatch(rf"[\w/]*{_OTHER_PROGRAM}", program))
+    return bool(re.fullmatch(rf"[\w/]*{OTHER_PROGRAM}", program))
 
 
 def _is_unrelated_object(value: Mapping[str, object]) -> bool:
@@ -172,8 +151,12 @@ def _is_unrelated(*names: object) -> bool:
 
 
 def _scan_string(text: str, skip: Container[str], *, parses: bool) -> list[tuple[str, int]]:
-    """Like `_scan`. If the string holds YAML, its structure shows which names are unrelated."""
-    places = [(name, line) for name, line in _scan(text) if _SETTINGS[name] not in skip]
+    """Find the names in a string. If it holds YAML, its structure shows which are unrelated."""
+    places = [
+        (name, line)
+        for name, line in find_setting_names(text)
+        if SETTINGS_BY_NAME[name] not in skip
+    ]
     if not places or not parses:
         return places
     try:
@@ -189,45 +172,3 @@ def _scan_string(text: str, skip: Container[str], *, parses: bool) -> list[tuple
             _walk(document.data, (), skip, parses_strings=False), document.locate, "$"
         )
     ]
-
-
-def _scan(text: str) -> Iterator[tuple[str, int]]:
-    """Yield each name of a setting in a text, with its line."""
-    text = re.sub(r"\\[nst]", " ", text)  # escaped white space separates words too
-    if not any(_names(text.replace(r"\x20", " "))):  # most strings; this avoids the other patterns
-        return
-    # k0s joins the arguments of each component with \x20.
-    text = re.sub(_UNRELATED_TEXT, _line_breaks, text).replace(r"\x20", " ")
-    text = re.sub(r"(?:.*\\\r?\n)*.*", _without_other_program, text)
-    line, position = 1, 0
-    for name, start in _names(text):
-        line += text.count("\n", position, start)
-        position = start
-        yield name, line
-
-
-def _names(text: str) -> Iterator[tuple[str, int]]:
-    """Yield each name of a setting, with its offset."""
-    for word in re.finditer(r"(?<![\w-])(-*)(\w[\w-]*)", text):
-        name = word[2].replace("_", "-") if word[1] else word[2]
-        if name not in _SETTINGS:
-            continue
-        # A name in flag style is also common as a value, as in enforceNodeAllocatable.
-        is_set = (
-            word[1]
-            or text.endswith(
-                ("settings.", "kubernetes.", 'kubernetes."', "Args/"), 0, word.start()
-            )
-            or re.match(_ASSIGNMENT, text[word.end() : word.end() + 99])
-        )
-        if is_set or name not in _FIELDS_BY_FLAG:
-            yield name, word.start()
-
-
-def _line_breaks(match: re.Match[str]) -> str:
-    return "\n" * match[0].count("\n")
-
-
-def _without_other_program(command: re.Match[str]) -> str:
-    is_other = re.search(_OTHER_PROGRAM, command[0]) and "kubelet" not in command[0]
-    return _line_breaks(command) if is_other else command[0]

@@ -11,11 +11,8 @@ from attrs import evolve
 
 from memqos.base.versions import DEFAULT_KUBELET, NEWEST_KUBELET
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.feature_gates import (
-    effective_gates,
-    repair_gates,
-    resolve_gates,
-)
+from memqos.kubelet.feature_gates import effective_gates, resolve_gates
+from memqos.kubelet.gate_repairs import repair_gates
 from memqos.kubelet.validation.allocatable import (
     enforce_errors,
     qos_reserved_errors,

@@ -8,7 +8,11 @@ from collections.abc import Iterator
 from memqos.base.versions import Feature, kubelet_has
 from memqos.base.wording import intended_name, sentence
 from memqos.kubelet.config import RESERVABLE, KubeletConfig
-from memqos.kubelet.reservations import needs_binary_units, repair_reservation, reservation_error
+from memqos.kubelet.reservation_entries import (
+    needs_binary_units,
+    repair_reservation,
+    reservation_error,
+)
 from memqos.kubelet.validation.choices import ENFORCE_KEYS
 from memqos.kubelet.validation.rejections import confirm_rejections, describe_entries, reject
 from memqos.reporting.findings import Finding, Rule

@@ -14,7 +14,7 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
     parse_percentage,
 )
-from memqos.kubelet.reservations import needs_binary_units
+from memqos.kubelet.reservation_entries import needs_binary_units
 from memqos.kubelet.validation.rejections import REPORTS, describe_entries, reject
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import kubelet as rules

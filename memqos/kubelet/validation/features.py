@@ -10,12 +10,8 @@ from memqos.base.wording import intended_name, nearest
 from memqos.errors import redact
 from memqos.formats.fields import number_text
 from memqos.kubelet.config import QOS_GATE, KubeletConfig
-from memqos.kubelet.feature_gates import (
-    FeatureGates,
-    describe_gate_repairs,
-    repair_gates,
-    resolve_gates,
-)
+from memqos.kubelet.feature_gates import FeatureGates, resolve_gates
+from memqos.kubelet.gate_repairs import describe_gate_repairs, repair_gates
 from memqos.kubelet.validation.rejections import REPORTS, confirm_rejections, reject
 from memqos.reporting.advice import Step, edited_fields
 from memqos.reporting.findings import Finding

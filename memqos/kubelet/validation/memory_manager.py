@@ -7,23 +7,17 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from memqos.base.quantity import Quantity, bytes_quantity, format_bytes, is_hugepages
 from memqos.base.wording import intended_name, join_words, sentence
 from memqos.errors import redact
-from memqos.kubelet.config import (
-    RESERVABLE,
-    KubeletConfig,
-    MemoryReservation,
-)
-from memqos.kubelet.reservations import (
-    allocatable_reservation,
-    changed_reservations,
-    excess_reservations,
-    fit_reservations,
-    large_reservations,
+from memqos.kubelet.config import RESERVABLE, KubeletConfig, MemoryReservation
+from memqos.kubelet.reservation_repairs import (
+    changed_reservation_fields,
     memory_fields,
+    oversized_amounts,
     split_evenly,
-    static_reservations,
-    unknown_total,
     with_absolute_threshold,
+    with_excess_removed,
+    with_matchable_total,
 )
+from memqos.kubelet.reservations import allocatable_reservation, capacity_errors, unknown_total
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.validation.choices import MEMORY_POLICIES
 from memqos.kubelet.validation.rejections import (
@@ -198,8 +192,8 @@ def total_errors(
         hugepages: The node's bytes in hugepages by resource name, or None if they are unknown.
         numa_nodes: The IDs of the node's NUMA nodes, or None if they are unknown.
     """
-    excess = excess_reservations(config, capacity_bytes, hugepages)
-    fixed = fit_reservations(config, capacity_bytes, hugepages)
+    excess = capacity_errors(config, capacity_bytes, hugepages)
+    fixed = with_excess_removed(config, capacity_bytes, hugepages)
     oversized = oversized_error(config, capacity_bytes)
     error, effects = None, []
     is_static = config.memory_manager_policy == "Static"
@@ -212,7 +206,9 @@ def total_errors(
         if (error or excess) and not oversized:
             fixed = _with_matching_totals(fixed, capacity_bytes, hugepages, numa_nodes)
             effects = list(map(sentence, state_caution(config)))
-    fields = placeholder_fields(oversized) if oversized else changed_reservations(config, fixed)
+    fields = (
+        placeholder_fields(oversized) if oversized else changed_reservation_fields(config, fixed)
+    )
     words = f"{oversized.advice.explanation} Then run memqos again." if oversized else None
     if error:
         yield reject(
@@ -237,10 +233,10 @@ def total_errors(
 
 def oversized_error(config: KubeletConfig, capacity_bytes: int | None) -> Finding | None:
     """Reject more reserved memory than the node has. Only the operator knows what was meant."""
-    message = excess_reservations(config, capacity_bytes, None).get(_MEMORY)
+    message = capacity_errors(config, capacity_bytes, None).get(_MEMORY)
     if message is None:
         return None
-    large = large_reservations(config, capacity_bytes or 0)
+    large = oversized_amounts(config, capacity_bytes or 0)
     names = join_words([f"{name} (now {format_bytes(size)})" for name, size in large.items()])
     return reject(
         rules.RESERVATION_EXCEEDS_CAPACITY,
@@ -263,7 +259,7 @@ def _with_matching_totals(
         if numa_nodes is None or item.numa_node in numa_nodes
     ]
     listed = sum(item.limits[_MEMORY].value for item in entries if _MEMORY in item.limits)
-    config = static_reservations(config, capacity_bytes)
+    config = with_matchable_total(config, capacity_bytes)
     config = with_absolute_threshold(config, capacity_bytes or 0, [listed])
     reservation = allocatable_reservation(config, capacity_bytes or 0, hugepages)
     if static_policy_error(config.reserved_memory, reservation, numa_nodes) is None:

@@ -13,7 +13,7 @@ from memqos.core.iomem import KernelImage
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, MemoryReservation, unknown_reservations
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
-from memqos.kubelet.reservations import allocatable_reservation, excess_reservations
+from memqos.kubelet.reservations import allocatable_reservation, capacity_errors
 from memqos.kubelet.validation import validate_config
 from memqos.kubelet.validation.memory_manager import static_policy_error, static_policy_uncertainty
 from memqos.kubelet.validation.policy_options import (
@@ -219,7 +219,7 @@ def excess_reservation(config: KubeletConfig, machine: Machine) -> str | None:
     kubelet runs this check after the Memory Manager has started.
     """
     try:
-        problems = excess_reservations(config, machine.capacity_bytes, machine.hugepages_bytes)
+        problems = capacity_errors(config, machine.capacity_bytes, machine.hugepages_bytes)
     except InputError:  # configuration validation reports this error
         return None
     return next(iter(problems.values()), None)

@@ -15,13 +15,13 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
     unknown_reservations,
 )
-from memqos.kubelet.reservations import (
-    changed_reservations,
-    fit_reservations,
-    reserved_hugepages,
-    static_reservations,
+from memqos.kubelet.reservation_repairs import (
+    changed_reservation_fields,
+    with_excess_removed,
+    with_matchable_total,
     without_reservation,
 )
+from memqos.kubelet.reservations import reserved_hugepages
 from memqos.kubelet.validation.memory_manager import oversized_error, total_errors
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
 from memqos.kubelet.validation.rejections import (
@@ -70,7 +70,7 @@ def setting_errors(
         return errors
     total = recorded_total(recorded_reservations(inputs.resolved.loaded))
     config = review.corrected.with_fields(fields or {})
-    config = fit_reservations(config, hardware.capacity_bytes, hardware.hugepages, total)
+    config = with_excess_removed(config, hardware.capacity_bytes, hardware.hugepages, total)
     oversized = oversized_error(config, hardware.capacity_bytes)
     return [*errors, oversized] if oversized else errors
 
@@ -105,7 +105,7 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
         fixed = _fix_totals(inputs, fixed)
     if _is_rejected(inputs, fixed):
         return {}
-    return corrections | changed_reservations(corrected, fixed)
+    return corrections | changed_reservation_fields(corrected, fixed)
 
 
 def _is_rejected(inputs: ValidationInput, config: KubeletConfig) -> bool:
@@ -120,12 +120,12 @@ def _fix_totals(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig
     machine, hardware = inputs.machine, known_hardware(inputs)
     recorded = recorded_reservations(inputs.resolved.loaded)
     total = recorded_total(recorded)
-    config = fit_reservations(config, hardware.capacity_bytes, hardware.hugepages, total)
+    config = with_excess_removed(config, hardware.capacity_bytes, hardware.hugepages, total)
     if config.memory_manager_policy != "Static":
         return config
     if config.has_relative_threshold and hardware.capacity_bytes is None:
         return with_corrections(config, total_errors(config, None))
-    config = _fix_hugepages(inputs, static_reservations(config, machine.capacity_bytes, total))
+    config = _fix_hugepages(inputs, with_matchable_total(config, machine.capacity_bytes, total))
     if unknown_reservations(config):
         return config
     return split_reservation(config, machine, recorded, image_headroom(inputs.kernel_image))

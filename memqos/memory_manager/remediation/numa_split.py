@@ -8,11 +8,8 @@ from attrs import evolve
 
 from memqos.base.quantity import bytes_quantity
 from memqos.core.iomem import KernelImage
-from memqos.kubelet.config import (
-    KubeletConfig,
-    MemoryReservation,
-)
-from memqos.kubelet.reservations import split_evenly, with_absolute_threshold
+from memqos.kubelet.config import KubeletConfig, MemoryReservation
+from memqos.kubelet.reservation_repairs import split_evenly, with_absolute_threshold
 from memqos.memory_manager.policy.config import node_reservation
 from memqos.memory_manager.policy.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.state import MEMORY

@@ -13,7 +13,8 @@ from memqos.base.versions import DEFAULT_KUBELET, NEWEST_KUBELET, kubelet_warnin
 from memqos.base.wording import sentence
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, config_notes, require_settings
-from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates, unverified_gates
+from memqos.kubelet.feature_gates import effective_gates, unverified_gates
+from memqos.kubelet.gate_repairs import describe_gate_repairs
 from memqos.kubelet.reservations import unknown_total
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.allocatable import reservation_errors

@@ -12,8 +12,8 @@ from memqos.base.quantity import format_bytes
 from memqos.base.versions import DEFAULT_KUBELET
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, same_settings
-from memqos.kubelet.reservations import matching_reservations
-from memqos.kubelet.sources.fragment import DEFAULT_EVICTION_HARD
+from memqos.kubelet.reservation_repairs import system_reserved_to_match
+from memqos.kubelet.sources.merging import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
@@ -25,9 +25,7 @@ from memqos.memory_manager.policy.config import (
 )
 from memqos.memory_manager.policy.machine import Machine, SystemReserved, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
-from memqos.memory_manager.remediation.config_fixes import (
-    explain_reservation,
-)
+from memqos.memory_manager.remediation.config_fixes import explain_reservation
 from memqos.memory_manager.remediation.numa_split import (
     DEFAULT_IMAGE_BYTES,
     configured_reservations,
@@ -190,7 +188,7 @@ def reserve_memory(
             )
     total = recorded_total(recorded)
     fields = changed_fields(
-        config, reservations or matching_reservations(config, machine.capacity_bytes, total)
+        config, reservations or system_reserved_to_match(config, machine.capacity_bytes, total)
     )
     config = config.with_fields(fields)
     proposed = split_reservation(config, machine, recorded, image_bytes, numa_nodes)

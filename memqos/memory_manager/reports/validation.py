@@ -14,7 +14,8 @@ from memqos.base.quantity import bytes_quantity, format_bytes
 from memqos.base.wording import clause, sentence
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes
-from memqos.kubelet.feature_gates import describe_gate_repairs, effective_gates
+from memqos.kubelet.feature_gates import effective_gates
+from memqos.kubelet.gate_repairs import describe_gate_repairs
 from memqos.kubelet.sources.command_line import flag_setting
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.memory_manager import total_flags, with_total_sources

@@ -6,14 +6,9 @@ import pytest
 
 from memqos.base.distributions import TALOS
 from memqos.base.quantity import parse_exact_quantity
-from memqos.kubelet.reservations import (
-    TALOS_RESERVED,
-    allocatable_reservation,
-    matching_reservations,
-    needs_binary_units,
-    repair_reservation,
-    split_evenly,
-)
+from memqos.kubelet.reservation_entries import needs_binary_units, repair_reservation
+from memqos.kubelet.reservation_repairs import split_evenly, system_reserved_to_match
+from memqos.kubelet.reservations import TALOS_RESERVED, allocatable_reservation
 from tests.support.rejections import config_of, reserved_memory
 
 
@@ -96,7 +91,7 @@ def test_unstated_system_reservation_makes_up_the_total_of_reserved_memory(
 ) -> None:
     config = config_of(settings | reserved_memory(total, {PAGES: "2Mi"}), **source)
 
-    fields = matching_reservations(config, 1024 * MIB)
+    fields = system_reserved_to_match(config, 1024 * MIB)
 
     assert fields.get("systemReserved", {}).get("memory") == expected
 

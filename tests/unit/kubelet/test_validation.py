@@ -10,8 +10,9 @@ from attrs import evolve
 
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
-from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay
+from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.loader import parse_fragment
+from memqos.kubelet.sources.merging import apply_overlay
 from memqos.manifests.node import NodeFacts
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.policy.machine import Machine, NUMANode

@@ -38,7 +38,8 @@ from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
 from memqos.kubelet.sources.command_line import for_version
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
-from memqos.kubelet.sources.fragment import ConfigFragment, apply_overlay, find_unread
+from memqos.kubelet.sources.fragment import ConfigFragment, find_unread
+from memqos.kubelet.sources.merging import apply_overlay
 from memqos.kubelet.sources.overrides import (
     DROP_IN_SUFFIX,
     Overrides,

@@ -6,7 +6,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.services import read_process, read_service
 from memqos.adapters.node.records import NODE_NAME_RECORD
 from memqos.errors import MemqosError
-from memqos.kubelet.sources.flags import node_name
+from memqos.kubelet.sources.arguments import node_name
 
 
 def read_node_name(host: Host) -> str | None:

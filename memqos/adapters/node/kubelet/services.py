@@ -14,16 +14,9 @@ from memqos.base.distributions import DISTRIBUTIONS
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.formats.documents import Document, parse_documents
 from memqos.kubelet.process import Process
+from memqos.kubelet.sources.arguments import list_flags, list_to_edit, split_flags
 from memqos.kubelet.sources.command_line import CommandLine
-from memqos.kubelet.sources.flags import (
-    DEFAULT_ROOT_DIR,
-    FLAGS,
-    Flags,
-    has_flag,
-    list_flags,
-    list_to_edit,
-    split_flags,
-)
+from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR, FLAGS, Flags, has_flag
 from memqos.kubelet.sources.next_start import (
     KUBEADM_CONFIG,
     SELF_CONFIGURED,

@@ -40,23 +40,12 @@ from memqos.base.distributions import DISTRIBUTIONS, K3S, RKE2
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
 from memqos.formats.documents import parse_documents
 from memqos.formats.fields import is_template
-from memqos.kubelet.faults import DecodeFault, NextStart, decode_faults
+from memqos.kubelet.faults import DecodeFault, NextStart
 from memqos.kubelet.process import Process
-from memqos.kubelet.sources.command_line import (
-    CommandLine,
-    check_flags,
-    decode_next_start,
-    locate_flags,
-)
-from memqos.kubelet.sources.flags import (
-    FLAGS,
-    Flags,
-    file_has_settings,
-    has_flag,
-    list_flags,
-    parse_flag,
-    parse_flags,
-)
+from memqos.kubelet.sources.arguments import file_has_settings, list_flags
+from memqos.kubelet.sources.command_line import CommandLine, check_flags
+from memqos.kubelet.sources.flag_locations import locate_flags
+from memqos.kubelet.sources.flags import FLAGS, Flags, has_flag, parse_flag, parse_flags
 from memqos.kubelet.sources.fragment import (
     NO_FILE_DEFAULTS,
     SETTINGS_HINT,
@@ -78,7 +67,12 @@ from memqos.kubelet.sources.next_start import (
     runs_without_config,
 )
 from memqos.kubelet.sources.node_file import mentions_header, parse_node_file
-from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, decode_overrides
+from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides
+from memqos.kubelet.sources.snapshot_records import (
+    decode_faults,
+    decode_next_start,
+    decode_overrides,
+)
 from memqos.kubelet.sources.unread import NamedSetting
 from memqos.reporting.findings import Location
 

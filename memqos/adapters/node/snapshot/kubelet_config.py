@@ -25,9 +25,7 @@ from memqos.adapters.node.kubelet.sources import (
     read_next_start,
     running_sources,
 )
-from memqos.adapters.node.memory import (
-    KUBELET_CONFIG,
-)
+from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.adapters.node.records import (
     DISTRIBUTION_RECORD,
     FAULTS_RECORD,
@@ -40,10 +38,11 @@ from memqos.adapters.node.records import (
 from memqos.adapters.node.snapshot.contents import Snapshot
 from memqos.base.distributions import OPENSHIFT, UPSTREAM
 from memqos.errors import InputError, MemqosError
-from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, NextStart, encode_faults
+from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, NextStart
 from memqos.kubelet.sources.distribution_formats import openshift_reservations
 from memqos.kubelet.sources.fragment import ConfigFragment
-from memqos.kubelet.sources.overrides import Overrides, encode_overrides, used_fields
+from memqos.kubelet.sources.overrides import Overrides
+from memqos.kubelet.sources.snapshot_records import encode_faults, encode_overrides, used_fields
 from memqos.placement.site import site_of
 from memqos.reporting.serialize import pick
 

@@ -7,8 +7,8 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, unknown_reservations
-from memqos.kubelet.sources.fragment import apply_overlay
 from memqos.kubelet.sources.loader import parse_fragment, parse_kubelet
+from memqos.kubelet.sources.merging import apply_overlay
 from memqos.kubelet.validation.rejections import state_caution
 from memqos.kubelet.validation.talos import talos_errors
 

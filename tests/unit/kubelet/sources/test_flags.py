@@ -3,7 +3,8 @@
 import pytest
 
 from memqos.errors import InputError
-from memqos.kubelet.sources.flags import format_flag, parse_flags, split_flags
+from memqos.kubelet.sources.arguments import split_flags
+from memqos.kubelet.sources.flags import format_flag, parse_flags
 
 
 def test_repeated_reserved_memory_flag_adds_numa_nodes() -> None:

@@ -15,8 +15,8 @@ from memqos.core import parse_iomem
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import same_settings, unknown_reservations
-from memqos.kubelet.sources.fragment import apply_overlay
 from memqos.kubelet.sources.loader import parse_fragment, parse_kubelet
+from memqos.kubelet.sources.merging import apply_overlay
 
 
 REPORTS = Path(__file__).parents[3] / "data" / "inputs"

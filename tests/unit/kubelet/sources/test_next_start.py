@@ -3,8 +3,8 @@
 import pytest
 
 from memqos.kubelet.faults import NextStart
+from memqos.kubelet.sources.arguments import split_flags
 from memqos.kubelet.sources.command_line import CommandLine
-from memqos.kubelet.sources.flags import split_flags
 from memqos.kubelet.sources.next_start import (
     KUBEADM_CONFIG,
     RKE2_CONFIG_DIR,

@@ -3,7 +3,7 @@
 import pytest
 
 from memqos.errors import InputError
-from memqos.kubelet.sources.flags import MAX_COMMAND_LENGTH
+from memqos.kubelet.sources.shell_words import MAX_COMMAND_LENGTH
 from memqos.kubelet.sources.systemd import (
     parse_environment,
     parse_node_unit,
