@@ -49,6 +49,11 @@ class Identity:
     container_id: str | None = None
     qos: QOSClass | None = None
 
+    @property
+    def is_pod(self) -> bool:
+        """Whether this is a pod's own cgroup, and not one below it."""
+        return self.role.startswith("pod:")
+
 
 _OTHER = Identity("")
 

@@ -39,6 +39,12 @@ KERNEL_DEFAULTS: Mapping[str, str] = {
 }
 
 
+def role_kind(role: str) -> str:
+    """Return ``pod``, ``container``, or the whole role of a node-level cgroup."""
+    kind = role.partition(":")[0]
+    return kind if kind in ("pod", "container") else role
+
+
 @frozen
 class PlannedCgroup:
     """A cgroup and the values that kubelet sets in it.
@@ -107,6 +113,24 @@ class PlanChange:
     after: str | None
     when: When
     target: str | None = None
+
+    @property
+    def kind(self) -> str:
+        """``pod``, ``container``, or the role of a node-level cgroup."""
+        return role_kind(self.role)
+
+    @property
+    def pod(self) -> str | None:
+        """``Kind/namespace/name``, or None for a node-level cgroup."""
+        kind, _, name = self.role.partition(":")
+        if kind == "container":
+            return name.rpartition("/")[0]
+        return name if kind == "pod" else None
+
+    @property
+    def container(self) -> str | None:
+        """The container's name, or None for other cgroups."""
+        return self.role.rpartition("/")[2] if self.kind == "container" else None
 
 
 @frozen

@@ -25,6 +25,7 @@ from memqos.memory_qos.model import (
     SYSTEM_RESERVED,
     Plan,
     PlannedCgroup,
+    role_kind,
 )
 from memqos.memory_qos.paths import reserved_path
 from memqos.memory_qos.plan.values import plan_files
@@ -110,8 +111,7 @@ class AuditedCgroup:
     @property
     def kind(self) -> str:
         """The kind of cgroup: ``pod``, ``container``, or a role such as ``kubepods``."""
-        kind, colon, _ = self.role.partition(":")
-        return kind if colon and kind in ("pod", "container") else self.role
+        return role_kind(self.role)
 
 
 Children = Mapping[str, "list[AuditedCgroup]"]
@@ -482,6 +482,6 @@ def _unchecked_files(role: str, files: Mapping[str, str], plan: Plan) -> Collect
         if plan.config.throttles and "memory.high" not in files:
             unchecked.add("memory.high")
     # Without swap it does not matter whether the runtime wrote memory.swap.max.
-    if not role.startswith("container:") or not plan.node.swap_bytes:
+    if not plan.node.swap_bytes or role_kind(role) != "container":
         unchecked.add("memory.swap.max")
     return unchecked

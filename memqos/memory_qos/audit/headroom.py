@@ -669,7 +669,7 @@ def _pod_usages(node: AuditedNode, names: CgroupNames) -> Iterator[_PodUsage]:
     pods = {pod.uid: pod for pod in node.pods.values()}
     for cgroup in node.tree.cgroups:
         identity = names.identities[cgroup.path]
-        if identity.uid is None or not identity.role.startswith("pod:"):
+        if identity.uid is None or not identity.is_pod:
             continue
         audited, pod = node.by_path[cgroup.path], pods.get(identity.uid)
         working_set = _working_set(cgroup)

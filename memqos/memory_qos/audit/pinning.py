@@ -92,7 +92,7 @@ def _unassigned(
     """Report the running Guaranteed pods that the checkpoint lacks."""
     pods = {pod.uid: pod for pod in node.pods.values()}
     for path, identity in names.identities.items():
-        is_guaranteed = identity.role.startswith("pod:") and identity.qos is QOSClass.GUARANTEED
+        is_guaranteed = identity.is_pod and identity.qos is QOSClass.GUARANTEED
         if not is_guaranteed or identity.uid in assignments.containers:
             continue
         pod = pods.get(identity.uid)

@@ -13,7 +13,7 @@ from memqos.manifests.pod import is_resizing
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_delay, check_leftovers
-from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
+from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, role_kind
 from memqos.memory_qos.plan.pod_checks import lower_min, node_wide_fix, use_soft_policy
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
@@ -96,7 +96,7 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
     role = "" if cgroup is None else cgroup.role
     if role in (KUBEPODS, BURSTABLE):
         return _protect_total(node.by_path[path], file, node)
-    if role.startswith("pod:"):
+    if role_kind(role) == "pod":
         return fix("Recreate the pod, so that kubelet updates the pod's cgroup.")
     unit = ", such as in a systemd unit" if is_systemd_cgroup(path) else ""
     advice = fix(

@@ -48,7 +48,7 @@ def throttled_pods(tree: CgroupTree) -> tuple[ThrottledPod, ...]:
         identity = identities[cgroup.path]
         if identity.uid is None:
             continue
-        is_pod = identity.role.startswith("pod:")
+        is_pod = identity.is_pod
         # With memory_localevents, a pod's counters do not include those of its containers.
         if is_pod or tree.local_events:
             counters = cgroup.value("memory.events", parse_flat) or {}

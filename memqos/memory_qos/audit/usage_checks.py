@@ -297,11 +297,11 @@ def _check_kills(tree: CgroupTree) -> Iterator[Finding]:
             kills[parent] -= count
     bystanders = pods_killed_from_outside(tree)
     for path, count in (+kills).items():
-        role = identities[path].role
-        if role == KUBEPODS:  # These pods are gone, so there is nothing left to fix.
+        identity = identities[path]
+        if identity.role == KUBEPODS:  # These pods are gone, so there is nothing left to fix.
             continue
-        place = " in earlier containers of this pod" if role.startswith("pod:") else ""
-        cause = f" {OUTSIDE_POD}" if identities[path].uid in bystanders else ""
+        place = " in earlier containers of this pod" if identity.is_pod else ""
+        cause = f" {OUTSIDE_POD}" if identity.uid in bystanders else ""
         yield Finding(
             rule=rules.OOM_KILL,
             severity=Severity.WARNING,

@@ -23,6 +23,7 @@ from memqos.memory_qos.model import (
     FeatureChange,
     Plan,
     PlanChange,
+    role_kind,
 )
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.reporting.advice import Advice, Step, edited_fields, fix
@@ -105,7 +106,7 @@ def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
                     continue
                 before = UNKNOWN
             when = update_event(
-                role.partition(":")[0],
+                role_kind(role),
                 file,
                 is_written=file in planned,
                 minor_version=new.config.minor_version,
@@ -178,17 +179,16 @@ def stale_findings(
     # A template does not show how many pods run, so it adds nothing to a count.
     running = {pod.path for pod in new.pods if pod.uid and pod.node}
     for change in changes:
-        kind, _, name = change.role.partition(":")
+        kind = change.kind
         if (
             kind in ("container", "pod")
             and change.file == "memory.high"
             and change.before != "max"
         ):
-            pod = name if kind == "pod" else name.rpartition("/")[0]
-            throttled[kind, change.when] += pod in running
+            throttled[kind, change.when] += change.pod in running
         elif change.file in ("memory.min", "memory.low"):
             if kind == "pod" and change.before == "0":
-                unprotected.add(name)
+                unprotected.add(change.pod)
             elif change.when is When.NEVER and change.before != "0":
                 yield _stale_protection(change, new)
     recreate = _recreate_pods(new)

@@ -17,6 +17,7 @@ from memqos.memory_qos.model import (
     OtherChange,
     Plan,
     PlanChange,
+    role_kind,
 )
 from memqos.memory_qos.plan.usage_checks import throttling_targets
 from memqos.reporting.findings import object_path
@@ -36,7 +37,7 @@ def summarize_change(plan: Plan) -> ChangeSummary | None:
         is_protection = change.file in ("memory.min", "memory.low") and not is_reserved
         if change.file == "memory.high" and plan.behavior.throttling.when:
             throttling.append(change)
-            if change.role.startswith("pod:"):  # A container restart keeps its pod's value.
+            if change.kind == "pod":  # A container restart keeps its pod's value.
                 others.append(change)
         elif is_protection and plan.behavior.protection.when:
             protection.append(change)
@@ -66,10 +67,7 @@ def summarize_change(plan: Plan) -> ChangeSummary | None:
 def _other_changes(changes: Iterable[PlanChange]) -> Iterator[OtherChange]:
     # Each target repeats the node-level cgroups.
     distinct = dict.fromkeys((change.role, change.file, change.when) for change in changes)
-    counts = Counter(
-        (role if role.startswith("qos:") else role.partition(":")[0], file, when)
-        for role, file, when in distinct
-    )
+    counts = Counter((role_kind(role), file, when) for role, file, when in distinct)
     return (OtherChange(*key, count) for key, count in counts.items())
 
 
@@ -96,11 +94,8 @@ def by_largest_min(plan: Plan) -> list[ContainerMin]:
     for change in plan.changes or ():
         if change.file != "memory.min" or change.after is None or change.after == "0":
             continue
-        kind, _, pod = change.role.partition(":")
-        container = None
-        if kind == "container":
-            pod, _, container = pod.rpartition("/")
-        elif pod not in pod_level:
+        pod, container = change.pod, change.container
+        if pod is None or (container is None and pod not in pod_level):
             continue
         size = parse_int(change.after)
         rows.setdefault((_workload(pod), container, size), ContainerMin(pod, container, size))

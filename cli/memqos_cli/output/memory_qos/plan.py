@@ -566,7 +566,7 @@ def _changes(plan: Plan, *, exact: bool) -> str:
     tables = []
     groups: dict[str, list[PlanChange]] = {}
     for change in sorted(plan.changes, key=lambda change: list(When).index(change.when)):
-        is_pod = change.role.startswith("pod:")
+        is_pod = change.kind == "pod"
         event = describe_event(change.when, plan.node.runtime, is_pod=is_pod)
         groups.setdefault(event, []).append(change)
     for event, changes in groups.items():
