@@ -32,7 +32,7 @@ from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.talos_versions import FIXED_1_13, upgrade_target
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note, Report, without_kind
 from memqos.reporting.rules import oom as rules
 from memqos.reporting.serialize import document, pick
 
@@ -83,7 +83,7 @@ class KillablePod:
     @property
     def name(self) -> str:
         """The pod's ``namespace/name``."""
-        return self.pod.partition("/")[2]
+        return without_kind(self.pod)
 
     def matches(self, pattern: str) -> bool:
         """Return whether the pod's ``namespace/name`` matches a glob pattern."""

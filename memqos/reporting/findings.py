@@ -244,6 +244,11 @@ def object_path(pod: str) -> str:
     return pod.partition("@")[0]
 
 
+def without_kind(workload: str) -> str:
+    """Return the ``namespace/name`` of a ``Kind/namespace/name``, with any suffix that it has."""
+    return workload.partition("/")[2]
+
+
 @frozen
 class Note:
     """An assumption, or input that was ignored or could not be used.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from memqos.manifests.owners import workload_name
-from memqos.reporting.findings import Finding, Report, Severity, Status, object_path
+from memqos.reporting.findings import Finding, Report, Severity, Status, object_path, without_kind
 from memqos_cli.output.findings import main_problem
 from memqos_cli.output.model import Screen
 from memqos_cli.output.screen import sentence
@@ -47,7 +47,7 @@ def _names(finding: Finding, screen: Screen) -> Iterator[str]:
         yield name
         if finding.pod and finding.pod.startswith("Pod/"):
             workload = screen.workloads.get(finding.pod) or workload_name(finding.pod)
-            name = object_path(workload).partition("/")[2]
+            name = without_kind(object_path(workload))
             if name not in finding.summary:  # The summary of a kill also counts its replicas.
                 yield from (f"A pod of {name}", name)
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import TypeVar
 
 from memqos.base.wording import counted
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding, Severity, without_kind
 from memqos_cli.output.screen import paragraph, sections, sentence
 
 
@@ -57,7 +57,7 @@ def risks_text(
             by_container[workload, finding.container] += count
         names: dict[str, str] = {}
         for (workload, _), count in by_container.most_common():
-            names.setdefault(workload, group_name(workload.partition("/")[2], workload, count))
+            names.setdefault(workload, group_name(without_kind(workload), workload, count))
         shown = list(names.values())[: None if verbose else _WORKLOADS_PER_RISK]
         text = ", ".join(shown)
         if omitted := len(names) - len(shown):

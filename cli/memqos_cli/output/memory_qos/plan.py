@@ -23,7 +23,7 @@ from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED, HIGH_ESTIMATED, dep
 from memqos.memory_qos.plan.what_if import what_if_note
 from memqos.memory_qos.updates import When, describe_event
 from memqos.reporting.advice import MissingInput
-from memqos.reporting.findings import Finding, Note, Severity, Status
+from memqos.reporting.findings import Finding, Note, Severity, Status, without_kind
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_RENDERED
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED, THROTTLED_WITHOUT_SWAP
 from memqos_cli.output.advice import HINTS
@@ -375,7 +375,7 @@ def _workload_names(plan: Plan) -> dict[str, str]:
 
     Workloads that would get the same short name keep their full names.
     """
-    names = {cgroup.pod: cgroup.pod.partition("/")[2] for cgroup in plan.cgroups if cgroup.pod}
+    names = {cgroup.pod: without_kind(cgroup.pod) for cgroup in plan.cgroups if cgroup.pod}
     counts = Counter(names.values())
     return {pod: name if counts[name] == 1 else pod for pod, name in names.items()}
 

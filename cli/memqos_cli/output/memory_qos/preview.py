@@ -17,6 +17,7 @@ from memqos.memory_qos.model import (
 )
 from memqos.memory_qos.plan.usage_checks import HEADROOM
 from memqos.memory_qos.updates import describe_event
+from memqos.reporting.findings import without_kind
 from memqos_cli.output.memory_qos.labels import size_cell
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
@@ -80,7 +81,7 @@ def upgrade_text(minor_version: int) -> str:
 
 def container_name(item: ContainerUsage) -> tuple[str, str]:
     """Return ``namespace/pod`` and the name of the container."""
-    return item.pod.partition("/")[2], item.container or "(whole pod)"
+    return without_kind(item.pod), item.container or "(whole pod)"
 
 
 def usage_table(usage: UsagePreview, *, wide: bool) -> str:

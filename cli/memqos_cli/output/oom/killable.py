@@ -8,7 +8,7 @@ from operator import attrgetter
 from memqos.base.quantity import format_size
 from memqos.base.wording import counted
 from memqos.oom.killable import KillablePod, KillablePods, kill_order
-from memqos.reporting.findings import Finding, Status
+from memqos.reporting.findings import Finding, Status, without_kind
 from memqos.reporting.rules.oom import PROTECTED_POD_KILLABLE
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.oom.labels import class_label
@@ -109,4 +109,4 @@ def _explain_ties(pods: Sequence[KillablePod]) -> str:
 
 
 def _describe(finding: Finding) -> tuple[str, str]:
-    return finding.setting or finding.subject.partition("/")[2], finding.message
+    return finding.setting or without_kind(finding.subject), finding.message
