@@ -73,6 +73,8 @@ class PlannedCgroup:
     @property
     def all_files(self) -> Mapping[str, str]:
         """`files`, and ``?`` for each of `unknown_files`."""
+        if not self.unknown_files:
+            return self.files
         return {**self.files, **dict.fromkeys(self.unknown_files, UNKNOWN)}
 
     @property

@@ -375,7 +375,11 @@ def _workload_names(plan: Plan) -> dict[str, str]:
 
     Workloads that would get the same short name keep their full names.
     """
-    names = {cgroup.pod: without_kind(cgroup.pod) for cgroup in plan.cgroups if cgroup.pod}
+    names = {
+        cgroup.pod: without_kind(cgroup.pod)
+        for cgroup in plan.cgroups
+        if cgroup.pod and not cgroup.container
+    }
     counts = Counter(names.values())
     return {pod: name if counts[name] == 1 else pod for pod, name in names.items()}
 
