@@ -5,17 +5,20 @@ import os
 from functools import partial
 from pathlib import Path
 from random import Random
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
 from memqos.adapters.oom import kill
 from memqos.adapters.oom import watcher as watch
-from memqos.adapters.oom.reader import read_history
+from memqos.adapters.oom.reader import read_history, read_layout
 from memqos.adapters.oom.recorder import Recorder
 from memqos.adapters.oom.watch_outputs import WatchOutputs
 from memqos.adapters.oom.watcher import Observation, Watcher
 from memqos.cgroup.paths import MOUNT
+from memqos.cgroup.tree import TreeFiles
+from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.config import parse_oom_config
 from memqos.oom.layout import detect_layout
@@ -147,6 +150,41 @@ def test_cooldown_starts_after_the_kill(mount: Path, monkeypatch: pytest.MonkeyP
     for seconds, fires in ((0, False), (5, False), (1, True)):
         now += seconds * SECOND
         assert (run(watcher).action is not None) is fires
+
+
+def test_candidates_are_read_only_when_the_trigger_fires(
+    mount: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cgroups_read: set[str] = set()
+
+    def record_read(*arguments: Any, **options: Any) -> TreeFiles:
+        tree = read_layout(*arguments, **options)
+        cgroups_read.update(tree)
+        return tree
+
+    monkeypatch.setattr(watch, "read_layout", record_read)
+    watcher = make_watcher(mount, "memory_full_total > 0.0")
+
+    (mount / "memory.pressure").write_text(PRESSURE.format(0))
+    assert not run(watcher).fired
+    assert cgroups_read.isdisjoint({LARGE, SMALL})
+
+    (mount / "memory.pressure").write_text(PRESSURE.format(1))
+    assert run(watcher).fired
+    assert cgroups_read >= {LARGE, SMALL}
+
+
+def test_failed_read_of_candidates_does_not_start_the_cooldown(
+    mount: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    watcher = make_watcher(mount, 'time_since_trigger > duration("1h")')
+    with monkeypatch.context() as patch:
+        metrics_then_error = [{}, HostIOError(str(mount), "out of memory")]
+        patch.setattr(watch, "read_layout", Mock(side_effect=metrics_then_error))
+        with pytest.raises(HostIOError):
+            watcher.observe()
+
+    assert action_summary(run(watcher)) == ("killed", LARGE)
 
 
 def test_action_context_has_only_the_trigger_inputs(mount: Path) -> None:

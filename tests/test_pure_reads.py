@@ -1,0 +1,111 @@
+"""Check that no pure module reads a file through a callback or a lazy value.
+
+The import contracts cannot see such a read. The inputs are directories, because reading a member
+of a snapshot opens no file.
+"""
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.cgroups import write_tree
+from tests.support.nodes import configure, write_files
+from tests.support.program import memqos
+
+
+ROOT = Path(__file__).parents[1]
+TRACER = ROOT / "tests/support/read_tracer.py"
+MIB = 2**20
+
+# The streams that open files as they go. docs/architecture.md names the exceptions.
+READ_MANIFESTS = "memqos.manifests.reader.read_manifests"
+STREAMS = {READ_MANIFESTS, "memqos.triage.postmortem.parsing.unrelated_lines.shorten_log"}
+
+# The request is in millibytes. Locating that finding reads the template that the comment names.
+RENDERED_POD = """\
+---
+# Source: web/templates/pod.yaml
+apiVersion: v1
+kind: Pod
+metadata: {name: web}
+spec:
+  containers:
+  - {name: web, image: web, resources: {requests: {memory: 400m}}}
+"""
+REBASELINE_DROP_IN = "[Service]\nExecStartPre=/usr/bin/memqos rebaseline-checkpoint --write\n"
+
+
+@pytest.fixture(autouse=True)
+def inputs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Fill the current directory with inputs whose findings make memqos read more."""
+    monkeypatch.chdir(tmp_path)
+    node = shutil.copytree(ROOT / "examples/before-reboot", tmp_path / "node")
+    write_files(node, {"etc/systemd/system/kubelet.service.d/10.conf": REBASELINE_DROP_IN})
+    configure(node, {"memoryReservationPolicy": "TieredReservation"})
+    unprotected = {"memory.current": 8 * MIB, "memory.low": 0, "memory.max": "max"}
+    write_tree(
+        node / "sys/fs/cgroup",
+        {
+            "": {"cgroup.controllers": "memory"},
+            "kubepods": unprotected,
+            "kubepods/burstable": unprotected,
+            "kubepods/burstable/poda": unprotected | {"memory.low": 8 * MIB},
+        },
+    )
+    rejected = shutil.copytree(node, tmp_path / "rejected")
+    configure(rejected, {"memoryManagerPolicy": "static"})
+    shutil.copy(ROOT / "examples/dmesg.txt", tmp_path)
+    write_files(
+        tmp_path,
+        {
+            "oom.yaml": "apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: 'true'\n",
+            "rendered.yaml": RENDERED_POD,
+            "web/templates/pod.yaml": RENDERED_POD,
+        },
+    )
+    memqos("plan-cgroups", "rendered.yaml", "--write-baseline", "baseline.json")
+
+
+def trace(command: str) -> tuple[str, set[str]]:
+    """Return a command's output, and the pure functions through which it read."""
+    result = subprocess.run(
+        [sys.executable, "-P", TRACER, "trace.json", *command.split()],
+        stdout=subprocess.PIPE,
+        text=True,
+        check=False,
+        timeout=60,
+    )
+    return result.stdout, set(json.loads(Path("trace.json").read_text(encoding="utf-8")))
+
+
+# Each command, with text in its output which shows that it got as far as the read.
+CASES = {
+    "firing trigger": ("watch-oom --once --root node --config oom.yaml", "burstable/poda"),
+    "baseline": (
+        "plan-cgroups rendered.yaml --source-dir web --baseline baseline.json",
+        "no new problems",
+    ),
+    "rejected setting in a plan": ("plan-cgroups --root rejected", "manager-policy-invalid"),
+    "rejected setting in an audit": ("audit-cgroups rejected", "manager-policy-invalid"),
+    "protection that an ancestor limits": ("audit-cgroups node", "ineffective-ancestor"),
+    "drop-in": ("doctor node -v", "equivalent drop-in"),
+    "kernel log": ("explain-oom dmesg.txt", "bystander"),
+}
+
+
+@pytest.mark.parametrize(("command", "expected"), CASES.values(), ids=CASES)
+def test_pure_modules_read_only_streamed_input(command: str, expected: str) -> None:
+    output, readers = trace(command)
+
+    assert expected in output
+    assert readers - STREAMS == set()
+
+
+def test_tracer_detects_the_stream_of_manifests() -> None:
+    _, readers = trace("plan-cgroups rendered.yaml")
+
+    assert readers == {READ_MANIFESTS}
