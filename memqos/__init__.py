@@ -51,7 +51,8 @@ if TYPE_CHECKING:
     from memqos.memory_manager.reasons import Reason, Verdict
     from memqos.memory_manager.remediation.rebaseline import RebaselineResult, rebaseline
     from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, WriteResult
-    from memqos.memory_manager.reports.validation import CheckpointValidation, validate_checkpoint
+    from memqos.memory_manager.reports.results import CheckpointValidation
+    from memqos.memory_manager.reports.validation import validate_checkpoint
     from memqos.memory_manager.startup.validate import ValidationInput
     from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
     from memqos.memory_qos.audit.pinning import NUMAAssignments
@@ -184,7 +185,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "memory_manager.reasons": "Reason Verdict",
             "memory_manager.reports.rebaseline": "CheckpointRebaseline WriteResult",
             "memory_manager.remediation.rebaseline": "RebaselineResult rebaseline",
-            "memory_manager.reports.validation": "CheckpointValidation validate_checkpoint",
+            "memory_manager.reports.results": "CheckpointValidation",
+            "memory_manager.reports.validation": "validate_checkpoint",
             "memory_manager.policy.result": "NodeDrift ValidationResult",
             "memory_manager.startup.validate": "ValidationInput",
             "memory_qos.audit.auditor": "Audit audit_cgroups",

@@ -9,8 +9,8 @@ import click
 from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.node.checkpoint.report import report_node
 from memqos.errors import InputError
+from memqos.memory_manager.reports.results import CheckpointContents
 from memqos.memory_manager.reports.scenarios import Scenarios, what_if
-from memqos.memory_manager.reports.validation import CheckpointContents
 from memqos.memory_manager.startup.prediction import NothingCheckedError, OtherMachineError
 from memqos.reporting.rules.kubelet import REJECTED
 from memqos.reporting.rules.memory_manager import CHECKPOINT, REBOOT

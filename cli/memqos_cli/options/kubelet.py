@@ -11,12 +11,8 @@ from attrs import evolve, frozen
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, open_host
-from memqos.adapters.node.checkpoint.reader import (
-    InputOverrides,
-    NodeInputs,
-    is_checkpoint_file,
-    read_node_inputs,
-)
+from memqos.adapters.node.checkpoint.reader import InputOverrides, NodeInputs, read_node_inputs
+from memqos.adapters.node.checkpoint.state_files import is_checkpoint_file
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.memory import IOMEM
 from memqos.base.wording import did_you_mean, sentence

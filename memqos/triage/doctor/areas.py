@@ -35,7 +35,7 @@ from memqos.triage.doctor.fixes import urgency
 
 
 if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.
-    from memqos.memory_manager.reports.validation import CheckpointValidation
+    from memqos.memory_manager.reports.results import CheckpointValidation
     from memqos.memory_qos.audit.auditor import Audit
     from memqos.triage.postmortem.explanations import KillExplanation
     from memqos.triage.postmortem.report import OOMAnalysis

@@ -10,14 +10,14 @@ from memqos.base.wording import counted
 from memqos.memory_manager.policy.result import ValidationResult, first_failure
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.remedy import Remedy
-from memqos.memory_manager.reports.validation import (
+from memqos.memory_manager.reports.results import (
     CheckpointContents,
     CheckpointValidation,
     Scope,
     allocation_of,
     scope_of,
-    state_notes,
 )
+from memqos.memory_manager.reports.validation import state_notes
 from memqos.memory_manager.startup.prediction import depends_on_version
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_manager.state import memory_map

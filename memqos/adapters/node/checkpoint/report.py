@@ -19,9 +19,9 @@ from memqos.errors import InputError
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.steps import NodeAccess
 from memqos.memory_manager.remediation.talos import TalosNode
+from memqos.memory_manager.reports.node_context import NodeContext
+from memqos.memory_manager.reports.results import CheckpointValidation
 from memqos.memory_manager.reports.validation import (
-    CheckpointValidation,
-    NodeContext,
     place_validation,
     report_log,
     report_validation,

@@ -9,10 +9,10 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint.access import find_unit
+from memqos.adapters.node.checkpoint.origin import find_origin
 from memqos.adapters.node.checkpoint.reader import (
     InputOverrides,
     _uses_local_machine,
-    find_origin,
     read_node_inputs,
     read_validation_input,
 )

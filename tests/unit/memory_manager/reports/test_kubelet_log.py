@@ -17,7 +17,8 @@ from memqos.errors import InputError
 from memqos.memory_manager.log_parsing.startup_lines import startup_lines
 from memqos.memory_manager.remediation.remedy import Action
 from memqos.memory_manager.reports.kubelet_log import explain_startup_log, is_kubelet_log
-from memqos.memory_manager.reports.validation import NodeContext, report_log
+from memqos.memory_manager.reports.node_context import NodeContext
+from memqos.memory_manager.reports.validation import report_log
 
 
 DATA = Path(__file__).parents[3] / "data/inputs/memory-manager"

@@ -1,0 +1,98 @@
+"""Read the facts about a machine that kubelet's startup checks depend on.
+
+The NUMA topology is what kubelet compares its checkpoint with. The size of the kernel image limits
+how much a reboot can change a NUMA node. The user can pass a file for either of them.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from memqos.adapters.fs.files import read_input
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.cgroup.mount import may_run_guaranteed_pods, read_cgroup_version
+from memqos.adapters.node.cpus import read_online_cpus
+from memqos.adapters.node.kubelet.config import KubeletReader
+from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
+from memqos.adapters.node.kubelet.version import read_kubelet_version
+from memqos.adapters.node.memory import IOMEM, read_image, read_image_file, read_machine
+from memqos.adapters.node.swap import has_swap
+from memqos.base.versions import NEWEST_KUBELET
+from memqos.core import KernelImage
+from memqos.errors import HostIOError, InputError
+from memqos.formats.documents import parse_documents
+from memqos.memory_manager.policy.machine import Machine, find_logged_machine, parse_machine_info
+from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Note
+
+
+_UNKNOWN_DRIFT = "memqos cannot tell how much a reboot can change the size of a NUMA node"
+_NO_IOMEM = Note(f"without the node's /proc/iomem, {_UNKNOWN_DRIFT}", MissingInput.REMOTE_IOMEM)
+
+
+def read_topology(host: Host, machine_info: str | None) -> tuple[Machine, tuple[str, ...]]:
+    """Return the NUMA topology and its warnings, from `machine_info` or else from ``/sys``."""
+    if machine_info is None:
+        return read_machine(host)
+
+    data = read_input(machine_info)
+    try:
+        if (logged := find_logged_machine(data.decode("utf-8", "replace"))) is not None:
+            return logged, ()
+        is_document = b"topology" in data or data.lstrip()[:1] in b"{["  # excludes lscpu output
+        documents = parse_documents(data, machine_info) if is_document else ()
+        return parse_machine_info(documents[0].data if documents else {}), ()
+    except InputError as error:
+        raise error.locate(source=machine_info) from None
+
+
+def describe_topology_source(host: Host, machine_info: str | None) -> str:
+    """Name the file, or else the host, that the NUMA topology was read from."""
+    source = machine_info or host.root
+    return {"/": "this machine", "-": "standard input"}.get(source, source)
+
+
+def read_kernel_image(
+    host: Host, iomem: str | None, *, is_remote: bool
+) -> tuple[KernelImage | None, Note | None]:
+    """Return the kernel image and a note about it. Either can be None."""
+    if iomem is None and is_remote:
+        return None, _NO_IOMEM
+    if iomem is not None:
+        image = read_image_file(iomem)
+    else:
+        iomem = host.display(IOMEM)
+        try:
+            image = read_image(host)
+        except HostIOError as error:
+            problem = f"{error.message}, so {_UNKNOWN_DRIFT}"
+            return None, evolve(Note.for_file(error.path, problem), is_detail=True)
+    return image, Note.for_file(iomem, image.warning) if image.warning else None
+
+
+def with_node_state(
+    validation: ValidationInput, host: Host, kubelet: KubeletReader
+) -> ValidationInput:
+    """Add the node's online CPUs, swap state and cgroup facts to `validation`.
+
+    kubelet's startup checks outside the Memory Manager need these values.
+    """
+    config = validation.config
+    has_pods = config is None or may_run_guaranteed_pods(host, config.cgroup_root)
+    # Reading the version can run kubelet's program, and only `upgrade_uncertainty` needs it.
+    installed = read_kubelet_version(host) if validation.minor_version > NEWEST_KUBELET else None
+    return evolve(
+        with_coverage(
+            validation,
+            is_node=True,
+            own_config=config and kubelet.own_config,
+            may_run_guaranteed_pods=has_pods,
+            is_running=bool(read_kubelet_state(host).is_running),
+            is_rebaselined=is_rebaselined(host),
+            installed_version=installed[0] if installed else None,
+        ),
+        online_cpus=read_online_cpus(host, (node.id for node in validation.machine.nodes)),
+        has_swap=has_swap(host),
+        cgroup_version=read_cgroup_version(host),
+    )

@@ -1,0 +1,63 @@
+"""The paths, names and privileges with which findings refer to a particular node.
+
+A `Remedy` says what must happen, such as a reset of the checkpoint. It takes these facts to turn
+that into commands that work on the node.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Mapping
+
+from attrs import evolve, field, frozen
+
+from memqos.base.wording import sentence
+from memqos.memory_manager.remediation.changes import Changes
+from memqos.memory_manager.remediation.remedy import Remedy
+from memqos.memory_manager.remediation.steps import InputNames, NodeAccess, plan_steps
+from memqos.memory_manager.remediation.undo import with_undo_first, without_reset
+from memqos.reporting.findings import Finding, Location, Note
+
+
+@frozen(kw_only=True)
+class NodeContext:
+    """What a report needs to know about a node, besides the data that was validated.
+
+    Attributes:
+        access: The paths and privileges to use in commands.
+        source: The checkpoint or log that findings point to. ``-`` is standard input.
+        pod_names: The known ``namespace/name`` of each pod, by UID.
+        notes: Problems found while reading the node.
+        names: The files and settings that the caller passed, if it read a node.
+        changes: The settings that the advice offers to restore.
+    """
+
+    access: NodeAccess = field(factory=NodeAccess)
+    source: str = NodeAccess().checkpoint
+    pod_names: Mapping[str, str] = field(factory=dict)
+    notes: tuple[Note, ...] = ()
+    names: InputNames | None = None
+    changes: Changes = field(factory=Changes)
+
+    def with_remedy(self, finding: Finding, remedy: Remedy, *, explains: bool) -> Finding:
+        """Give a finding the steps of its remedy.
+
+        If `explains` is set, the remedy's explanation becomes the diagnosis in the evidence.
+        """
+        diagnosis = remedy.explanation if explains else finding.evidence.get("diagnosis")
+        remedy = without_reset(remedy, self.changes)
+        advice = plan_steps(remedy, self.access)
+        return evolve(
+            finding,
+            advice=with_undo_first(advice, remedy, self.changes, self.access),
+            evidence={
+                **finding.evidence,
+                "action": remedy.action,
+                "diagnosis": sentence(diagnosis) if diagnosis else None,
+            },
+        )
+
+    def state_location(self, name: str | None = None) -> Location:
+        """Return the location of the checkpoint, or of the state file `name` next to it."""
+        directory = posixpath.dirname(self.source)
+        return Location(posixpath.join(directory, name) if name else self.source, 1)
