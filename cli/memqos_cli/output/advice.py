@@ -80,7 +80,7 @@ HINTS: Final = {
     MissingInput.NODE_NAME: "Select a node with --node.",
     MissingInput.GENERATED_PODS: "If these objects create pods, pass the output of "
     "'kubectl get pods -o yaml' or 'oc process' with -f.",
-    MissingInput.RENDERED_RELEASES: "Unless the input already has their pods, follow the recipe "
+    MissingInput.RENDERED_RELEASES: "Unless the input already has the pods, follow the recipe "
     "in the memqos guide docs/ci.md#check-what-flux-deploys.",
     MissingInput.RENDERED_MANIFESTS: "Render and check each environment's manifests separately.",
     MissingInput.NUMA_TOPOLOGY: "Run memqos on the node, or use --root with a snapshot that "
