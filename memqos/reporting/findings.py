@@ -29,6 +29,10 @@ from memqos.reporting.rules.catalog import RULES
 from memqos.reporting.serialize import pick, plain
 
 
+#: The diagnosis of a rejected setting whose message says all that is known. Screens omit it.
+NO_FURTHER_CAUSE = "kubelet rejects its configuration before it reads the checkpoint"
+
+
 class Status(StrEnum):
     """The overall result of a report.
 

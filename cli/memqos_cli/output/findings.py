@@ -6,10 +6,10 @@ from collections.abc import Collection, Hashable, Sequence
 
 from attrs import evolve
 
-from memqos.base.wording import counted
+from memqos.base.wording import counted, sentence
 from memqos.cgroup.paths import find_pod
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step
-from memqos.reporting.findings import Finding, Report, Severity
+from memqos.reporting.findings import NO_FURTHER_CAUSE, Finding, Report, Severity
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD
 from memqos_cli.output.advice import advice_text, steps_text, without_repeats
 from memqos_cli.output.model import Describe, Output, Screen
@@ -232,7 +232,8 @@ def _problem_text(finding: Finding, describe: Describe) -> str:
     text = finding_block(finding.severity, finding.code, *describe(finding), location=location)
     for line in finding.evidence.get("excerpt", "").splitlines():
         text += f" {printable(line)}\n"
-    if diagnosis := finding.evidence.get("diagnosis"):
+    diagnosis = finding.evidence.get("diagnosis")
+    if diagnosis and diagnosis != sentence(NO_FURTHER_CAUSE):
         text += paragraph(f"Cause: {diagnosis}", indent=2, hanging=2)
     return text
 

@@ -69,7 +69,7 @@ from memqos.memory_manager.startup.prediction import (
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_manager.state import MEMORY
 from memqos.reporting.advice import AdviceType, MissingInputError, edited_fields
-from memqos.reporting.findings import Finding
+from memqos.reporting.findings import NO_FURTHER_CAUSE, Finding
 from memqos.reporting.rules.kubelet import RESERVATION_EXCEEDS_CAPACITY
 from memqos.reporting.rules.memory_manager import CPU_MANAGER_STATE
 
@@ -346,7 +346,7 @@ def later_failures(
             return
         explanation = _choose_remedy(inputs, result).explanation
         quoted = _RESERVATIONS if result.reason in RESERVATION_ERRORS else {"reservedMemory"}
-        has_own_cause = explanation != result.detail
+        has_own_cause = explanation != NO_FURTHER_CAUSE
         if has_own_cause and not quoted.isdisjoint(applied):
             # The explanation has values that are not in the file.
             explanation = f"{sentence(explanation)} This assumes the corrected settings above."
@@ -577,7 +577,7 @@ def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
 
 def _resolve_config_error(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     fields = repair_config(inputs)
-    explanation = decision.detail
+    explanation = NO_FURTHER_CAUSE
     policy = fields.get("memoryManagerPolicy")
     is_sum_known = inputs.coverage.machine_known or not (
         inputs.config and inputs.config.has_relative_threshold

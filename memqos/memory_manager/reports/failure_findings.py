@@ -58,8 +58,8 @@ def memory_findings(
         if finding.rule is CONFIG_DIR_MISSING:  # no setting or state file corrects it
             yield located
             continue
-        repeats_message = result.excess is not None or remedy.explanation == result.detail
-        yield node.with_remedy(located, remedy, explains=not repeats_message)
+        # For an excess reservation, the message and the explanation are the same.
+        yield node.with_remedy(located, remedy, explains=result.excess is None)
 
 
 def _full_message(message: str, result: ValidationResult) -> str:

@@ -80,7 +80,7 @@ def test_each_field_of_a_fix_has_a_finding_with_its_own_cause(
     assert [finding.code for finding in (gate, *others)] == ["gate-invalid", *codes]
     assert edited_fields(gate.advice).keys() == {"featureGates", *changed}
     assert "MemoryQos" in gate.advice.explanation
-    assert gate.evidence["diagnosis"] is None
+    assert str(gate.evidence["diagnosis"]).startswith("kubelet rejects its configuration")
     assert not any("MemoryQos" in str(finding.evidence) for finding in others)
 
 
