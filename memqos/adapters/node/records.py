@@ -5,8 +5,9 @@ Snapshots from earlier releases and ``examples/collect.sh`` use these names, so 
 
 #: When the snapshot was taken, in seconds since the epoch.
 CAPTURE_TIME_RECORD = "memqos/captured-at"
-#: The `Distribution.key` of a recognized node.
+#: The `Distribution.key` of a recognized node, or `K0S_KEY`.
 DISTRIBUTION_RECORD = "memqos/distribution"
+K0S_KEY = "k0s"
 #: The cgroup version, in a snapshot without cgroups.
 HIERARCHY_RECORD = "memqos/hierarchy-version"
 #: The name that kubelet registers its Node with.

@@ -691,13 +691,16 @@ def test_bottlerocket_offers_the_reservation_policy_as_an_alternative_since_1_37
     assert "gate" not in advice  # Soft needs one, which Bottlerocket cannot enable.
 
 
-def test_snapshot_of_k0s_clears_the_reserved_cgroup_in_the_worker_profile(tmp_path: Path) -> None:
+@pytest.mark.parametrize("root_dir", ["var/lib/k0s/kubelet", "var/lib/kubelet"])
+def test_snapshot_of_k0s_clears_the_reserved_cgroup_in_the_worker_profile(
+    tmp_path: Path, root_dir: str
+) -> None:
     root, saved = tmp_path / "node", tmp_path / "saved"
     case = CASES / "validate-checkpoint/k0s-keeps-its-reserved-cgroup"
     root.mkdir()
     subprocess.run(["tar", "-xf", case / "node.tar.gz", "-C", root], check=True)
-    os.renames(root / "var/lib/kubelet", root / "var/lib/k0s/kubelet")
-    unit = "[Service]\nExecStart=/bin/k0s worker --kubelet-root-dir=/var/lib/k0s/kubelet\n"
+    os.renames(root / "var/lib/kubelet", root / root_dir)
+    unit = f"[Service]\nExecStart=/bin/k0s worker --kubelet-root-dir=/{root_dir}\n"
     (root / "etc/systemd/system/k0sworker.service").write_text(unit)
     memqos("snapshot", "--root", root, "--no-cgroups", saved)
 

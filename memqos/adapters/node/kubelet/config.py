@@ -30,7 +30,7 @@ from memqos.adapters.node.kubelet.sources import (
 )
 from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.adapters.node.memory import KUBELET_CONFIG
-from memqos.adapters.node.records import FLAGS_SOURCE_RECORD
+from memqos.adapters.node.records import DISTRIBUTION_RECORD, FLAGS_SOURCE_RECORD, K0S_KEY
 from memqos.base.distributions import EKS, TALOS
 from memqos.base.versions import unsupported_config
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
@@ -158,12 +158,11 @@ class KubeletReader:
         parsed = self._parse(source, config)
         is_node = self._given is None or read_node_files(self.host)
         in_main_file = main_file_fields(config, source) if config and is_node else frozenset()
-        has_k0s_paths = shows_k0s(source, read_recorded_root_dir(self.host))
         return parsed and with_source(
             with_distribution(parsed, read_distribution(self.host)),
             may_hide_reserved_cpu=not parsed.source.shows_flags,
             main_file_fields=in_main_file,
-            is_k0s=parsed.source.is_k0s or has_k0s_paths,
+            is_k0s=parsed.source.is_k0s or runs_k0s(self.host, source),
         )
 
     def _merge(self, host: Host, find: SourceFinder) -> tuple[str, ConfigFragment | None]:
@@ -437,3 +436,9 @@ def read_config_texts(names: Iterable[str]) -> dict[str, str]:
     """
     files = (file for name in names for file in _files(name) if os.path.isfile(file))
     return {file: read_input(file).decode("utf-8", "replace") for file in files}
+
+
+def runs_k0s(host: Host, main_file: str) -> bool:
+    """Return whether k0s generated kubelet's file, whose path a snapshot does not keep."""
+    is_recorded = not host.is_local and host.find_text(DISTRIBUTION_RECORD).strip() == K0S_KEY
+    return is_recorded or shows_k0s(main_file, read_recorded_root_dir(host))

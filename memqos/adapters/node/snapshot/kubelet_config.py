@@ -16,6 +16,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution
+from memqos.adapters.node.kubelet.config import runs_k0s
 from memqos.adapters.node.kubelet.sources import (
     SourceFinder,
     find_node_config,
@@ -30,6 +31,7 @@ from memqos.adapters.node.records import (
     DISTRIBUTION_RECORD,
     FAULTS_RECORD,
     FLAGS_SOURCE_RECORD,
+    K0S_KEY,
     NEXT_START_RECORD,
     NO_CONFIG_DIR_RECORD,
     OVERRIDES_RECORD,
@@ -92,6 +94,8 @@ def _capture_config(host: Host, find_sources: SourceFinder) -> Snapshot:
             snapshot.warnings.append(f"{location}: no kubelet configuration found")
         else:
             source, config = node_config
+            if distribution == UPSTREAM and runs_k0s(host, source):
+                snapshot.add_line(DISTRIBUTION_RECORD, K0S_KEY)
             is_saved = _add_merged_config(host, snapshot, source, config, overrides)
             if config.unread:
                 # The node has settings that memqos did not read, so no record may claim to
