@@ -33,6 +33,7 @@ from memqos.kubelet.sources.flags import (
     mistaken_field,
     parse_flag,
 )
+from memqos.kubelet.sources.rancher import RANCHER_DIRECTORY, RKE2_CONFIG_DIR
 from memqos.kubelet.sources.systemd import Unit
 
 
@@ -42,9 +43,6 @@ NO_CONFIG_FLAG: Final = (
     f"kubelet's unit has no --config, so kubelet does not read {KUBEADM_CONFIG}. "
     "If that is a mistake, restore the flag instead of applying any other fix"
 )
-#: Since 1.32, k3s and RKE2 create this directory for kubelet's drop-ins in their data directory.
-RANCHER_DIRECTORY: Final = "agent/etc/kubelet.conf.d"
-RKE2_CONFIG_DIR: Final = f"/var/lib/rancher/rke2/{RANCHER_DIRECTORY}"
 #: The paths in its data directory that RKE2 passes to kubelet.
 _RKE2_PATHS: Final = (f"/{RANCHER_DIRECTORY}", "/agent/kubelet.kubeconfig")
 #: What a shell, a template or a specifier of systemd replaces before kubelet sees it.

@@ -10,7 +10,6 @@ from contextlib import suppress
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.kubelet.processes import find_kubelet
 from memqos.adapters.node.records import ROOT_DIR_RECORD
-from memqos.base.distributions import DISTRIBUTIONS
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.formats.documents import Document, parse_documents
 from memqos.kubelet.process import Process
@@ -30,15 +29,21 @@ from memqos.kubelet.sources.next_start import (
     rank_service,
     unit_name,
 )
+from memqos.kubelet.sources.rancher import (
+    RancherDocuments,
+    arguments_by_file,
+    rancher_config_path,
+    rancher_flags,
+    settings_in_documents,
+)
 from memqos.kubelet.sources.systemd import (
-    Unit,
     format_environment,
     parse_environment,
     parse_node_unit,
     pre_start_commands,
     split_flag_file,
 )
-from memqos.kubelet.sources.unread import NamedSetting, settings_in_data, settings_in_text
+from memqos.kubelet.sources.unread import NamedSetting, settings_in_text
 from memqos.reporting.advice import MissingInput, MissingInputError
 
 
@@ -73,8 +78,6 @@ _KUBEADM_FLAG_FILES = (
 _KUBEADM_VARIABLES = ("KUBELET_CONFIG_ARGS", "KUBELET_KUBEADM_ARGS", "KUBELET_EXTRA_ARGS")
 MICROK8S_FLAG_FILE = "var/snap/microk8s/current/args/kubelet"
 _CONFIG_FLAGS = frozenset({"config", "config-dir", "kubelet-arg", *FLAGS})
-#: RKE2 implements these removed flags itself. Source: ``ExtractFromArgs`` in its pkg/logging.
-_RKE2_LOG_FLAGS = ("alsologtostderr", "log-dir", "logtostderr")
 
 
 def read_process(host: Host) -> tuple[Process | None, Flags]:
@@ -108,7 +111,7 @@ def read_installation(host: Host, process: Process | None, flags: Flags) -> Inst
     unit, texts, unit_flags = service.unit, service.texts, service.flags
     running = flags or None
     if launcher in ("k3s", "rke2"):
-        file = rancher_config(launcher, unit)
+        file = rancher_config_path(launcher, unit)
         if host.exists(f"{file}.d"):
             host.list(f"{file}.d")  # An unreadable directory must not look empty.
         if not host.exists(posixpath.dirname(file)):
@@ -202,13 +205,6 @@ def _is_masked(host: Host, path: str) -> bool:
     except HostIOError:
         target = posixpath.join("/", posixpath.dirname(path), host.link_target(path) or "")
         return posixpath.normpath(target) == "/dev/null"
-
-
-def rancher_flags(distribution: str, arguments: Iterable[str]) -> Flags:
-    """Return the flags in ``kubelet-arg``, without those that RKE2 keeps for itself."""
-    flags = split_flags("".join(f"--{text.removeprefix('--')}\0" for text in arguments))
-    own = _RKE2_LOG_FLAGS if distribution == "rke2" else ()
-    return {name: flags[name] for name in flags if name not in own}
 
 
 def read_rancher_texts(host: Host, config_file: str) -> dict[str, str]:
@@ -349,17 +345,6 @@ def _named_settings(texts: Mapping[str, str], active: str | None) -> Iterator[Na
             yield place._replace(source=name)
 
 
-def rancher_config(distribution: str, unit: Unit | None) -> str:
-    """Return the path of the k3s or RKE2 configuration file, which a unit can choose."""
-    if unit:
-        flags = split_flags(unit.text)
-        if paths := flags.get("config") or flags.get("c"):
-            return paths[-1].lstrip("/")
-        if path := unit.variables.get(f"{distribution.upper()}_CONFIG_FILE"):
-            return path.lstrip("/")
-    return DISTRIBUTIONS[distribution].flags_file
-
-
 def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
     """Return ``kubelet-arg`` from a k3s or RKE2 configuration file and its drop-ins.
 
@@ -367,7 +352,7 @@ def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
 
     Source: ``Parse`` in pkg/configfilearg/parser.go of k3s.
     """
-    lists = _read_rancher_lists(host, config_file).values()
+    lists = arguments_by_file(_read_rancher_documents(host, config_file)).values()
     return [argument for arguments in lists for argument in arguments]
 
 
@@ -375,33 +360,13 @@ def find_rancher_file_to_edit(host: Host, config_file: str) -> str:
     """Return the name of that file or of the drop-in in which a change takes effect."""
     lists = {}
     with suppress(MemqosError):  # Without root, only a running kubelet shows the flags.
-        lists = _read_rancher_lists(host, config_file)
+        lists = arguments_by_file(_read_rancher_documents(host, config_file))
     return list_to_edit(lists) if lists else host.display(config_file)
 
 
-def _read_rancher_lists(host: Host, config_file: str) -> dict[str, list[str]]:
-    """Return the parts of ``kubelet-arg`` that no later file replaces, by the name of the file."""
-    lists: dict[str, list[str]] = {}
-    for source, document in _read_rancher_documents(host, config_file):
-        data = document.data if isinstance(document.data, dict) else {}
-        for key, value in document.entries or data.items():
-            if key == "kubelet-arg":
-                lists = {source: _as_strings(value)}
-            elif key == "kubelet-arg+" and value:
-                lists.setdefault(source, []).extend(_as_strings(value))
-    return lists
-
-
 def read_rancher_file_settings(host: Host, config_file: str) -> Iterator[NamedSetting]:
-    """Yield the kubelet settings that those files name anywhere, except in overridden lists."""
-    is_overridden = False
-    for source, document in reversed(list(_read_rancher_documents(host, config_file))):
-        data = document.data
-        if isinstance(data, dict) and is_overridden:
-            data = {key: data[key] for key in data if key not in ("kubelet-arg", "kubelet-arg+")}
-        is_overridden |= isinstance(data, dict) and "kubelet-arg" in data
-        for place in settings_in_data(data, document.locate):
-            yield place._replace(source=source)
+    """Return the kubelet settings that the file and its drop-ins name under any key."""
+    return settings_in_documents(_read_rancher_documents(host, config_file))
 
 
 def _rancher_paths(host: Host, config_file: str) -> list[str]:
@@ -411,11 +376,13 @@ def _rancher_paths(host: Host, config_file: str) -> list[str]:
     return paths
 
 
-def _read_rancher_documents(host: Host, config_file: str) -> Iterator[tuple[str, Document]]:
+def _read_rancher_documents(host: Host, config_file: str) -> RancherDocuments:
+    documents: list[tuple[str, Document]] = []
     for path in _rancher_paths(host, config_file):
-        source = host.display(path)
-        for document in parse_documents(host.read(path), source, allow_repeated_keys=True):
-            yield source, document
+        name = host.display(path)
+        parsed = parse_documents(host.read(path), name, allow_repeated_keys=True)
+        documents += [(name, document) for document in parsed]
+    return documents
 
 
 def read_kubeadm_command(host: Host) -> CommandLine:
@@ -469,7 +436,7 @@ def _read_start_flags(host: Host, launcher: str, service: Service) -> Flags:
     """Read the flags in a launcher's unit, and those in its own files."""
     flags = service.flags
     if launcher in ("k3s", "rke2"):
-        in_file = read_rancher_file_arguments(host, rancher_config(launcher, service.unit))
+        in_file = read_rancher_file_arguments(host, rancher_config_path(launcher, service.unit))
         given = flags.get("kubelet-arg", [])
         return list_flags(in_file + given) | ({"kubelet-arg": given} if given else {})
     files = {"microk8s": [MICROK8S_FLAG_FILE], "kubelet": _KUBEADM_FLAG_FILES}.get(launcher, ())
@@ -485,7 +452,7 @@ def _read_root_dir_flags(host: Host, argv: Sequence[str]) -> Flags:
         return running
     launcher, service = find_service(host, find_launcher(argv[0], running) if argv else "")
     if running:
-        in_file = read_rancher_file_arguments(host, rancher_config("k3s", service.unit))
+        in_file = read_rancher_file_arguments(host, rancher_config_path("k3s", service.unit))
         return list_flags(in_file + running["kubelet-arg"])
     is_guessed = launcher == "kubelet" and not (service.flags or service.is_enabled)
     for name in ("rke2", "k3s", "k0s", "kubelet", "microk8s") if is_guessed else [launcher]:
@@ -515,11 +482,6 @@ def _split_argv(argv: Sequence[str]) -> Flags:
     if posixpath.basename(argv[0]).startswith(("k3s", "kubelite", "microshift")):
         return {name: values for name, values in flags.items() if name == "kubelet-arg"}
     return flags
-
-
-def _as_strings(value: object) -> list[str]:
-    items = value if isinstance(value, list) else [value]
-    return [str(item) for item in items if item is not None]
 
 
 def display_unit(host: Host, name: str) -> str:

@@ -17,8 +17,6 @@ from memqos.adapters.node.kubelet.services import (
     display_unit,
     find_rancher_file_to_edit,
     find_service,
-    rancher_config,
-    rancher_flags,
     read_installation,
     read_kubeadm_command,
     read_kubeadm_settings,
@@ -55,8 +53,6 @@ from memqos.kubelet.sources.fragment import (
 from memqos.kubelet.sources.loader import check_passed_types, parse_fragment
 from memqos.kubelet.sources.next_start import (
     NO_CONFIG_FLAG,
-    RANCHER_DIRECTORY,
-    RKE2_CONFIG_DIR,
     Installation,
     Service,
     find_launcher,
@@ -68,6 +64,12 @@ from memqos.kubelet.sources.next_start import (
 )
 from memqos.kubelet.sources.node_file import mentions_header, parse_node_file
 from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides
+from memqos.kubelet.sources.rancher import (
+    RANCHER_DIRECTORY,
+    RKE2_CONFIG_DIR,
+    rancher_config_path,
+    rancher_flags,
+)
 from memqos.kubelet.sources.snapshot_records import (
     decode_faults,
     decode_next_start,
@@ -377,13 +379,13 @@ def _process_sources(host: Host, flags: Flags, next_flags: Flags | None = None) 
     """Return the sources of the running flags. RKE2 will copy the files that `next_flags` name."""
     if given := flags.get("kubelet-arg"):
         _, service = find_service(host, "k3s")
-        in_file = read_rancher_file_arguments(host, rancher_config("k3s", service.unit))
+        in_file = read_rancher_file_arguments(host, rancher_config_path("k3s", service.unit))
         running = list_flags(in_file + given)
         sources = _rancher_command_sources(host, "k3s", service, given, "k3s", running=running)
     elif flags.get("config-dir") == [RKE2_CONFIG_DIR]:
         # RKE2 regenerates these flags and files, so advice must point to its own configuration.
         _, service = find_service(host, "rke2")
-        name = find_rancher_file_to_edit(host, rancher_config("rke2", service.unit))
+        name = find_rancher_file_to_edit(host, rancher_config_path("rke2", service.unit))
         originals = {
             flag: paths
             for flag, paths in (next_flags or {}).items()
@@ -420,7 +422,7 @@ def _default_sources(host: Host, below: str) -> _Sources | None:
     for file, directory in (paths for paths in KUBELET_CONFIGS if below in paths[0]):
         if file.startswith("etc/rancher/"):
             distribution, service = find_service(host, file.split("/")[2])
-            path = rancher_config(distribution, service.unit)
+            path = rancher_config_path(distribution, service.unit)
             sources = _installed_rancher_sources(host, distribution, service)
         else:
             path = file
@@ -492,7 +494,7 @@ def _rancher_command_sources(
     running: Flags | None = None,
 ) -> _Sources:
     """Like `_rancher_sources`, for a command line that adds to the configuration file."""
-    file = rancher_config(distribution, service.unit)
+    file = rancher_config_path(distribution, service.unit)
     in_file = read_rancher_file_arguments(host, file)
     if not given or file_has_settings(list_flags(in_file), list_flags(given)):
         name = find_rancher_file_to_edit(host, file)
@@ -511,7 +513,7 @@ def _rancher_sources(
 ) -> _Sources:
     """Return the file, drop-ins and arguments that k3s or RKE2 passes to kubelet."""
     flags = rancher_flags(distribution, arguments)
-    texts = read_rancher_texts(host, rancher_config(distribution, service.unit))
+    texts = read_rancher_texts(host, rancher_config_path(distribution, service.unit))
     texts |= service.texts
     flags, faults = check_flags(CommandLine(flags, texts, running=running or {}))
     other_flags = {flag: flags[flag] for flag in flags if flag not in _RANCHER_COPIES}
@@ -564,7 +566,7 @@ def _rancher_files(host: Host, distribution: str, flags: Flags) -> dict[str, str
 
 def _installed_rancher_sources(host: Host, distribution: str, service: Service) -> _Sources | None:
     """Return the sources in the files of k3s or RKE2, or None if it is not installed."""
-    file = rancher_config(distribution, service.unit)
+    file = rancher_config_path(distribution, service.unit)
     has_files = host.has_file(file) or host.exists(_RANCHER_DROP_INS.format(distribution))
     has_arguments = service.unit and "kubelet-arg" in service.flags
     if not (has_files or has_arguments or read_rancher_file_arguments(host, file)):

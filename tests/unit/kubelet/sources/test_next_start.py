@@ -7,7 +7,6 @@ from memqos.kubelet.sources.arguments import split_flags
 from memqos.kubelet.sources.command_line import CommandLine
 from memqos.kubelet.sources.next_start import (
     KUBEADM_CONFIG,
-    RKE2_CONFIG_DIR,
     Installation,
     Service,
     find_launcher,
@@ -19,6 +18,7 @@ from memqos.kubelet.sources.next_start import (
     runs_without_config,
     unit_name,
 )
+from memqos.kubelet.sources.rancher import RKE2_CONFIG_DIR
 from memqos.kubelet.sources.systemd import parse_unit
 
 
