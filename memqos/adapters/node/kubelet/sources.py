@@ -7,7 +7,7 @@ import json
 import os
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import Any, NamedTuple, Optional
+from typing import Optional
 
 from attrs import evolve
 
@@ -38,17 +38,15 @@ from memqos.base.distributions import DISTRIBUTIONS, K3S, RKE2
 from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
 from memqos.formats.documents import parse_documents
 from memqos.formats.fields import is_template
-from memqos.kubelet.faults import DecodeFault, NextStart
+from memqos.kubelet.faults import NextStart
 from memqos.kubelet.process import Process
 from memqos.kubelet.sources.arguments import file_has_settings, list_flags
 from memqos.kubelet.sources.command_line import CommandLine, check_flags
 from memqos.kubelet.sources.flag_locations import locate_flags
-from memqos.kubelet.sources.flags import FLAGS, Flags, has_flag, parse_flag, parse_flags
+from memqos.kubelet.sources.flags import FLAGS, Flags, has_flag, parse_flags
 from memqos.kubelet.sources.fragment import (
-    NO_FILE_DEFAULTS,
     SETTINGS_HINT,
     ConfigFragment,
-    find_unread,
 )
 from memqos.kubelet.sources.loader import check_passed_types, parse_fragment
 from memqos.kubelet.sources.next_start import (
@@ -63,6 +61,7 @@ from memqos.kubelet.sources.next_start import (
     runs_without_config,
 )
 from memqos.kubelet.sources.node_file import mentions_header, parse_node_file
+from memqos.kubelet.sources.node_sources import NodeSources
 from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides
 from memqos.kubelet.sources.rancher import (
     RANCHER_DIRECTORY,
@@ -97,51 +96,11 @@ _RANCHER_DROP_INS = "var/lib/rancher/{}/" + RANCHER_DIRECTORY
 _RANCHER_COPIES = {"config": "10-cli-config.conf", "config-dir": "20-cli-config-dir"}
 
 
-class _Sources(NamedTuple):
-    """Where the kubelet of a node takes its configuration from.
-
-    Attributes:
-        name: The source to show in messages.
-        file: The path of the configuration file, or None if kubelet runs without one.
-        overrides: What kubelet merges with that file.
-        found_at: See `SourceFacts`.
-        lacks_file: Whether kubelet has a configuration file that was not found.
-        is_merged: Whether the file already includes the drop-ins, as in a snapshot.
-        is_rancher: Whether k3s or RKE2 generates the flags and drop-ins.
-        file_faults: The faults that a snapshot recorded for the original of `file`.
-    """
-
-    name: str
-    file: str | None
-    overrides: Overrides
-    found_at: str | None = None
-    lacks_file: bool = False
-    is_merged: bool = False
-    is_rancher: bool = False
-    file_faults: tuple[DecodeFault, ...] = ()
-
-    def with_command(self, **changes: Any) -> _Sources:
-        """Change attributes of `Overrides.command`."""
-        command = evolve(self.overrides.command, **changes)
-        return self._replace(overrides=self.overrides._replace(command=command))
-
-    def with_unread(self, *named: NamedSetting) -> _Sources:
-        """Record the settings that a unit or a distribution's file names, but the flags lack."""
-        command = self.overrides.command
-        return self.with_command(unread=(*command.unread, *find_unread(named, command)))
-
-    def with_running_gates(self, flags: Flags) -> _Sources:
-        """Record the feature gates among the flags of the running kubelet, or of k3s."""
-        values = (list_flags(flags.get("kubelet-arg")) or flags).get("feature-gates", ())
-        gates = parse_flag("feature-gates", values).get("featureGates", {})
-        return self.with_command(running_gates=gates)
-
-
 #: `next_sources` or `running_sources`.
-SourceFinder = Callable[[Host], Optional[_Sources]]
+SourceFinder = Callable[[Host], Optional[NodeSources]]
 
 
-def next_sources(host: Host) -> _Sources | None:
+def next_sources(host: Host) -> NodeSources | None:
     """Find the sources of kubelet's next start. The errors are those of `find_node_config`."""
     if not host.is_local and host.exists(OVERRIDES_RECORD):
         saved = _snapshot_sources(host)
@@ -176,7 +135,7 @@ def next_sources(host: Host) -> _Sources | None:
     return sources.with_running_gates(flags).with_command(next_start=start, flag_faults=faults)
 
 
-def running_sources(host: Host) -> _Sources | None:
+def running_sources(host: Host) -> NodeSources | None:
     """Like `next_sources`, but with the flags of the running kubelet, if it shows them."""
     if not host.is_local and host.exists(RUNNING_PREFIX + OVERRIDES_RECORD):
         return _snapshot_sources(host, RUNNING_PREFIX)
@@ -241,25 +200,7 @@ def find_node_config(
     sources = find(host)
     if sources is None or sources.lacks_file:
         return None
-    command = sources.overrides.command
-    overrides = Overrides(command) if sources.is_merged else sources.overrides
-    config = overrides.merge(_read_main_file(host, sources))
-    if config.fields is None and not config.referenced_files and not config.defaults:
-        config = evolve(config, defaults=NO_FILE_DEFAULTS)
-    if sources.is_rancher and config.fields is not None:
-        # Advice must edit the arguments, because they override the files.
-        document = config.document()
-        config = evolve(
-            command,
-            node_files=config.node_files,
-            flags={name: document[name] for name in command.flags},
-            defaults=document,
-            unread=config.unread,
-            faults=config.faults,
-            notes=config.notes,
-        )
-    # The node has no other source.
-    return sources.name, evolve(config, found_at=sources.found_at, is_partial=False, is_pool=False)
+    return sources.name, sources.merge(_read_main_file(host, sources))
 
 
 def find_overrides(host: Host, find: SourceFinder) -> Overrides | None:
@@ -287,7 +228,7 @@ def read_node_files(host: Host) -> dict[str, ConfigFragment]:
     }
 
 
-def _read_main_file(host: Host, sources: _Sources) -> ConfigFragment | None:
+def _read_main_file(host: Host, sources: NodeSources) -> ConfigFragment | None:
     if sources.file is None:
         return None
     _require_saved(host, sources.file)
@@ -317,11 +258,11 @@ def _require_saved(host: Host, file: str) -> None:
         raise HostIOError(error.path, message, error.errno) from None
 
 
-def _snapshot_sources(host: Host, prefix: str = "") -> _Sources:
+def _snapshot_sources(host: Host, prefix: str = "") -> NodeSources:
     paths = (KUBELET_CONFIGS[0][0], OVERRIDES_RECORD, FAULTS_RECORD)
     file, record, faults = (prefix + path for path in paths)
     overrides = decode_overrides(host.read(record), host.display(record))
-    sources = _Sources(
+    sources = NodeSources(
         host.display(file), file, overrides, lacks_file=not host.has_file(file), is_merged=True
     )
     if not host.exists(faults):
@@ -330,7 +271,7 @@ def _snapshot_sources(host: Host, prefix: str = "") -> _Sources:
     return sources.with_command(faults=drop_ins)._replace(file_faults=main)
 
 
-def _installed_sources(host: Host, launcher: str, service: Service) -> _Sources | None:
+def _installed_sources(host: Host, launcher: str, service: Service) -> NodeSources | None:
     """Return the sources of a service whose flags no process shows."""
     if launcher == "kubelet":
         return _kubelet_sources(host, service)
@@ -339,7 +280,7 @@ def _installed_sources(host: Host, launcher: str, service: Service) -> _Sources 
     return _default_sources(host, "" if may_be_leftover(launcher, service) else launcher)
 
 
-def _kubelet_sources(host: Host, service: Service) -> _Sources | None:
+def _kubelet_sources(host: Host, service: Service) -> NodeSources | None:
     """Return the sources of kubelet.service. Default paths complete a unit that is partly seen."""
     kubeadm_file, unit, flags = KUBELET_CONFIGS[0][0], service.unit, service.flags
     has_unit = has_flag(flags)
@@ -375,7 +316,7 @@ def _kubelet_unit_settings(host: Host, service: Service) -> list[NamedSetting]:
     return named if has_flag(service.flags) else [*named, *read_kubeadm_settings(host)]
 
 
-def _process_sources(host: Host, flags: Flags, next_flags: Flags | None = None) -> _Sources:
+def _process_sources(host: Host, flags: Flags, next_flags: Flags | None = None) -> NodeSources:
     """Return the sources of the running flags. RKE2 will copy the files that `next_flags` name."""
     if given := flags.get("kubelet-arg"):
         _, service = find_service(host, "k3s")
@@ -401,7 +342,7 @@ def _process_sources(host: Host, flags: Flags, next_flags: Flags | None = None) 
 
 def _next_rancher_sources(
     host: Host, flags: Flags, installation: Installation, start: NextStart
-) -> _Sources | None:
+) -> NodeSources | None:
     """Return the sources in the files of a running k3s or RKE2."""
     launcher, service = installation.launcher, installation.service
     if flags and not start.has_full_command:
@@ -417,7 +358,7 @@ def _next_rancher_sources(
     return sources if flags else sources.with_unread(*unit_settings(service))
 
 
-def _default_sources(host: Host, below: str) -> _Sources | None:
+def _default_sources(host: Host, below: str) -> NodeSources | None:
     """Return the first configuration in a default location whose path contains `below`."""
     for file, directory in (paths for paths in KUBELET_CONFIGS if below in paths[0]):
         if file.startswith("etc/rancher/"):
@@ -434,11 +375,11 @@ def _default_sources(host: Host, below: str) -> _Sources | None:
     return None
 
 
-def _file_sources(host: Host, file: str, directory: str) -> _Sources:
+def _file_sources(host: Host, file: str, directory: str) -> NodeSources:
     if file == MICROK8S_FLAG_FILE:
         command = parse_file(host.read(file), host.display(file))
         command = evolve(command, node_files=(file,), shows_flags=True)
-        return _Sources(host.display(file), None, Overrides(command))
+        return NodeSources(host.display(file), None, Overrides(command))
     if "k0s" in file:
         _, service = find_service(host, "k0s")
         flags = {"config": [file], **(k0s_flags(service.unit, {}) if service.unit else {})}
@@ -446,11 +387,11 @@ def _file_sources(host: Host, file: str, directory: str) -> _Sources:
         sources = _command_sources(host, line, shows_flags=bool(service.flags))
         return sources.with_unread(*unit_settings(service))
     drop_ins = [_read_file(host, path) for path in _list_drop_ins(host, directory)]
-    sources = _Sources(host.display(file), file, Overrides(ConfigFragment(), drop_ins or None))
+    sources = NodeSources(host.display(file), file, Overrides(ConfigFragment(), drop_ins or None))
     return sources.with_unread(*_kubelet_unit_settings(host, read_service(host, "kubelet")))
 
 
-def _command_sources(host: Host, line: CommandLine, *, shows_flags: bool = True) -> _Sources:
+def _command_sources(host: Host, line: CommandLine, *, shows_flags: bool = True) -> NodeSources:
     """Return the sources that a kubelet command line specifies."""
     flags, faults = check_flags(line)
     file = flags["config"][-1].lstrip("/") if "config" in flags else None
@@ -466,7 +407,7 @@ def _command_sources(host: Host, line: CommandLine, *, shows_flags: bool = True)
     drop_ins = [_read_file(host, path) for path in paths] if directory else None
     last = paths[-1] if paths else file  # the last file wins
     name = "kubelet's command line" if last is None else host.display(last)
-    return _Sources(name, file, Overrides(command, drop_ins))
+    return NodeSources(name, file, Overrides(command, drop_ins))
 
 
 def _missing_directory(host: Host, directory: str) -> str | None:
@@ -492,7 +433,7 @@ def _rancher_command_sources(
     name: str,
     *,
     running: Flags | None = None,
-) -> _Sources:
+) -> NodeSources:
     """Like `_rancher_sources`, for a command line that adds to the configuration file."""
     file = rancher_config_path(distribution, service.unit)
     in_file = read_rancher_file_arguments(host, file)
@@ -510,7 +451,7 @@ def _rancher_sources(
     name: str,
     *,
     running: Flags | None = None,
-) -> _Sources:
+) -> NodeSources:
     """Return the file, drop-ins and arguments that k3s or RKE2 passes to kubelet."""
     flags = rancher_flags(distribution, arguments)
     texts = read_rancher_texts(host, rancher_config_path(distribution, service.unit))
@@ -537,7 +478,7 @@ def _rancher_sources(
         parts[defaults] = evolve(parts[defaults], faults=())
     earlier = [part for entry, part in parts.items() if entry < position]
     later = [part for entry, part in parts.items() if entry > position]
-    return _Sources(name, file, Overrides(command, later or None, earlier), is_rancher=True)
+    return NodeSources(name, file, Overrides(command, later or None, earlier), is_rancher=True)
 
 
 def _as_arguments(flags: Mapping[str, list[str]]) -> list[str]:
@@ -564,7 +505,9 @@ def _rancher_files(host: Host, distribution: str, flags: Flags) -> dict[str, str
     return {name: paths[name] for name in sorted(paths, key=lambda name: name.split("/"))}
 
 
-def _installed_rancher_sources(host: Host, distribution: str, service: Service) -> _Sources | None:
+def _installed_rancher_sources(
+    host: Host, distribution: str, service: Service
+) -> NodeSources | None:
     """Return the sources in the files of k3s or RKE2, or None if it is not installed."""
     file = rancher_config_path(distribution, service.unit)
     has_files = host.has_file(file) or host.exists(_RANCHER_DROP_INS.format(distribution))
