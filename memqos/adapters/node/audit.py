@@ -19,7 +19,7 @@ from memqos.adapters.node.cgroup.tree import (
 )
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.adapters.node.kubelet.services import find_root_dir
+from memqos.adapters.node.kubelet.root_dir import find_root_dir
 from memqos.adapters.node.memory import (
     NOT_A_NODE,
     is_live_node,

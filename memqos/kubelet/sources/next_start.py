@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from attrs import evolve
 
 from memqos.base.versions import REMOVED_FLAGS
-from memqos.errors import MemqosError
 from memqos.kubelet.faults import EditedFlag, FlagFault, NextStart
-from memqos.kubelet.sources.arguments import group_flags, split_flags
+from memqos.kubelet.sources.arguments import group_flags
 from memqos.kubelet.sources.command_line import (
     KNOWN_FLAGS,
     READ_FLAGS,
@@ -29,59 +28,16 @@ from memqos.kubelet.sources.flags import (
     FLAGS,
     PATH_FLAGS,
     Flags,
-    has_flag,
     mistaken_field,
     parse_flag,
 )
-from memqos.kubelet.sources.rancher import RANCHER_DIRECTORY, RKE2_CONFIG_DIR
-from memqos.kubelet.sources.systemd import Unit
+from memqos.kubelet.sources.launchers import Service
+from memqos.kubelet.sources.rancher import RKE2_CONFIG_DIR
+from memqos.kubelet.sources.systemd import Unit, last_file_that_sets
 
 
-KUBEADM_CONFIG: Final = f"{DEFAULT_ROOT_DIR}/config.yaml"
-#: The note about a stopped kubelet that ignores that file.
-NO_CONFIG_FLAG: Final = (
-    f"kubelet's unit has no --config, so kubelet does not read {KUBEADM_CONFIG}. "
-    "If that is a mistake, restore the flag instead of applying any other fix"
-)
-#: The paths in its data directory that RKE2 passes to kubelet.
-_RKE2_PATHS: Final = (f"/{RANCHER_DIRECTORY}", "/agent/kubelet.kubeconfig")
 #: What a shell, a template or a specifier of systemd replaces before kubelet sees it.
 _SUBSTITUTION: Final = r"[$`{]|%[A-Za-z]"
-#: These launchers take no kubelet flags from their unit, and their process shows none.
-SELF_CONFIGURED: Final = ("microk8s", "microshift")
-
-
-class Service(NamedTuple):
-    """The files of a systemd service.
-
-    Attributes:
-        name: The name of the unit, without its suffix.
-        texts: The text of each file by its name in messages, in systemd's order.
-        unit: Their settings, or None if there are none or if there is an `error`.
-        error: Why a file cannot be read or parsed. It counts only if the service starts kubelet.
-        is_enabled: Whether systemd starts it at boot.
-        sees_files: Whether every file that the command depends on was read.
-        missing_file: A required environment file that does not exist, or an empty string.
-        replacing_file: See `NextStart.replacing_file`.
-        masking_file: The file that masks it, or an empty string. `texts` has what that hides.
-    """
-
-    name: str
-    texts: Mapping[str, str]
-    unit: Unit | None = None
-    error: MemqosError | None = None
-    is_enabled: bool = False
-    sees_files: bool = False
-    missing_file: str = ""
-    replacing_file: str = ""
-    masking_file: str = ""
-
-    @property
-    def flags(self) -> Flags:
-        """The flags in ``ExecStart``. Raises `error` if there is one."""
-        if self.error:
-            raise self.error
-        return split_flags(self.unit.text) if self.unit else {}
 
 
 class Installation(NamedTuple):
@@ -100,87 +56,6 @@ class Installation(NamedTuple):
     running: Flags | None
     command: CommandLine
     service: Service
-
-
-def unit_name(cgroup: str) -> str | None:
-    """Return the service in the content of ``/proc/PID/cgroup``, or None for a scope."""
-    units = re.findall(r"(?m)/([^/\n]+)\.(service|scope)(?=/|$)", cgroup)
-    name, kind = units[-1] if units else ("kubelet", "service")
-    return name if kind == "service" else None
-
-
-def find_launcher(program: str, running: Flags, unit: Unit | None = None) -> str:
-    """Return ``kubelet``, ``k3s``, ``rke2``, ``k0s`` or one of `SELF_CONFIGURED`."""
-    if match := re.match("k3s|kubelite|microshift", posixpath.basename(program)):
-        return "microk8s" if match[0] == "kubelite" else match[0]
-    paths = [*running.get("config-dir", ()), *running.get("kubeconfig", ())]
-    if any(path.endswith(_RKE2_PATHS) for path in paths):
-        return "rke2"
-    has_k0s_path = any("/k0s/" in path for path in (program, *running.get("config", ())))
-    return "k0s" if has_k0s_path or (unit and unit.program_name == "k0s") else "kubelet"
-
-
-def rank_service(
-    launcher: str, flags: Flags, *, is_enabled: bool, lacks_config: bool, is_unused: bool = False
-) -> tuple[bool, ...]:
-    """Return a key that is highest for the unit that most probably starts a stopped kubelet.
-
-    `is_unused` says that the checkpoint is in the default directory instead of the launcher's.
-    """
-    has_arguments = has_flag(flags)
-    if launcher == "k0s":  # Its --config is not kubelet's, but it always passes --root-dir.
-        has_arguments = is_enabled or "kubelet-extra-args" in flags
-    is_self_configured = launcher in SELF_CONFIGURED and not is_unused
-    if not (is_enabled or has_arguments or is_self_configured):
-        return ()
-    return not lacks_config, is_enabled, is_self_configured, "kubelet-arg" in flags, has_arguments
-
-
-def may_be_leftover(launcher: str, service: Service) -> bool:
-    """Return whether a k3s or RKE2 is disabled, so that another installer may start kubelet."""
-    return launcher in ("k3s", "rke2") and service.unit is not None and not service.is_enabled
-
-
-def may_start(usual: Service, cgroup: str, owner: Service) -> bool:
-    """Return whether a launcher's usual unit can have started a kubelet in `owner`'s cgroup."""
-    if not owner.name or re.search("[0-9a-f]{12}", cgroup):  # a login session or a container
-        return usual.unit is not None and "run" in usual.unit.arguments
-    # Any other service can start kubelet with a script.
-    is_host = owner.unit is None or owner.name in ("kubelet", "containerd", "crio", "docker")
-    return is_host or usual.is_enabled
-
-
-def find_replacing_file(unit: Unit, texts: Mapping[str, str]) -> str:
-    """Return the drop-in that takes kubeadm's ``--config`` out of a unit, or an empty string.
-
-    `texts` has the drop-ins in systemd's order, each after those that it hides by its name.
-    """
-    original, line = locate_flag("", f"--config={KUBEADM_CONFIG}", texts)
-    is_literal = unit.program_name == "kubelet" and not unit.substitutes_command
-    flags, _ = group_flags(unit.arguments)
-    if line is None or not is_literal or "config" in flags:
-        return ""
-    *_, last = (name for name in texts if name.endswith(posixpath.basename(original)))
-    if "config-dir" in flags and (last == original or "--config-dir" in texts[last]):
-        return ""  # The directory replaces the file on purpose.
-    return (
-        last if last != original else last_file_that_sets("ExecStart|.*KUBELET_CONFIG_ARGS", texts)
-    )
-
-
-def last_file_that_sets(pattern: str, texts: Mapping[str, str]) -> str:
-    """Return the last file that has a matching setting, or an empty string."""
-    search = re.compile(rf"(?m)^[ \t]*(?:{pattern})[ \t]*=").search
-    return next((name for name in reversed(list(texts)) if search(texts[name])), "")
-
-
-def k0s_flags(unit: Unit, running: Flags) -> Flags:
-    """Return the paths that k0s has chosen, and the flags that its unit adds."""
-    own, _ = group_flags(unit.arguments)
-    paths = {name: running[name] for name in PATH_FLAGS if name in running}
-    if "kubelet-root-dir" in own:
-        paths["root-dir"] = own["kubelet-root-dir"]
-    return paths | split_flags(own.get("kubelet-extra-args", [""])[-1])
 
 
 def predict_next_start(installation: Installation) -> NextStart | None:
@@ -243,13 +118,6 @@ def _has_full_command(installation: Installation) -> bool:
     # name+= and name-= extend a value that only the distribution knows.
     is_relative = any(name.endswith(("+", "-")) for name in command.flags)
     return unit.program_name == launcher and not is_relative
-
-
-def runs_without_config(service: Service) -> bool:
-    """Return whether a unit shows the whole command of a cluster's kubelet, without --config."""
-    unit, flags = service.unit, service.flags
-    is_visible = unit is not None and unit.is_direct and unit.can_expand(unit.words)
-    return is_visible and service.sees_files and "kubeconfig" in flags and "config" not in flags
 
 
 def _can_expand(unit: Unit) -> bool:

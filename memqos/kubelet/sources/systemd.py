@@ -331,3 +331,9 @@ def _expand(words: Sequence[str], variables: Mapping[str, str], *, is_complete: 
         else:
             arguments.append(re.sub(r"\$\{(\w+)\}", lambda use: look_up(use[1], use[0]), word))
     return arguments
+
+
+def last_file_that_sets(pattern: str, texts: Mapping[str, str]) -> str:
+    """Return the last file that has a matching setting, or an empty string."""
+    search = re.compile(rf"(?m)^[ \t]*(?:{pattern})[ \t]*=").search
+    return next((name for name in reversed(list(texts)) if search(texts[name])), "")

@@ -7,15 +7,16 @@ from typing import Any
 
 from attrs import evolve
 
-from memqos.base.wording import join_words, sentence
+from memqos.base.wording import join_words
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import EditedFlag, NextStart
 from memqos.kubelet.sources.command_line import READ_FLAGS, flag_setting
 from memqos.kubelet.sources.flags import FLAGS, flag_form, how_to_set, mistaken_field, parse_flag
-from memqos.kubelet.sources.next_start import KUBEADM_CONFIG, NO_CONFIG_FLAG
+from memqos.kubelet.sources.kubeadm import KUBEADM_CONFIG, NO_CONFIG_FLAG
 from memqos.kubelet.validation.decoding import RELOAD_CAUTION
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
-from memqos.reporting.advice import Advice, MissingInput, SkippedCheck, fix
+from memqos.kubelet.validation.unit_mistakes import after_unit_fix, mistakes_in, unit_mistakes
+from memqos.reporting.advice import MissingInput, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Location, Note, Report
 from memqos.reporting.rules.memory_manager import FLAG_EDITED
 
@@ -23,51 +24,6 @@ from memqos.reporting.rules.memory_manager import FLAG_EDITED
 _RELOAD = "if you edited the unit or a drop-in, run 'systemctl daemon-reload' before the restart"
 #: The CPU Manager's checkpoint depends on these flags, but does not record them.
 _CPU_FLAGS = ("reserved-cpus", "cpu-manager-policy-options")
-_SECOND_COMMAND = Finding(
-    rule=FLAG_EDITED,
-    message="kubelet's unit and its drop-ins have more than one ExecStart command, so systemd "
-    "will refuse to restart kubelet once it has loaded them.",
-    summary="kubelet's unit has more than one ExecStart command",
-    advice=fix(
-        "Add an empty 'ExecStart=' line before the last command, and run "
-        "'systemctl daemon-reload' before the restart.",
-        side_effects=[RELOAD_CAUTION],
-    ),
-)
-_MASKED = Finding(
-    rule=FLAG_EDITED,
-    message="This file is empty or a link to /dev/null, which masks kubelet's unit, so systemd "
-    "will refuse to start kubelet.",
-    summary="kubelet's unit is masked",
-    advice=fix(
-        "If kubelet should run, remove the file if it is a link, or else restore its content. "
-        "Then run 'systemctl daemon-reload'.",
-        side_effects=[RELOAD_CAUTION],
-    ),
-)
-_NO_COMMAND = Finding(
-    rule=FLAG_EDITED,
-    message="This file leaves kubelet's unit without an ExecStart command, so systemd will refuse "
-    "to start kubelet once it has loaded the file.",
-    summary="kubelet's unit has no ExecStart command",
-    advice=fix(
-        "Restore the ExecStart line with kubelet's command, and run 'systemctl daemon-reload'.",
-        side_effects=[RELOAD_CAUTION],
-    ),
-)
-_MISSING_FILE = Finding(
-    rule=FLAG_EDITED,
-    message="kubelet's unit requires this environment file, which does not exist, so a restart "
-    "will probably fail.",
-    summary="an environment file of kubelet's unit is missing",
-    advice=fix("Restore the file before you restart kubelet."),
-)
-_MALFORMED_FILE = Finding(
-    rule=FLAG_EDITED,
-    message="This file has a syntax error, so a restart of kubelet will probably fail.",
-    summary="a file that kubelet's next start needs has a syntax error",
-    advice=fix("Correct its quotation marks, indentation or line ends, and run memqos again."),
-)
 _LOST_CONFIG = Finding(
     rule=FLAG_EDITED,
     message="This drop-in replaces the settings that pass --config, so kubelet will not read its "
@@ -108,7 +64,7 @@ def without_checked(start: NextStart, fields: Mapping[str, Any]) -> NextStart:
 def report_next_start(start: NextStart, checks: Report) -> Report:
     """Say what stands between the result of the startup `checks` and the next start."""
     has_undo = any(finding.advice.undo for finding in checks.findings)
-    findings = _unit_mistakes(start)
+    findings = mistakes_in(start)
     if start.replacing_file and not has_undo:  # An undo names the `lost_flags`.
         lost = _LOST_CONFIG if start.replacing_file.endswith(".conf") else _LOST_DROP_IN
         findings.append(evolve(lost, location=Location(start.replacing_file)))
@@ -122,41 +78,6 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
         findings=[*map(_edit_warning, start.edits), *findings],
         skipped=[SkippedCheck("next-start-flags", MissingInput.KUBELET_COMMAND)],
         notes=[Note.for_file(start.unread_file, problem)] if start.unread_file else [],
-    )
-
-
-def _unit_mistakes(start: NextStart) -> list[Finding]:
-    mistakes = (
-        (_MASKED, start.masking_file),
-        (_NO_COMMAND, start.clearing_file),
-        (_SECOND_COMMAND, start.rejected_file),
-        (_MISSING_FILE, start.missing_file),
-        (_MALFORMED_FILE, start.malformed_file),
-    )
-    return [evolve(finding, location=Location(file)) for finding, file in mistakes if file]
-
-
-def unit_mistakes(config: KubeletConfig | None) -> list[Finding]:
-    """Return the mistakes with which kubelet's unit does not start at all."""
-    start = config.source.next_start if config else None
-    return _unit_mistakes(start) if start else []
-
-
-def after_unit_fix(advice: Advice | None, config: KubeletConfig | None) -> Advice:
-    """Return the fix of the `unit_mistakes`, followed by any advice that still applies."""
-    mistakes = unit_mistakes(config)
-    advice = advice or fix("Change nothing else until memqos has checked the corrected unit.")
-    fixes = (
-        f"{sentence(f'{item.summary} ({item.location.file})')} {item.advice.explanation}"
-        for item in mistakes
-        if item.location
-    )
-    effects = (effect for item in mistakes for effect in item.advice.side_effects)
-    return evolve(
-        advice,
-        explanation=" ".join((*fixes, advice.explanation)),
-        side_effects=tuple(dict.fromkeys((*effects, *advice.side_effects))),
-        condition="kubelet's unit has been corrected.",
     )
 
 

@@ -11,8 +11,9 @@ from enum import Enum, auto
 from attrs import evolve
 
 from memqos.base.wording import clause, join_words
-from memqos.kubelet.validation.next_start import after_unit_fix, lost_flags, unit_mistakes
+from memqos.kubelet.validation.next_start import lost_flags
 from memqos.kubelet.validation.rejections import describe_changes
+from memqos.kubelet.validation.unit_mistakes import after_unit_fix, unit_mistakes
 from memqos.memory_manager.remediation.changes import Changes
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.steps import NodeAccess, is_rolled_out, rebaseline_command

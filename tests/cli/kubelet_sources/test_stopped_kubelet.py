@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.services import find_root_dir
+from memqos.adapters.node.kubelet.root_dir import find_root_dir
 from tests.support import installations as nodes
 from tests.support.installations import CONFIG, FLAGS, KUBELET, START, UNIT, service, variable
 from tests.support.processes import add_process

@@ -31,8 +31,8 @@ from memqos.adapters.node.checkpoint.state_files import (
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.node_name import read_node_name
-from memqos.adapters.node.kubelet.services import find_root_dir, read_recorded_root_dir
-from memqos.adapters.node.kubelet.sources import require_saved_flags
+from memqos.adapters.node.kubelet.root_dir import find_root_dir, read_recorded_root_dir
+from memqos.adapters.node.kubelet.snapshot_sources import require_saved_flags
 from memqos.adapters.node.memory import CHECKPOINT, locate_checkpoint, read_kernel, read_machine
 from memqos.core import KernelImage
 from memqos.errors import HostIOError, InputError, UnreadSettingError

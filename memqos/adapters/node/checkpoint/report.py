@@ -10,7 +10,8 @@ from attrs import evolve
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.checkpoint.reader import InputOverrides, NodeInputs, read_node_inputs
 from memqos.adapters.node.distribution import read_talos_version
-from memqos.adapters.node.kubelet.config import KubeletReader, includes_copy
+from memqos.adapters.node.kubelet.config import KubeletReader
+from memqos.adapters.node.kubelet.given_config import includes_copy
 from memqos.adapters.node.kubelet.setting_lines import locate_setting, read_setting_sources
 from memqos.adapters.program import find_program
 from memqos.base.arguments import require_optional

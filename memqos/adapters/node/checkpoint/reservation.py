@@ -11,7 +11,8 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint.access import read_node_access, read_pod_names
 from memqos.adapters.node.checkpoint.reservation_input import read_reservation_input
 from memqos.adapters.node.distribution import read_distribution, read_talos_version
-from memqos.adapters.node.kubelet.config import KubeletReader, includes_copy
+from memqos.adapters.node.kubelet.config import KubeletReader
+from memqos.adapters.node.kubelet.given_config import includes_copy
 from memqos.kubelet.config import with_source
 from memqos.kubelet.validation.next_start import (
     explain_failures,

@@ -22,7 +22,7 @@ from memqos.adapters.node.checkpoint.backups import (
     shorten_name,
 )
 from memqos.adapters.node.kubelet.processes import find_kubelet
-from memqos.adapters.node.kubelet.services import find_root_dir
+from memqos.adapters.node.kubelet.root_dir import find_root_dir
 from memqos.errors import HostIOError, MemqosError
 
 

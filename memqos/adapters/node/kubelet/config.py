@@ -4,36 +4,36 @@ from __future__ import annotations
 
 import copy
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from functools import cached_property, reduce
+from functools import cached_property
 from typing import Any, Union
 
 from attrs import evolve
 
-from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cpus import read_hardware
-from memqos.adapters.node.distribution import read_distribution, read_talos_version
-from memqos.adapters.node.kubelet.services import read_recorded_root_dir
-from memqos.adapters.node.kubelet.sources import (
-    SourceFinder,
-    find_malformed_file,
-    find_node_config,
-    find_overrides,
-    may_hide_config_dir,
-    next_sources,
-    parse_file,
-    read_next_start,
-    read_node_files,
-    running_sources,
+from memqos.adapters.node.distribution import read_distribution
+from memqos.adapters.node.kubelet.given_config import (
+    NODE_CONFIG,
+    apply_node_overrides,
+    given_files,
+    read_given_config,
 )
+from memqos.adapters.node.kubelet.installation import find_malformed_file
+from memqos.adapters.node.kubelet.node_config import (
+    SourceFinder,
+    find_node_config,
+    read_node_files,
+)
+from memqos.adapters.node.kubelet.root_dir import read_recorded_root_dir
+from memqos.adapters.node.kubelet.snapshot_sources import may_hide_config_dir
+from memqos.adapters.node.kubelet.sources import next_sources, running_sources
 from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.adapters.node.records import DISTRIBUTION_RECORD, FLAGS_SOURCE_RECORD, K0S_KEY
-from memqos.base.distributions import EKS, TALOS
 from memqos.base.versions import unsupported_config
-from memqos.errors import HostIOError, InputError, MemqosError, UnreadSettingError
+from memqos.errors import InputError, MemqosError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
 from memqos.kubelet.sources.command_line import for_version
@@ -41,23 +41,19 @@ from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
 from memqos.kubelet.sources.fragment import ConfigFragment, find_unread
 from memqos.kubelet.sources.merging import apply_overlay
 from memqos.kubelet.sources.overrides import (
-    DROP_IN_SUFFIX,
-    Overrides,
-    is_drop_in,
     keep_reserved_cpu,
 )
 from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.review import review_config
 from memqos.placement.settings import main_file_fields, shows_k0s
-from memqos.placement.site import ConfigFiles, site_of, with_distribution
+from memqos.placement.site import ConfigFiles, with_distribution
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note
 
 
 StrPath = Union[str, "os.PathLike[str]"]
 
-_NODE_CONFIG = "the node's kubelet configuration"
 _NO_CONFIG = "no kubelet configuration was found, so defaults are assumed for unset fields"
 
 
@@ -168,7 +164,7 @@ class KubeletReader:
     def _merge(self, host: Host, find: SourceFinder) -> tuple[str, ConfigFragment | None]:
         """Return the name of the source, and the settings with the node's flags and drop-ins."""
         if find not in self._merged and self._given:
-            self._merged[find] = self._given[0], _replace_file(host, self._given[1], find)
+            self._merged[find] = self._given[0], apply_node_overrides(host, self._given[1], find)
         elif find not in self._merged:
             self._merged[find] = find_node_config(host, find) or ("", None)
         return self._merged[find]
@@ -186,7 +182,7 @@ class KubeletReader:
     def _config_files(self, host: Host, source: str, config: ConfigFragment | None) -> ConfigFiles:
         root = None if host.is_local else host.display("")
         if config and self._given:
-            source, config = _given_files(self.files, self._given[1], config)
+            source, config = given_files(self.files, self._given[1], config)
         elif host.is_snapshot() and (recorded := host.find_text(FLAGS_SOURCE_RECORD).strip()):
             source, config = recorded, parse_rancher_arguments([])
         elif config is None:
@@ -195,7 +191,7 @@ class KubeletReader:
             may_be_merged = all(path.endswith(KUBELET_CONFIG) for path in config.node_files)
             files = None if may_be_merged else ConfigFiles(source, config, copy_root=root)
             merged = evolve(config, fields_by_file={})
-            return ConfigFiles(_NODE_CONFIG, merged, copy_root=root, in_archive=files)
+            return ConfigFiles(NODE_CONFIG, merged, copy_root=root, in_archive=files)
         return ConfigFiles(source, config, is_given=bool(self.files), copy_root=root)
 
     def config_or_gap(self) -> tuple[KubeletConfig | None, Note | None]:
@@ -252,7 +248,7 @@ class KubeletReader:
         """
         reader = KubeletReader(self.host, [file], version=version, validate=self.validate)
         _, base = self._given or ("", ConfigFragment(is_partial=self.host is None))
-        reader._given = _read_files([file], self.host, follows_talos=base.is_talos)
+        reader._given = read_given_config([file], self.host, follows_talos=base.is_talos)
         _, patch = reader._given or ("", ConfigFragment())
         # If both are partial, they are two revisions of one patch.
         if patch.talos_settings is None or patch.is_pool or base.is_partial:
@@ -300,7 +296,7 @@ class KubeletReader:
 
     @cached_property
     def _given(self) -> tuple[str, ConfigFragment] | None:
-        return _read_files(self.files, self.host)
+        return read_given_config(self.files, self.host)
 
     @cached_property
     def _detected(self) -> tuple[int | None, str]:
@@ -315,127 +311,6 @@ class KubeletReader:
         base = config or ConfigFragment(notes=(_NO_CONFIG,), is_partial=True, is_pool=is_pool)
         flags = keep_reserved_cpu(self.flags, base)
         return apply_overlay(base, ConfigFragment(flags=flags)).parse(source, self.validate)
-
-
-def _replace_file(host: Host, given: ConfigFragment, find: SourceFinder) -> ConfigFragment:
-    """Apply the node's flags, drop-ins and defaults to a configuration that the user supplied."""
-    if given.shows_defaults:  # configz already includes them, as kubelet runs with them
-        with suppress(MemqosError):
-            if start := read_next_start(host):
-                return evolve(given, next_start=evolve(start, has_full_command=False))
-        return given
-    # A platform generates the flags and drop-ins from its node pool configuration, so those on
-    # the node come from the configuration that this one replaces.
-    distribution = site_of(None, given.distribution, read_distribution(host)).distribution
-    is_replaced = given.is_pool and distribution.generates_config
-    release = read_talos_version(host, None)
-    if release and given.talos_settings is not None:  # An upgrade leaves the installer image.
-        given = evolve(given, talos_version=max(release, given.talos_version or release))
-    if is_replaced and distribution != EKS:
-        return given
-    try:
-        overrides = find_overrides(host, find)
-    except MemqosError as error:
-        # With the flags, or with the file of one of several kubelets, the user has chosen.
-        if not given.shows_flags and not isinstance(error, MissingInputError):
-            raise
-        note = f"the node's kubelet flags and drop-ins were not applied: {error}"
-        return evolve(given, notes=(*given.notes, note))
-    is_talos_patch = given.talos_settings is not None and given.is_partial
-    if is_talos_patch and (overrides is not None or read_distribution(host) == TALOS):
-        # The node keeps its other settings, and its files do not show which values are defaults.
-        raise TalosPatchError("comes without its machine configuration")
-    if overrides is None and read_distribution(host).flags_file:  # collect.sh saves no settings.
-        overrides = Overrides(parse_rancher_arguments([]))
-    if overrides is None:
-        return given
-    return overrides.replace_eks_pool(given) if is_replaced else overrides.replace_file(given)
-
-
-def _given_files(
-    paths: Sequence[str], given: ConfigFragment, merged: ConfigFragment
-) -> tuple[str, ConfigFragment]:
-    """Return the main file among those that the user named, and the files that set each field."""
-    files = [file for name in paths for file in _files(name)]
-    if not all(map(os.path.isfile, files)):  # A pipe cannot be edited.
-        return "kubelet's configuration file", ConfigFragment(fields={})
-    if given.shows_defaults:  # kubelet does not read configz
-        return _NODE_CONFIG, evolve(given, fields_by_file={})
-    by_file = {} if given.fields is None else merged.fields_by_file
-    return next(iter(given.fields_by_file), files[-1]), evolve(given, fields_by_file=by_file)
-
-
-def _read_files(
-    paths: Sequence[str], host: Host | None, *, follows_talos: bool = False
-) -> tuple[str, ConfigFragment] | None:
-    """Merge the named files and drop-in directories; see `KubeletReader`.
-
-    Returns:
-        The name of the source to show in messages, and the configuration. None without names.
-    """
-    files = [file for name in paths for file in _files(name)]
-    if not files:
-        return None
-    # kubelet's own rules apply to a file that it loads, even if the user names that file.
-    own_files = {} if host is None else read_node_files(host)
-    parts: list[ConfigFragment] = []
-    referenced: list[str] = []
-    for file in files:
-        is_patch = is_drop_in(file, referenced) or any(part.fields for part in parts)
-        own = own_files.get(os.path.realpath(file))
-        is_talos = follows_talos or any(part.is_talos for part in parts)
-        parts.append(
-            own or parse_file(read_input(file), file, is_drop_in=is_patch, follows_talos=is_talos)
-        )
-        referenced += parts[-1].referenced_files
-    config = reduce(
-        apply_overlay,
-        (
-            evolve(part, is_partial=True) if is_drop_in(file, referenced) else part
-            for file, part in zip(files, parts)
-        ),
-    )
-    base_names = {os.path.basename(os.path.normpath(name)) for name in paths}
-    missing = (
-        file for file in config.referenced_files if os.path.basename(file) not in base_names
-    )
-    return " and ".join(files), evolve(
-        config,
-        unread=find_unread(config.unread, *parts),
-        referenced_files=tuple(missing),
-        fields_by_file=dict(item for part in parts for item in part.fields_by_file.items()),
-        shows_flags=(config.is_talos and config.is_pool)
-        or any(part.flags or part.fields is None or part.shows_defaults for part in parts),
-    )
-
-
-def _files(name: str) -> Iterator[str]:
-    if name == "-" or not os.path.isdir(name):
-        yield name
-        return
-    drop_ins = list(files_below(name, (DROP_IN_SUFFIX,)))
-    if not drop_ins:
-        raise HostIOError(
-            name,
-            f"the directory has no kubelet drop-ins (*{DROP_IN_SUFFIX}). Pass other files by name",
-        )
-    yield from sorted(drop_ins, key=lambda path: path.split("/"))  # as Go's filepath.WalkDir
-
-
-def includes_copy(names: Sequence[str], host: Host) -> bool:
-    """Return whether the node has configuration files, and `names` include any other file."""
-    own_files = read_node_files(host) if names else {}
-    files = (os.path.realpath(file) for name in names for file in _files(name))
-    return bool(own_files) and any(file not in own_files for file in files)
-
-
-def read_config_texts(names: Iterable[str]) -> dict[str, str]:
-    """Return the text of each configuration file and drop-in, in merge order.
-
-    Pipes are skipped, because they cannot be read a second time.
-    """
-    files = (file for name in names for file in _files(name) if os.path.isfile(file))
-    return {file: read_input(file).decode("utf-8", "replace") for file in files}
 
 
 def runs_k0s(host: Host, main_file: str) -> bool:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.services import read_process, read_service
+from memqos.adapters.node.kubelet.processes import read_process
+from memqos.adapters.node.kubelet.unit_files import read_service
 from memqos.adapters.node.records import NODE_NAME_RECORD
 from memqos.errors import MemqosError
 from memqos.kubelet.sources.arguments import node_name

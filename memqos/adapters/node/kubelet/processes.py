@@ -8,6 +8,12 @@ from memqos.adapters.fs.host import Host
 from memqos.base._util import parse_int
 from memqos.errors import HostIOError
 from memqos.kubelet.process import KubeletProcesses, Process, identify_kubelet, is_untrusted
+from memqos.kubelet.sources.flags import FLAGS, Flags
+from memqos.kubelet.sources.launchers import process_flags
+from memqos.reporting.advice import MissingInput, MissingInputError
+
+
+_CONFIG_FLAGS = frozenset({"config", "config-dir", "kubelet-arg", *FLAGS})
 
 
 def find_kubelet(host: Host) -> KubeletProcesses:
@@ -39,3 +45,22 @@ def _read_process(host: Host, pid: int) -> Process:
     cmdline = read("cmdline")
     argv = tuple(cmdline.split("\0")) if cmdline else ()
     return process._replace(name=name, argv=argv, is_readable=not errors)
+
+
+def read_process(host: Host) -> tuple[Process | None, Flags]:
+    """Return the running kubelet, if any, and the flags that it shows.
+
+    Raises:
+        InputError: Several kubelets run with different configurations.
+    """
+    processes = find_kubelet(host).verified
+    if not processes:
+        return None, {}
+    flag_sets = [process_flags(process.argv) for process in processes]
+    settings = [{name: flags.get(name) for name in _CONFIG_FLAGS} for flags in flag_sets]
+    if any(other != settings[0] for other in settings):
+        pids = ", ".join(str(process.pid) for process in processes)
+        raise MissingInputError(
+            MissingInput.KUBELET_CONFIG, f"kubelet processes {pids} have different configurations"
+        )
+    return processes[0], flag_sets[0]

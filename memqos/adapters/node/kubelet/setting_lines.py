@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping, Sequence
 from attrs import evolve
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.config import read_config_texts
-from memqos.adapters.node.kubelet.sources import find_node_config
+from memqos.adapters.node.kubelet.given_config import read_config_texts
+from memqos.adapters.node.kubelet.node_config import find_node_config
 from memqos.errors import MemqosError
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment

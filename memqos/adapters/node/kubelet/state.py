@@ -11,12 +11,9 @@ from typing import NamedTuple
 from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.capture_time import read_uptime
 from memqos.adapters.node.kubelet.processes import find_kubelet
-from memqos.adapters.node.kubelet.services import (
-    DISTRIBUTION_UNITS,
-    UNIT_DIRECTORIES,
-    find_root_dir,
-    read_unit_programs,
-)
+from memqos.adapters.node.kubelet.root_dir import find_root_dir
+from memqos.adapters.node.kubelet.services import DISTRIBUTION_UNITS
+from memqos.adapters.node.kubelet.unit_files import UNIT_DIRECTORIES, read_unit_programs
 from memqos.adapters.node.records import AGE_RECORD, RUNNING_RECORD
 from memqos.base._util import parse_int
 from memqos.errors import HostIOError, MemqosError

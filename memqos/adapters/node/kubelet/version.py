@@ -6,7 +6,8 @@ import os
 import re
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.services import RANCHER_UNITS, read_unit_programs
+from memqos.adapters.node.kubelet.services import RANCHER_UNITS
+from memqos.adapters.node.kubelet.unit_files import read_unit_programs
 from memqos.adapters.node.records import VERSION_RECORD
 from memqos.base._util import parse_int
 

@@ -25,7 +25,7 @@ from memqos.adapters.node.cgroup.mount import (
 from memqos.adapters.node.cgroup.tree import LOG_DIRECTORIES, TREE_FILES, read_mglru, read_tree
 from memqos.adapters.node.cpus import ONLINE_CPUS, read_cpu_checkpoint
 from memqos.adapters.node.kubelet.node_name import read_node_name
-from memqos.adapters.node.kubelet.services import find_root_dir, read_recorded_root_dir
+from memqos.adapters.node.kubelet.root_dir import find_root_dir, read_recorded_root_dir
 from memqos.adapters.node.kubelet.state import REBASELINED, is_rebaselined, read_kubelet_state
 from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.adapters.node.memory import (

@@ -7,7 +7,8 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 from pyfakefs.helpers import set_uid
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.services import find_root_dir, read_process
+from memqos.adapters.node.kubelet.processes import read_process
+from memqos.adapters.node.kubelet.root_dir import find_root_dir
 from memqos.errors import HostIOError, InputError
 from tests.support.processes import POD_CGROUP, add_process
 

@@ -5,19 +5,16 @@ import pytest
 from memqos.kubelet.faults import NextStart
 from memqos.kubelet.sources.arguments import split_flags
 from memqos.kubelet.sources.command_line import CommandLine
-from memqos.kubelet.sources.next_start import (
-    KUBEADM_CONFIG,
-    Installation,
+from memqos.kubelet.sources.kubeadm import KUBEADM_CONFIG, find_replacing_file, runs_without_config
+from memqos.kubelet.sources.launchers import (
     Service,
     find_launcher,
-    find_replacing_file,
     k0s_flags,
     may_start,
-    predict_next_start,
     rank_service,
-    runs_without_config,
     unit_name,
 )
+from memqos.kubelet.sources.next_start import Installation, predict_next_start
 from memqos.kubelet.sources.rancher import RKE2_CONFIG_DIR
 from memqos.kubelet.sources.systemd import parse_unit
 

@@ -1,0 +1,114 @@
+"""Read the files in which installers keep kubelet's flags."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+
+from memqos.adapters.fs.host import Host, list_or_empty
+from memqos.adapters.node.kubelet.unit_files import by_display_name
+from memqos.errors import MemqosError
+from memqos.formats.documents import Document, parse_documents
+from memqos.kubelet.sources.arguments import list_flags, list_to_edit
+from memqos.kubelet.sources.command_line import CommandLine
+from memqos.kubelet.sources.flags import Flags
+from memqos.kubelet.sources.kubeadm import KUBEADM_FLAG_FILES, kubeadm_flags
+from memqos.kubelet.sources.launchers import Service
+from memqos.kubelet.sources.rancher import (
+    RancherDocuments,
+    arguments_by_file,
+    rancher_config_path,
+    settings_in_documents,
+)
+from memqos.kubelet.sources.systemd import format_environment, parse_environment, split_flag_file
+from memqos.kubelet.sources.unread import NamedSetting, settings_in_text
+
+
+MICROK8S_FLAG_FILE = "var/snap/microk8s/current/args/kubelet"
+
+
+def read_start_flags(host: Host, launcher: str, service: Service) -> Flags:
+    """Read the flags in a launcher's unit, and those in its own files."""
+    flags = service.flags
+    if launcher in ("k3s", "rke2"):
+        in_file = read_rancher_file_arguments(host, rancher_config_path(launcher, service.unit))
+        given = flags.get("kubelet-arg", [])
+        return list_flags(in_file + given) | ({"kubelet-arg": given} if given else {})
+    files = {"microk8s": [MICROK8S_FLAG_FILE], "kubelet": KUBEADM_FLAG_FILES}.get(launcher, ())
+    return flags or dict(
+        item for path in files for item in split_flag_file(host.find_text(path)).items()
+    )
+
+
+def read_kubeadm_command(host: Host) -> CommandLine:
+    """Return the flags in the environment files that kubeadm's unit passes to kubelet."""
+    texts, variables = _read_kubeadm_environment(host)
+    return CommandLine(kubeadm_flags(variables), texts)
+
+
+def _read_kubeadm_environment(host: Host) -> tuple[dict[str, str], dict[str, str]]:
+    texts = by_display_name(host, {path: host.find_text(path) for path in KUBEADM_FLAG_FILES})
+    return texts, dict(item for text in texts.values() for item in parse_environment(text).items())
+
+
+def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
+    """Return ``kubelet-arg`` from a k3s or RKE2 configuration file and its drop-ins.
+
+    The command line appends to this list, although the documentation says that it replaces it.
+
+    Source: ``Parse`` in pkg/configfilearg/parser.go of k3s.
+    """
+    lists = arguments_by_file(_read_rancher_documents(host, config_file)).values()
+    return [argument for arguments in lists for argument in arguments]
+
+
+def find_rancher_file_to_edit(host: Host, config_file: str) -> str:
+    """Return the name of that file or of the drop-in in which a change takes effect."""
+    lists = {}
+    with suppress(MemqosError):  # Without root, only a running kubelet shows the flags.
+        lists = arguments_by_file(_read_rancher_documents(host, config_file))
+    return list_to_edit(lists) if lists else host.display(config_file)
+
+
+def read_rancher_texts(host: Host, config_file: str) -> dict[str, str]:
+    """Return the `CommandLine.texts` of a k3s or RKE2 configuration."""
+    paths = _rancher_paths(host, config_file)
+    return by_display_name(host, {path: host.find_text(path) for path in paths})
+
+
+def _read_rancher_documents(host: Host, config_file: str) -> RancherDocuments:
+    documents: list[tuple[str, Document]] = []
+    for path in _rancher_paths(host, config_file):
+        name = host.display(path)
+        parsed = parse_documents(host.read(path), name, allow_repeated_keys=True)
+        documents += [(name, document) for document in parsed]
+    return documents
+
+
+def _rancher_paths(host: Host, config_file: str) -> list[str]:
+    paths = [config_file] if host.has_file(config_file) else []
+    names = list_or_empty(host, f"{config_file}.d")
+    paths += [f"{config_file}.d/{name}" for name in names if name.endswith((".yaml", ".yml"))]
+    return paths
+
+
+def unit_settings(service: Service) -> Iterator[NamedSetting]:
+    """Yield the kubelet settings that a service names anywhere."""
+    return _named_settings(service.texts, service.unit.active_text if service.unit else None)
+
+
+def read_kubeadm_settings(host: Host) -> Iterator[NamedSetting]:
+    """Yield the kubelet settings that the environment files of kubeadm's unit name anywhere."""
+    texts, variables = _read_kubeadm_environment(host)
+    return _named_settings(texts, format_environment(variables))
+
+
+def read_rancher_file_settings(host: Host, config_file: str) -> Iterator[NamedSetting]:
+    """Return the kubelet settings that the file and its drop-ins name under any key."""
+    return settings_in_documents(_read_rancher_documents(host, config_file))
+
+
+def _named_settings(texts: Mapping[str, str], active: str | None) -> Iterator[NamedSetting]:
+    for name, text in reversed(list(texts.items())):  # a later file overrides an earlier one
+        for place in settings_in_text(text, active):
+            yield place._replace(source=name)

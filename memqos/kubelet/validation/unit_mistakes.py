@@ -1,0 +1,96 @@
+"""Report the mistakes with which kubelet's unit does not start at all."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from memqos.base.wording import sentence
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.faults import NextStart
+from memqos.kubelet.validation.decoding import RELOAD_CAUTION
+from memqos.reporting.advice import Advice, fix
+from memqos.reporting.findings import Finding, Location
+from memqos.reporting.rules.memory_manager import FLAG_EDITED
+
+
+_MASKED = Finding(
+    rule=FLAG_EDITED,
+    message="This file is empty or a link to /dev/null, which masks kubelet's unit, so systemd "
+    "will refuse to start kubelet.",
+    summary="kubelet's unit is masked",
+    advice=fix(
+        "If kubelet should run, remove the file if it is a link, or else restore its content. "
+        "Then run 'systemctl daemon-reload'.",
+        side_effects=[RELOAD_CAUTION],
+    ),
+)
+_NO_COMMAND = Finding(
+    rule=FLAG_EDITED,
+    message="This file leaves kubelet's unit without an ExecStart command, so systemd will refuse "
+    "to start kubelet once it has loaded the file.",
+    summary="kubelet's unit has no ExecStart command",
+    advice=fix(
+        "Restore the ExecStart line with kubelet's command, and run 'systemctl daemon-reload'.",
+        side_effects=[RELOAD_CAUTION],
+    ),
+)
+_SECOND_COMMAND = Finding(
+    rule=FLAG_EDITED,
+    message="kubelet's unit and its drop-ins have more than one ExecStart command, so systemd "
+    "will refuse to restart kubelet once it has loaded them.",
+    summary="kubelet's unit has more than one ExecStart command",
+    advice=fix(
+        "Add an empty 'ExecStart=' line before the last command, and run "
+        "'systemctl daemon-reload' before the restart.",
+        side_effects=[RELOAD_CAUTION],
+    ),
+)
+_MISSING_FILE = Finding(
+    rule=FLAG_EDITED,
+    message="kubelet's unit requires this environment file, which does not exist, so a restart "
+    "will probably fail.",
+    summary="an environment file of kubelet's unit is missing",
+    advice=fix("Restore the file before you restart kubelet."),
+)
+_MALFORMED_FILE = Finding(
+    rule=FLAG_EDITED,
+    message="This file has a syntax error, so a restart of kubelet will probably fail.",
+    summary="a file that kubelet's next start needs has a syntax error",
+    advice=fix("Correct its quotation marks, indentation or line ends, and run memqos again."),
+)
+
+
+def unit_mistakes(config: KubeletConfig | None) -> list[Finding]:
+    """Return the mistakes with which kubelet's unit does not start at all."""
+    start = config.source.next_start if config else None
+    return mistakes_in(start) if start else []
+
+
+def mistakes_in(start: NextStart) -> list[Finding]:
+    """Return a finding for each file that keeps the unit from starting."""
+    mistakes = (
+        (_MASKED, start.masking_file),
+        (_NO_COMMAND, start.clearing_file),
+        (_SECOND_COMMAND, start.rejected_file),
+        (_MISSING_FILE, start.missing_file),
+        (_MALFORMED_FILE, start.malformed_file),
+    )
+    return [evolve(finding, location=Location(file)) for finding, file in mistakes if file]
+
+
+def after_unit_fix(advice: Advice | None, config: KubeletConfig | None) -> Advice:
+    """Return the fix of the `unit_mistakes`, followed by any advice that still applies."""
+    mistakes = unit_mistakes(config)
+    advice = advice or fix("Change nothing else until memqos has checked the corrected unit.")
+    fixes = (
+        f"{sentence(f'{item.summary} ({item.location.file})')} {item.advice.explanation}"
+        for item in mistakes
+        if item.location
+    )
+    effects = (effect for item in mistakes for effect in item.advice.side_effects)
+    return evolve(
+        advice,
+        explanation=" ".join((*fixes, advice.explanation)),
+        side_effects=tuple(dict.fromkeys((*effects, *advice.side_effects))),
+        condition="kubelet's unit has been corrected.",
+    )
