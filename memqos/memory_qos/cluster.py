@@ -26,7 +26,8 @@ from memqos.manifests.pod import Pod, owner_path, pod_limit
 from memqos.manifests.workload import Workload, parse_workload
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import BehaviorChange, Plan, UsagePreview
-from memqos.memory_qos.plan.planner import compare_plans, draft_plan
+from memqos.memory_qos.plan.comparison import compare_plans
+from memqos.memory_qos.plan.planner import draft_plan
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import (
     NO_TMPFS,

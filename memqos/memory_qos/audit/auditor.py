@@ -69,11 +69,8 @@ from memqos.memory_qos.hierarchy import (
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.planner import (
-    skipped_for_allocatable,
-    soften_uncertain_refusal,
-    validate_and_calculate,
-)
+from memqos.memory_qos.plan.assumed_version import soften_uncertain_refusal
+from memqos.memory_qos.plan.checks import skipped_for_allocatable, validate_and_calculate
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection, effective_protection
 from memqos.placement.site import site_of, with_distribution

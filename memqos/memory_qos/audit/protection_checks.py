@@ -14,7 +14,7 @@ from memqos.memory_qos.advice import change_unit, is_systemd_cgroup
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_delay, check_leftovers
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, role_kind
-from memqos.memory_qos.plan.pod_checks import lower_min, node_wide_fix, use_soft_policy
+from memqos.memory_qos.plan.min_advice import lower_min, node_wide_fix, use_soft_policy
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.reporting.advice import Advice, fix, no_action

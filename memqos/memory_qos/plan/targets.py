@@ -2,43 +2,39 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.base.wording import counted, format_names
+from memqos.base.wording import counted
 from memqos.kubelet.config import KubeletConfig, with_source
+from memqos.kubelet.validation import misspellings
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.rendering import PIPE_TO_PLAN
-from memqos.manifests.resolve import NO_WORKLOADS, Admitted, admit
+from memqos.manifests.resolve import NO_WORKLOADS, admit
 from memqos.manifests.workload import replicate
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.amount_checks import check_amounts
-from memqos.memory_qos.plan.diff import stale_findings
-from memqos.memory_qos.plan.planner import (
-    DEFAULT_CONFIG,
-    DEFAULTS_ASSUMED,
-    compare_plans,
-    draft_plan,
-    soften_uncertain_refusal,
-    tolerate_misspellings,
-)
+from memqos.memory_qos.plan.assumed_version import soften_uncertain_refusal
+from memqos.memory_qos.plan.combination import combine_plans
+from memqos.memory_qos.plan.comparison import compare_plans
+from memqos.memory_qos.plan.planner import DEFAULT_CONFIG, DEFAULTS_ASSUMED, draft_plan
 from memqos.memory_qos.plan.summary import count_unplanned_amounts, summarize_change
-from memqos.memory_qos.plan.swap_checks import stall_findings
+from memqos.memory_qos.plan.target_report import input_report, unapplied_limit_range_notes
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.memory_qos.plan.values import node_after_change
 from memqos.memory_qos.plan.what_if import WhatIf, mark_existing, override, what_if_note
 from memqos.placement.site import with_distribution
 from memqos.reporting.advice import MissingInput, fix
-from memqos.reporting.findings import Evidence, Finding, Note, Report
-from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED, STALE_PROTECTION
+from memqos.reporting.findings import Finding, Report
+from memqos.reporting.rules import kubelet as kubelet_rules
+from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 
 
 class ProposedChange(NamedTuple):
@@ -128,9 +124,9 @@ def plan_targets(
     if plans.keys() <= {""}:
         plan = plans.get("") or plan_target(())
     else:
-        plan = _combined(plans, plan_target(()), targets)
-    inputs = _input_report([item.report for item in admitted.values()], allow_empty=allow_empty)
-    notes += _unapplied_limit_range_notes(targets, admitted)
+        plan = combine_plans(plans, plan_target(()), targets)
+    inputs = input_report([item.report for item in admitted.values()], allow_empty=allow_empty)
+    notes += unapplied_limit_range_notes(targets, admitted)
     report = plan.report + (Report(notes=notes) + inputs)
     on_other_nodes = any(note.needs is MissingInput.NODE_NAME for note in inputs.unchecked)
     if on_other_nodes:
@@ -199,137 +195,8 @@ def _proposal(
     return ProposedChange(proposed or config, version or kubelet_version)
 
 
-def _combined(
-    plans: Mapping[str, Plan], without_pods: Plan, targets: Mapping[str, ManifestSet]
-) -> Plan:
-    first, *_ = parts = list(plans.values())
-    reports = [part.report for part in parts]
-    changes = (
-        evolve(change, target=name or None)
-        for name, part in plans.items()
-        for change in part.changes or ()
-    )
-    combined = evolve(
-        first,
-        cgroups=tuple(
-            evolve(cgroup, target=name or None)
-            for name, part in plans.items()
-            for cgroup in part.cgroups
-        ),
-        guaranteed_bytes=max(part.guaranteed_bytes for part in parts),
-        burstable_bytes=max(part.burstable_bytes for part in parts),
-        pods=tuple(pod for part in parts for pod in part.pods),
-        changes=None if first.changes is None else tuple(changes),
-    )
-    node_findings = _node_findings(plans, without_pods, _totals(combined), targets)
-    return evolve(
-        combined,
-        report=Report(
-            findings=(*node_findings, *_pod_findings(reports)),
-            skipped=(item for report in reports for item in report.skipped),
-            notes=(item for report in reports for item in report.notes),
-            unchecked=(item for report in reports for item in report.unchecked),
-        ),
-    )
-
-
-def _totals(combined: Plan) -> dict[str, Finding]:
-    """Repeat the checks that count pods or containers for all targets together, by code."""
-    if not combined.cgroups:  # kubelet rejects the configuration
-        return {}
-    findings = (
-        *stall_findings(combined, combined.pods),
-        *stale_findings(combined, combined.changes or ()),
-    )
-    # That one states bytes, which belong to one target.
-    return {item.code: item for item in findings if item.rule is not STALE_PROTECTION}
-
-
-def _pod_findings(reports: Iterable[Report]) -> Iterator[Finding]:
-    return (finding for report in reports for finding in report.findings if finding.pod)
-
-
-def _node_findings(
-    plans: Mapping[str, Plan],
-    without_pods: Plan,
-    totals: Mapping[str, Finding],
-    targets: Mapping[str, ManifestSet],
-) -> Iterator[Finding]:
-    """Yield each problem of the node once. If it depends on the target, say which one it is."""
-    groups: dict[object, list[tuple[str, Finding]]] = {}
-    for name, plan in plans.items():
-        seen: Counter[object] = Counter()
-        for finding in plan.report.findings:
-            if finding.pod is None:
-                # A total covers all targets, although a change may affect only some of them.
-                severity = None if finding.code in totals else finding.severity
-                key = (finding.codes, severity, finding.path, finding.setting)
-                seen[key] += 1
-                groups.setdefault((key, seen[key]), []).append((name, finding))
-    # A finding that changes without pods is about one target, even if all targets agree on it.
-    general = without_pods.report.findings
-    for group in groups.values():
-        (name, finding), *others = group
-        is_general = len(group) == len(plans) and all(item in general for _, item in group)
-        if len(plans) == 1 or is_general or finding.prevents_startup:
-            yield finding
-            continue
-        names = [name for name, _ in group]
-        if total := totals.get(finding.code):
-            # A caution can apply to only some of the targets.
-            effects = dict.fromkeys(text for _, item in group for text in item.advice.side_effects)
-            yield evolve(
-                finding,
-                severity=max(item.severity for _, item in group),
-                message=total.message,
-                advice=evolve(finding.advice, side_effects=tuple(effects)),
-                evidence={**total.evidence, "targets": names},
-            )
-            continue
-        where = targets[name].description or name or "the plain manifests"
-        message = f"{finding.message} This occurs in {where}."
-        if others:
-            message += f" It also occurs in {counted(len(others), 'other set')} of manifests."
-        evidence: Evidence = {**finding.evidence, "targets": names}
-        yield evolve(finding, message=message, evidence=evidence)
-
-
-def _input_report(reports: Sequence[Report], *, allow_empty: bool) -> Report:
-    """Combine the reports of `admit`. Among several targets, one without pods is normal."""
-    report = sum(reports, Report())
-    has_content = any(item.is_conclusive for item in reports)
-    unchecked = () if allow_empty or has_content else report.unchecked[:1]
-    if unchecked or has_content or len(reports) > 1:
-        report = evolve(report, notes=(note for note in report.notes if note != NO_WORKLOADS))
-    return evolve(report, unchecked=unchecked)
-
-
-def _unapplied_limit_range_notes(
-    targets: Mapping[str, ManifestSet], admitted: Mapping[str, Admitted]
-) -> Iterator[Note]:
-    """Yield a note if a target has new pods in the namespace of another target's LimitRange.
-
-    Such a LimitRange is not applied, because the other target can be for another cluster.
-    """
-    names_by_namespace: dict[str, set[str]] = {}
-    for target in targets.values():
-        for namespace, names in target.limit_range_names.items():
-            names_by_namespace.setdefault(namespace, set()).update(names)
-
-    unapplied: set[str] = set()
-    affected_targets = set()
-    for target_name, target in targets.items():
-        workloads = admitted[target_name].workloads
-        namespaces = {item.pod.namespace for item in workloads if not item.is_stored}
-        for namespace in namespaces & names_by_namespace.keys():
-            own_names = target.limit_range_names.get(namespace, ())
-            for name in names_by_namespace[namespace].difference(own_names):
-                unapplied.add(f"{namespace}/{name}")
-                affected_targets.add(target_name or "the plain manifests")
-    if unapplied:
-        yield Note(
-            f"did not apply {counted(len(unapplied), 'LimitRange')} ({format_names(unapplied)}) "
-            f"to workloads that are rendered separately ({format_names(affected_targets)}). If "
-            f"they belong to the same cluster, render them together and {PIPE_TO_PLAN}",
-            is_essential=True,
-        )
+def tolerate_misspellings(plan: Plan) -> Plan:
+    """Make the misspelled fields warnings, for the configuration that a node already has."""
+    others = plan.report.select(lambda item: item.rule is not kubelet_rules.UNKNOWN_KUBELET_FIELD)
+    warnings = Report(findings=misspellings(plan.config.kubelet, is_node=True))
+    return evolve(plan, report=others + warnings)

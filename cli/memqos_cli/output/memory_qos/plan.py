@@ -19,7 +19,8 @@ from memqos.manifests.rendering import Cause, target_kind
 from memqos.manifests.resolve import NODES_COMBINED
 from memqos.manifests.scan_record import ScanRecord
 from memqos.memory_qos.model import UNKNOWN, ChangeSummary, Plan, PlanChange, PlannedCgroup
-from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED, HIGH_ESTIMATED, depends_on_version
+from memqos.memory_qos.plan.assumed_version import depends_on_version
+from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED, HIGH_ESTIMATED
 from memqos.memory_qos.plan.what_if import what_if_note
 from memqos.memory_qos.updates import When, describe_event
 from memqos.reporting.advice import MissingInput

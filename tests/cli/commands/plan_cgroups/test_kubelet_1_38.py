@@ -14,7 +14,8 @@ from memqos.manifests.admission import default_requests
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.planner import compare_plans, draft_plan
+from memqos.memory_qos.plan.comparison import compare_plans
+from memqos.memory_qos.plan.planner import draft_plan
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.kubelet_1_38 import DRIFT_GATE, POLICY_GATE, configure, run

@@ -10,8 +10,9 @@ from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts, resolve_node
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.comparison import compare_plans
 from memqos.memory_qos.plan.pipeline import plan_cgroups
-from memqos.memory_qos.plan.planner import compare_plans, draft_plan
+from memqos.memory_qos.plan.planner import draft_plan
 from memqos.reporting.findings import Severity
 from memqos.reporting.rules.memory_qos import PLAN
 from tests.support.plans import (

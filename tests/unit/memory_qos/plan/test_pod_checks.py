@@ -8,7 +8,7 @@ from attrs import evolve
 from memqos.base.distributions import GKE
 from memqos.kubelet.config import parse_kubelet_config, with_source
 from memqos.memory_qos.config import resolve_config
-from memqos.memory_qos.plan.pod_checks import node_wide_fix
+from memqos.memory_qos.plan.min_advice import node_wide_fix
 from memqos.placement.site import site_of
 from memqos.placement.steps import place_advice
 from memqos.reporting.advice import fix

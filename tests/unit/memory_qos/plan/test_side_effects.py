@@ -29,7 +29,7 @@ def test_finding_with_an_invalid_edit_loses_only_its_side_effects(
 
     assert side_effects()
     # The edit now sets a request above the limit.
-    monkeypatch.setattr("memqos.memory_qos.plan.pod_checks.ADVISED_RATIO", 2)
+    monkeypatch.setattr("memqos.memory_qos.plan.min_advice.ADVISED_RATIO", 2)
     assert side_effects() == ()
 
 

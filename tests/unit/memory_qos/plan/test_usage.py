@@ -13,7 +13,7 @@ from memqos.errors import HostIOError, InputError
 from memqos.manifests.node import parse_node
 from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.planner import compare_plans
+from memqos.memory_qos.plan.comparison import compare_plans
 from memqos.memory_qos.plan.usage import NodeUsage, Usage, parse_summary, usage_from_cgroups
 from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.reporting.advice import edited_fields

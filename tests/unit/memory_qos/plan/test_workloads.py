@@ -9,8 +9,8 @@ from memqos.errors import InputError
 from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.comparison import compare_plans
 from memqos.memory_qos.plan.pipeline import plan_cgroups
-from memqos.memory_qos.plan.planner import compare_plans
 from memqos.reporting.findings import Severity
 
 
