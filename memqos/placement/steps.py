@@ -7,8 +7,9 @@ from attrs import evolve
 from memqos.base.distributions import TALOS
 from memqos.base.wording import join_words
 from memqos.placement import talos
+from memqos.placement.edits import place_edits
 from memqos.placement.reservations import place_reservation
-from memqos.placement.settings import place_alternative, place_edits, place_mistake, place_setting
+from memqos.placement.settings import place_alternative, place_mistake, place_setting
 from memqos.placement.site import Site
 from memqos.placement.undo import place_undo
 from memqos.reporting.advice import Advice, ReservationChange, edited_fields

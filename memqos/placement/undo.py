@@ -15,7 +15,7 @@ from memqos.base.distributions import BOTTLEROCKET, TALOS, UPSTREAM
 from memqos.base.wording import join_words
 from memqos.kubelet.config import with_source
 from memqos.kubelet.sources.flags import flag_name, format_flag
-from memqos.placement.settings import locate_field
+from memqos.placement.edits import locate_field
 from memqos.placement.site import Site
 from memqos.placement.syntax import edit_lines
 from memqos.reporting.advice import Advice, Edit, UndoStep

@@ -15,7 +15,7 @@ from memqos.base.quantity import parse_exact_quantity
 from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.kubelet.validation.rejections import placeholder_fields
-from memqos.memory_manager.remediation.remedy import advise
+from memqos.memory_manager.remediation.advisor import advise
 from memqos.memory_manager.remediation.reserved_memory import reserve_memory
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_qos.model import Plan

@@ -32,7 +32,7 @@ from memqos.adapters import read_cgroups
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
 from memqos.memory_manager.policy.machine import Machine
-from memqos.memory_manager.remediation.remedy import advise
+from memqos.memory_manager.remediation.advisor import advise
 from memqos.memory_manager.reports.kubelet_log import explain_startup_log
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_qos.audit.events import CgroupState

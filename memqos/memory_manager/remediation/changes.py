@@ -20,7 +20,8 @@ from memqos.memory_manager.policy.config import node_reservation, recorded_reser
 from memqos.memory_manager.policy.machine import Machine, SystemReserved
 from memqos.memory_manager.remediation.cpu_changes import changed_cpu_policy, restore_reserved_cpus
 from memqos.memory_manager.remediation.numa_split import configured_reservations, nonzero_amounts
-from memqos.memory_manager.remediation.remedy import Remedy, remaining_remedies
+from memqos.memory_manager.remediation.partial_remedies import remaining_remedies
+from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.startup.prediction import predict_startup, startup_uncertainty
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map

@@ -38,9 +38,14 @@ from memqos.memory_manager.policy.config import (
     reservation_uncertainty,
 )
 from memqos.memory_manager.policy.machine import Machine
-from memqos.memory_manager.reasons import ConfigRejection, Reason
+from memqos.memory_manager.reasons import (
+    ConfigRejection,
+    Reason,
+)
 from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
-from memqos.memory_manager.remediation.tolerances import usual_tolerance
+from memqos.memory_manager.remediation.tolerances import (
+    usual_tolerance,
+)
 from memqos.memory_manager.startup.validate import (
     ValidationInput,
     evaluate,
@@ -175,3 +180,11 @@ def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
 
 def _describe_memory_amounts(*named: tuple[str, Mapping[str, Any]]) -> list[str]:
     return [f"{amounts[MEMORY]} {name}" for name, amounts in named if MEMORY in amounts]
+
+
+def with_fields(inputs: ValidationInput, fields: Mapping[str, object]) -> ValidationInput:
+    """Return the node as it would be with these KubeletConfiguration fields."""
+    if inputs.config is None or not fields:
+        return inputs
+    gates = {} if "featureGates" in fields else inputs.feature_gates
+    return evolve(inputs, config=inputs.config.with_fields(fields), feature_gates=gates)

@@ -28,6 +28,7 @@ from memqos.memory_manager.policy.config import placeholder_machine, recorded_re
 from memqos.memory_manager.policy.numa_admission import Admission, admit_container
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.changes import Changes, find_changes
+from memqos.memory_manager.remediation.node_access import NodeAccess, default_access
 from memqos.memory_manager.remediation.numa_split import image_headroom
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.reserved_memory import (
@@ -36,7 +37,7 @@ from memqos.memory_manager.remediation.reserved_memory import (
     keep_reservation,
     reserve_memory,
 )
-from memqos.memory_manager.remediation.steps import NodeAccess, default_access, plan_steps
+from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.undo import with_undo_first
 from memqos.memory_manager.startup.prediction import startup_uncertainty
 from memqos.memory_manager.startup.validate import (

@@ -15,8 +15,9 @@ from memqos.kubelet.validation.next_start import lost_flags
 from memqos.kubelet.validation.rejections import describe_changes
 from memqos.kubelet.validation.unit_mistakes import after_unit_fix, unit_mistakes
 from memqos.memory_manager.remediation.changes import Changes
+from memqos.memory_manager.remediation.node_access import NodeAccess, rebaseline_command
 from memqos.memory_manager.remediation.remedy import Action, Remedy
-from memqos.memory_manager.remediation.steps import NodeAccess, is_rolled_out, rebaseline_command
+from memqos.memory_manager.remediation.steps import is_rolled_out
 from memqos.memory_manager.remediation.talos import Method
 from memqos.reporting.advice import Advice, Undo, UndoStep
 

@@ -20,9 +20,11 @@ from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import WRONG_TOTAL, ConfigRejection, Reason
+from memqos.memory_manager.remediation.advisor import advise_failure
 from memqos.memory_manager.remediation.changes import TOTAL, Changes
-from memqos.memory_manager.remediation.remedy import Remedy, advise_failure
-from memqos.memory_manager.remediation.steps import CORRECT_CONFIG, NodeAccess
+from memqos.memory_manager.remediation.node_access import NodeAccess
+from memqos.memory_manager.remediation.remedy import Remedy
+from memqos.memory_manager.remediation.steps import CORRECT_CONFIG
 from memqos.memory_manager.reports.failures import cover_unseen_checkpoints
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.startup.validate import ValidationInput

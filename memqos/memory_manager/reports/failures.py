@@ -11,7 +11,8 @@ from attrs import evolve
 
 from memqos.base.wording import sentence
 from memqos.kubelet.validation.rejections import state_caution
-from memqos.memory_manager.remediation.remedy import Action, Remedy, with_unseen_cpu_state
+from memqos.memory_manager.remediation.remedy import Action, Remedy
+from memqos.memory_manager.remediation.resets import with_unseen_cpu_state
 from memqos.memory_manager.startup.validate import ValidationInput, is_draft, seen_state_files
 
 

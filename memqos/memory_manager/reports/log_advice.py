@@ -15,7 +15,7 @@ from memqos.base.versions import Feature, first_kubelet
 from memqos.core.iomem import KernelImage
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import ConfigRejection, Reason
-from memqos.memory_manager.remediation.remedy import explain_large_drift
+from memqos.memory_manager.remediation.mismatch import explain_large_drift
 from memqos.memory_manager.reports.log_differences import is_truncated
 from memqos.memory_manager.reports.log_errors import (
     EXCESS_RESERVATION_ERROR,

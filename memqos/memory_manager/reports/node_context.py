@@ -13,8 +13,9 @@ from attrs import evolve, field, frozen
 
 from memqos.base.wording import sentence
 from memqos.memory_manager.remediation.changes import Changes
+from memqos.memory_manager.remediation.node_access import InputNames, NodeAccess
 from memqos.memory_manager.remediation.remedy import Remedy
-from memqos.memory_manager.remediation.steps import InputNames, NodeAccess, plan_steps
+from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.undo import with_undo_first, without_reset
 from memqos.reporting.findings import Finding, Location, Note
 

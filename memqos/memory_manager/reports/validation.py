@@ -19,19 +19,12 @@ from memqos.kubelet.validation.next_start import explain_failures, new_value, re
 from memqos.kubelet.validation.rejections import state_caution
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.reasons import WRONG_TOTAL
+from memqos.memory_manager.remediation.advisor import advise, advise_with_excess
 from memqos.memory_manager.remediation.changes import find_changes
-from memqos.memory_manager.remediation.remedy import (
-    Action,
-    advise,
-    advise_with_excess,
-    later_failures,
-)
-from memqos.memory_manager.remediation.steps import (
-    OPTION_FIELDS,
-    check_node,
-    default_access,
-    flag_check,
-)
+from memqos.memory_manager.remediation.later_failures import later_failures
+from memqos.memory_manager.remediation.node_access import default_access
+from memqos.memory_manager.remediation.remedy import Action
+from memqos.memory_manager.remediation.steps import OPTION_FIELDS, check_node, flag_check
 from memqos.memory_manager.remediation.tolerances import kubelet_tolerance, repair_tolerance
 from memqos.memory_manager.reports.failure_findings import (
     memory_findings,

@@ -18,7 +18,7 @@ from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.policy.machine import Machine, NUMANode
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.reasons import Reason
-from memqos.memory_manager.remediation.remedy import advise
+from memqos.memory_manager.remediation.advisor import advise
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.reports.validation import report_validation
 from memqos.memory_manager.startup.prediction import predict_startup

@@ -12,7 +12,7 @@ from memqos.base.wording import counted
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
 from memqos.memory_manager.remediation.reserved_memory import Reservation
-from memqos.placement.settings import introduce_edit
+from memqos.placement.edits import introduce_edit
 from memqos.placement.syntax import edit_lines
 from memqos.reporting.advice import Advice, Edit, MissingInput
 from memqos.reporting.rules.kubelet import INSTALLER_CAUTION

@@ -11,7 +11,7 @@ from memqos.adapters.node.kubelet.processes import find_kubelet
 from memqos.adapters.node.kubelet.root_dir import find_root_dir, read_recorded_root_dir
 from memqos.adapters.node.kubelet.services import DISTRIBUTION_UNITS, find_process_service
 from memqos.adapters.node.memory import locate_checkpoint
-from memqos.memory_manager.remediation.steps import NodeAccess
+from memqos.memory_manager.remediation.node_access import NodeAccess
 
 
 def find_unit(host: Host) -> str | None:

@@ -41,7 +41,7 @@ from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
 from memqos.kubelet.validation.next_start import without_checked
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.policy.machine import Machine
-from memqos.memory_manager.remediation.steps import InputNames
+from memqos.memory_manager.remediation.node_access import InputNames
 from memqos.memory_manager.startup.prediction import (
     fails_on_any_machine,
     without_incomplete_config,

@@ -18,7 +18,7 @@ from memqos.base.arguments import require_optional
 from memqos.base.versions import parse_version_argument
 from memqos.errors import InputError
 from memqos.memory_manager.policy.result import ValidationResult
-from memqos.memory_manager.remediation.steps import NodeAccess
+from memqos.memory_manager.remediation.node_access import NodeAccess
 from memqos.memory_manager.remediation.talos import TalosNode
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.reports.results import CheckpointValidation

@@ -46,7 +46,8 @@ from memqos.kubelet.sources.overrides import (
 from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.review import review_config
-from memqos.placement.settings import main_file_fields, shows_k0s
+from memqos.placement.platforms import shows_k0s
+from memqos.placement.precedence import main_file_fields
 from memqos.placement.site import ConfigFiles, with_distribution
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note

@@ -9,8 +9,10 @@ from attrs import evolve
 from memqos.core import parse_iomem
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.memory_manager.remediation.remedy import Action, advise
-from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
+from memqos.memory_manager.remediation.advisor import advise
+from memqos.memory_manager.remediation.node_access import NodeAccess
+from memqos.memory_manager.remediation.remedy import Action
+from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import ValidationInput
 from tests.support import vectors as of

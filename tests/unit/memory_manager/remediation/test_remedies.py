@@ -8,16 +8,10 @@ from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config, with_source
 from memqos.kubelet.validation.rejections import UNPINNED
 from memqos.memory_manager.reasons import Reason, Verdict
-from memqos.memory_manager.remediation.remedy import (
-    Action,
-    Remedy,
-    ToleranceOutcome,
-    advise,
-    advise_with_excess,
-    complete_remedy,
-    explain_large_drift,
-    reset_needs_drain,
-)
+from memqos.memory_manager.remediation.advisor import advise, advise_with_excess, complete_remedy
+from memqos.memory_manager.remediation.mismatch import explain_large_drift
+from memqos.memory_manager.remediation.remedy import Action, Remedy, ToleranceOutcome
+from memqos.memory_manager.remediation.resets import reset_needs_drain
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
 from memqos.reporting.advice import AdviceType, MissingInput

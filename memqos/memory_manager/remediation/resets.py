@@ -1,0 +1,83 @@
+"""Decide what the reset of a checkpoint needs."""
+
+from __future__ import annotations
+
+import re
+
+from attrs import evolve
+
+from memqos.kubelet.validation.rejections import (
+    CPU_CHECKPOINT,
+    UNPINNED,
+)
+from memqos.memory_manager.remediation.config_fixes import (
+    loses_pinning,
+    with_fields,
+)
+from memqos.memory_manager.remediation.remedy import (
+    Action,
+    Remedy,
+)
+from memqos.memory_manager.startup.validate import ValidationInput
+
+
+# Also matches in a state file that is too damaged to parse, and in the escaped data of format v3.
+_STATIC_POLICY = re.compile(rb'policyName\\?"\s*:\s*\\?"static', re.IGNORECASE)
+
+
+def reset_remedy(inputs: ValidationInput, explanation: str) -> Remedy:
+    """Recommend resetting the checkpoint.
+
+    If inputs are missing, recommend confirming kubelet's configuration and version instead.
+    """
+    if inputs.coverage.missing_inputs:
+        caution = "Confirm kubelet's configuration and version before you change the node"
+        return Remedy(action=Action.INVESTIGATE, explanation=f"{explanation}. {caution}")
+    effects = (UNPINNED,) if loses_pinning(inputs, inputs.resolved.settings.policy_name) else ()
+    return Remedy(
+        action=Action.RESET,
+        explanation=explanation,
+        needs_drain=reset_needs_drain(inputs),
+        side_effects=effects,
+    )
+
+
+def reset_needs_drain(inputs: ValidationInput, state_file: str | None = None) -> bool:
+    """Return whether the node must be drained before a state file is discarded.
+
+    kubelet admits running pods again when it starts. Under a static policy, it kills the
+    Guaranteed pods that it rejects, and does not pin the memory of those that it admits. A drain
+    is needed if the policy is static before or after the change, or is unknown, unless no
+    Guaranteed pod is running.
+
+    Source: observed with kubelet 1.34.
+
+    Args:
+        inputs: The node.
+        state_file: ``cpu_manager_state``, or None for ``memory_manager_state``.
+    """
+    config = inputs.config
+    if not inputs.coverage.may_run_guaranteed_pods:
+        return False
+    if config is None or config.source.is_partial:
+        return True
+    if state_file == CPU_CHECKPOINT:
+        policy, state = config.cpu_manager_policy, inputs.cpu_checkpoint
+    else:
+        policy, state = config.memory_manager_policy, inputs.checkpoint
+    return policy.lower() != "none" or _STATIC_POLICY.search(state or b"") is not None
+
+
+def with_unseen_cpu_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:
+    """Off the node, extend a drain and reset to the state file of a static CPU policy.
+
+    That policy may be new too, and kubelet would then exit on the drained node.
+
+    Source: observed with kubelet 1.34.
+    """
+    config = with_fields(inputs, remedy.fields).config
+    is_static = config is not None and config.cpu_manager_policy == "static"
+    is_unseen = inputs.cpu_checkpoint is None and not inputs.coverage.is_node
+    if remedy.action is Action.RESET and remedy.needs_drain and is_static and is_unseen:
+        return evolve(remedy, state_files=(*remedy.state_files, CPU_CHECKPOINT))
+    return remedy
