@@ -512,3 +512,8 @@ def workaround(explanation: str, *steps: Step, side_effects: Iterable[str] = ())
 def no_action(explanation: str) -> Advice:
     """Build the advice for a finding that needs no action."""
     return Advice(AdviceType.NO_ACTION, explanation)
+
+
+def command_step(description: str, *argv: str, needs_root: bool = False) -> Step:
+    """Build a step that runs a command."""
+    return Step(description, Command(argv, needs_root))

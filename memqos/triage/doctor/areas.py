@@ -37,8 +37,8 @@ from memqos.triage.doctor.fixes import urgency
 if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.
     from memqos.memory_manager.reports.results import CheckpointValidation
     from memqos.memory_qos.audit.auditor import Audit
+    from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.explanations import KillExplanation
-    from memqos.triage.postmortem.report import OOMAnalysis
 
 
 #: A kubelet in a crash loop runs for a moment at each attempt. An older process has started.

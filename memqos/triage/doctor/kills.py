@@ -33,11 +33,12 @@ if TYPE_CHECKING:  # A healthy node needs few of these.
     from memqos.cgroup.tree import CgroupTree
     from memqos.manifests.pod import Pod
     from memqos.memory_qos.audit.auditor import Audit
-    from memqos.triage.postmortem.changes import ChangeSinceKill, CurrentNode
+    from memqos.triage.postmortem.analysis import OOMAnalysis
+    from memqos.triage.postmortem.changes import ChangeSinceKill
+    from memqos.triage.postmortem.current_node import CurrentNode
     from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
     from memqos.triage.postmortem.parsing.parser import ParsedLog
     from memqos.triage.postmortem.parsing.pod_statuses import PodObjects
-    from memqos.triage.postmortem.report import OOMAnalysis
 
 
 #: An OOM kill counts as a current problem for this long.
@@ -97,7 +98,7 @@ def analyze_kills(
         return None, None, gaps
     # These modules are slow to import.
     from memqos.triage.postmortem.causes.incident import KnownNode  # noqa: PLC0415
-    from memqos.triage.postmortem.changes import CurrentNode  # noqa: PLC0415
+    from memqos.triage.postmortem.current_node import CurrentNode  # noqa: PLC0415
     from memqos.triage.postmortem.parsing.parser import ParsedLog  # noqa: PLC0415
     from memqos.triage.postmortem.parsing.pod_statuses import add_statuses  # noqa: PLC0415
     from memqos.triage.postmortem.rejections import find_rejections  # noqa: PLC0415

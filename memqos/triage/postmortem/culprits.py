@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from memqos.reporting.rules.postmortem import BYSTANDER, PROCESS_MEMORY
+from memqos.triage.postmortem.causes.blame import blamed_process
 from memqos.triage.postmortem.causes.incident import is_certain
-from memqos.triage.postmortem.causes.kernel_rules import blamed_process
 from memqos.triage.postmortem.causes.userspace_rules import find_runaway
 from memqos.triage.postmortem.events import recorded_bytes
 from memqos.triage.postmortem.explanations import KillExplanation

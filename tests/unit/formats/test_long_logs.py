@@ -14,7 +14,12 @@ from memqos.formats.terminal import strip_colors
 from memqos.memory_manager.log_parsing.unrelated_lines import skip_unrelated
 from memqos.memory_manager.reports import kubelet_log
 from memqos.memory_manager.reports.kubelet_log import explain_startup_log
-from memqos.triage.postmortem.parsing import kernel_log, parser, unrelated_lines, userspace_log
+from memqos.triage.postmortem.parsing import (
+    kernel_patterns,
+    parser,
+    unrelated_lines,
+    userspace_log,
+)
 from memqos.triage.postmortem.parsing.parser import parse_log
 from memqos.triage.postmortem.parsing.text_log import parse_text_log
 from tests.support.oom_logs import killed_line, talos_kill_line
@@ -106,7 +111,7 @@ def test_a_message_for_each_pattern_is_kept() -> None:
     messages = (DATA / "inputs/oom/related-messages.txt").read_text().splitlines()
     patterns = [
         value
-        for module in (kernel_log, userspace_log)
+        for module in (kernel_patterns, userspace_log)
         for value in vars(module).values()
         if isinstance(value, re.Pattern)
     ]

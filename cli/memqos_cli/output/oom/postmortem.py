@@ -15,18 +15,15 @@ from memqos.core.expression import OOMClass
 from memqos.reporting.advice import Advice, MissingInput
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import postmortem as rules
+from memqos.triage.postmortem.analysis import LISTED_CONSUMERS, OOMAnalysis
+from memqos.triage.postmortem.bursts import find_bursts
 from memqos.triage.postmortem.causes.accounting import Consumer, MemoryKind
 from memqos.triage.postmortem.causes.incident import is_certain, uncertainty_label
-from memqos.triage.postmortem.causes.remedies import COLLECT_LOG
+from memqos.triage.postmortem.causes.remedies.evidence import COLLECT_LOG
 from memqos.triage.postmortem.events import KillCause, KillOutcome, TalosAction
 from memqos.triage.postmortem.exits import MONTHS
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
-from memqos.triage.postmortem.report import (
-    LISTED_CONSUMERS,
-    PRESSURE_WITHOUT_EVICTION,
-    OOMAnalysis,
-    find_bursts,
-)
+from memqos.triage.postmortem.report import PRESSURE_WITHOUT_EVICTION
 from memqos.triage.postmortem.summaries import describe_outcome, victim_name
 from memqos_cli.output.advice import (
     HINTS,

@@ -10,6 +10,7 @@ from memqos.base.qos import QOSClass
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted, join_words
 from memqos.cgroup.paths import find_pod
+from memqos.formats.timestamps import parse_log_time
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, pod_request, to_bytes
 from memqos.memory_qos.sizing import Peak
@@ -232,3 +233,15 @@ def uncertainty_label(finding: Finding, event: OOMEvent) -> str | None:
         return None
     is_likely = event.termination or finding.rule is PROTECTED_PAGE_CACHE
     return "Likely cause" if is_likely else "Possible cause"
+
+
+def known_workload(kill: Incident) -> str | None:
+    """Return the ``namespace/name`` of the victim's workload, from its owner or its pod's name."""
+    return kill.owner or (kill.pod_name and workload_name(kill.pod_name))
+
+
+def comparable_times(kills: Mapping[int, Incident]) -> Mapping[int, float]:
+    """Return the time of each kill, or its index if any timestamp cannot be compared."""
+    times = {index: parse_log_time(kill.event.when) for index, kill in kills.items()}
+    known = {index: time for index, time in times.items() if time is not None}
+    return known if len(known) == len(kills) else {index: index for index in kills}

@@ -10,8 +10,11 @@ from memqos.memory_qos.sizing import only_if
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Rule
 from memqos.reporting.rules import postmortem as rules
-from memqos.triage.postmortem.causes import remedies
 from memqos.triage.postmortem.causes.incident import Incident, diagnosis
+from memqos.triage.postmortem.causes.remedies.evidence import collect_log
+from memqos.triage.postmortem.causes.remedies.files import recreate_pod
+from memqos.triage.postmortem.causes.remedies.processes import fit_runtime, resize_victim
+from memqos.triage.postmortem.causes.remedies.shortages import fit_pod_to_node
 from memqos.triage.postmortem.events import Termination
 
 
@@ -26,15 +29,15 @@ def diagnose_termination(incident: Incident) -> Finding | None:
         return None
     advice: Advice | None
     if incident.is_limit_above_node:
-        rule, advice = rules.OVERCOMMITTED, remedies.fit_pod_to_node(incident)
+        rule, advice = rules.OVERCOMMITTED, fit_pod_to_node(incident)
         evidence = "The node ran out of memory. The container's limit exceeds the node's size."
     elif incident.is_killed_from_outside and termination.has_limit is not False:
-        advice = remedies.collect_log(incident)
+        advice = collect_log(incident)
         return diagnosis(rules.UNDETERMINED, rules.OUTSIDE_POD, advice, certain=False)
     elif termination.is_during_start:
         rule, advice, evidence = _failed_start(incident)
     elif termination.has_limit:
-        rule, advice = rules.PROCESS_MEMORY, remedies.resize(incident)
+        rule, advice = rules.PROCESS_MEMORY, resize_victim(incident)
         if termination.may_be_resized:
             advice = only_if("Check whether the limit was raised after the kill. If not", advice)
         evidence = (
@@ -42,7 +45,7 @@ def diagnose_termination(incident: Incident) -> Finding | None:
             "what used the memory."
         )
     elif termination.has_limit is False:
-        rule, advice = rules.OVERCOMMITTED, remedies.fit_pod_to_node(incident)
+        rule, advice = rules.OVERCOMMITTED, fit_pod_to_node(incident)
         evidence = (
             "The node ran out of memory. The container has no memory limit that it could have "
             "reached."
@@ -63,14 +66,14 @@ def _failed_start(incident: Incident) -> tuple[Rule, Advice | None, str]:
             "Leftover shared memory, or files in /dev/shm or a memory-backed emptyDir, filled the "
             "pod's limit. They survive container restarts, and the runtime needs only a few MiB."
         )
-        return rules.TMPFS, remedies.recreate_pod(incident), evidence
+        return rules.TMPFS, recreate_pod(incident), evidence
     evidence = "The memory limit was too low for the container runtime to start the container."
     if limit_bytes is None:
         evidence += (
             f" If the limit is above {format_bytes(_AMPLE_RUNTIME_BYTES)}, leftover shared "
             "memory is a more likely cause. Recreating the pod frees that memory."
         )
-    return rules.LIMIT_BELOW_RUNTIME, remedies.fit_runtime(incident, limit_bytes), evidence
+    return rules.LIMIT_BELOW_RUNTIME, fit_runtime(incident, limit_bytes), evidence
 
 
 def _lowest_limit(incident: Incident) -> int | None:

@@ -13,9 +13,8 @@ from memqos.formats.talos import talosctl
 from memqos.memory_qos.plan.pod_edits import IN_TEMPLATE, edit_memory
 from memqos.oom.killable import component_limit, control_plane_limit
 from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
-from memqos.reporting.advice import Advice, Step, fix
+from memqos.reporting.advice import Advice, Step, command_step, fix
 from memqos.triage.postmortem.causes.incident import Incident
-from memqos.triage.postmortem.causes.remedies import command_step
 from memqos.triage.postmortem.events import KillOutcome, TalosAction
 
 

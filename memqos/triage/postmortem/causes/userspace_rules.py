@@ -20,19 +20,25 @@ from memqos.memory_qos.sizing import raise_request
 from memqos.oom.config import OOMConfig, parse_oom_config
 from memqos.oom.killable import component_limit, control_plane_limit, find_killable
 from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
-from memqos.reporting.advice import Advice, Command, MissingInput, SkippedCheck, Step, fix
+from memqos.reporting.advice import (
+    Advice,
+    Command,
+    MissingInput,
+    SkippedCheck,
+    Step,
+    command_step,
+    fix,
+)
 from memqos.reporting.findings import Finding, Location, Report
 from memqos.reporting.rules import postmortem as rules
 from memqos.reporting.rules.oom import LIMIT_MOVES_KILL
 from memqos.triage.postmortem.causes.incident import Incident, diagnosis
-from memqos.triage.postmortem.causes.remedies import (
-    command_step,
-    declared_limit,
+from memqos.triage.postmortem.causes.remedies.shortages import (
     fit_pod_to_node,
-    lower_limit,
-    may_fill,
-    reached_limit,
+    lower_limit_clause,
+    may_fill_node,
 )
+from memqos.triage.postmortem.causes.remedies.victim_limit import declared_limit, reached_limit
 from memqos.triage.postmortem.causes.talos_memory import (
     TALOS_WAIT_SECONDS,
     describe_small_victim,
@@ -223,8 +229,8 @@ def _fit_runaway(container: EvictedContainer, incident: Incident) -> Advice:
         explanation = (
             f"Set resources.requests.memory of {subject} to its normal usage, not to this peak"
         )
-        if usage < limit and may_fill(incident, limit):
-            explanation += f", and {lower_limit(incident, limit)}"
+        if usage < limit and may_fill_node(incident, limit):
+            explanation += f", and {lower_limit_clause(incident, limit)}"
         advice = raise_request(reached_limit(incident), f"{explanation}.", None)
         text = f"{advice.explanation} If the usage keeps growing, look for a memory leak."
         return evolve(advice, explanation=text)

@@ -1,15 +1,7 @@
-"""Parse the kernel's OOM reports.
-
-A complete report has a header, the cgroup statistics or Mem-Info, the task table, the chosen
-victim, and one line per killed process. Any part may be missing: logs get filtered, and the kernel
-rate-limits everything but the last part.
-
-Source: mm/oom_kill.c, mm/memcontrol.c and mm/show_mem.c in Linux.
-"""
+"""Parse the kernel's OOM reports."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from enum import Enum, auto
 from re import Match
@@ -20,11 +12,11 @@ from attrs import define, evolve, field
 from memqos.base._util import parse_int
 from memqos.cgroup.paths import is_below
 from memqos.triage.postmortem.events import KilledProcess, KillOutcome, OOMEvent, Task
+from memqos.triage.postmortem.parsing import kernel_patterns as patterns
 from memqos.triage.postmortem.parsing.log_lines import LogLine
 from memqos.triage.postmortem.parsing.log_times import min_seconds_between
 
 
-_NUMBER = r"([0-9]{1,18})"
 _PAGE_SIZES = (4 << 10, 16 << 10, 64 << 10)
 _MAX_GROUP_KILL_SECONDS = 5
 # The task table's columns between rss and oom_score_adj, by the total number of columns.
@@ -34,53 +26,6 @@ _HEADLESS_COLUMNS = {
     9: "nr_ptes nr_pmds nr_puds swapents",
     10: "rss_anon rss_file rss_shmem pgtables_bytes swapents",
 }
-
-# These patterns are matched at the start of a message. A process name has at most 15 bytes.
-_NO_JSON_KEY = r'(?!.{0,13}" ?: ?")'  # A key such as "output" is short enough to pass for a name.
-_HEADER = re.compile(_NO_JSON_KEY + r"(?:\\x[0-9a-f]{2}|.){0,16} invoked oom-killer:(.*)")
-_OTHER_DUMP = re.compile(r".{0,16}: page allocation (?:failure|stalls)|sysrq: .{0,9}Show Memory")
-_CHARGE_FRAME = re.compile(r"(?:\[<\w+>\] )?mem_cgroup_(?:out_of_memory|oom_synchronize)\+")
-_USAGE = re.compile(rf"memory: usage {_NUMBER}kB, limit {_NUMBER}kB")
-_CGROUP_SWAP = re.compile(rf"(memory\+)?swap: usage {_NUMBER}kB(?:, limit {_NUMBER}kB)?")
-_NODE_SWAP = re.compile(rf"(Free|Total) swap += {_NUMBER}kB")
-_KMEM_USAGE = re.compile(rf"kmem: usage {_NUMBER}kB")
-_STATS_HEADER = re.compile(r"Memory cgroup stats for (?:(/.{0,999}?):(?= |$|anon |cache ))?(.*)")
-_STAT = re.compile(
-    r"(anon|file|shmem|kernel|kernel_stack|pagetables|percpu|slab|sock|file_dirty|file_writeback"
-    rf"|file_mapped|unevictable|total_(?:rss|cache|shmem|dirty|writeback|mapped_file)) {_NUMBER}$"
-)
-_NODE_COUNTERS = re.compile(
-    r"(?:active_anon|active_file|unevictable|slab_reclaimable|mapped|sec_pagetables|free):[0-9]+ "
-)
-_NUMA_NODE_ANON = re.compile(rf"Node [0-9]+ active_anon:{_NUMBER}kB")
-_NODE_TOTAL = re.compile(rf"{_NUMBER} pages (RAM|reserved)")
-_FREE_LIST = re.compile(r"(?:Node [0-9]+ )?\w{1,9}: [0-9]+\*(4|16|64)kB ")
-_HUGEPAGES = re.compile(
-    rf"Node [0-9]+ hugepages_total={_NUMBER} hugepages_free={_NUMBER} \S+ "
-    rf"hugepages_size={_NUMBER}kB"
-)
-_SLAB_CACHE = re.compile(rf"([\w.-]{{1,64}})(?:\(\S{{1,200}}\))? +[0-9]+KB +{_NUMBER}KB$")
-_TASK_HEADER = re.compile(r"\[ *pid *\]( +uid +tgid +total_vm +rss .{0,200}oom_score_adj) name")
-_TASK_ROW = re.compile(rf"\[ *{_NUMBER}\]( +[0-9].*)")
-# A row whose header is missing. Its third number, the tgid, repeats the PID.
-_HEADLESS_TASK_ROW = re.compile(r"\[ *([0-9]+)\]( +[0-9]+ +\1(?: +-?[0-9]+){5,8}) +\S")
-_SUMMARY = re.compile(
-    r"oom-kill:(?:constraint=CONSTRAINT_(NONE|CPUSET|MEMORY_POLICY|MEMCG)\b|,cpuset=)"
-)
-_LEGACY_SUMMARY = re.compile(r"Task in (\S+) killed as a result of limit of (\S+)")
-_PROCESS = (
-    r" process (?P<pid>[0-9]{1,10})(?:, UID [0-9]+,)? \((?P<name>.{0,64})\)(?P<details>[, ].*|$)"
-)
-_SCOPE = r"(?P<scope>Memory cgroup out|Out) of memory(?: \(\w+\))?: "
-_LEGACY_CHOICE = re.compile(rf"{_SCOPE}Kill{_PROCESS}")
-KILLED_PROCESS = re.compile(rf"(?:{_SCOPE})?Killed{_PROCESS}")
-_REAPED = re.compile(rf"oom_reaper: reaped{_PROCESS}")
-_GROUP = re.compile(r"Tasks in (\S+) are going to be killed due to memory\.oom\.group set")
-_NO_VICTIM = re.compile(r"(?:Kernel panic - not syncing: )?Out of memory and no killable process")
-
-# These are searched within a message that one of the above has identified.
-_V1_STAT = re.compile(rf"\b(rss|cache|shmem|dirty|writeback|mapped_file):{_NUMBER}KB")
-_V1_ANON_LIST = re.compile(rf"\b(?:in)?active_anon:{_NUMBER}KB")
 _V2_STAT_NAMES = {
     "rss": "anon",
     "cache": "file",
@@ -88,23 +33,6 @@ _V2_STAT_NAMES = {
     "writeback": "file_writeback",
     "mapped_file": "file_mapped",
 }
-_COUNTER = re.compile(rf"\b([a-z_]{{1,30}}):{_NUMBER}\b")
-_SUMMARY_SCOPE = re.compile(
-    r",mems_allowed=[0-9,-]*,(?:global_oom,|oom_memcg=(/.{0,999}?),task_memcg=)"
-)
-_SUMMARY_CGROUP = re.compile(r",task_memcg=(/.{0,999}?),task=")
-_SUMMARY_TASK = re.compile(r",task=(?P<name>.{0,64}),pid=(?P<pid>[0-9]{1,10}),uid=")
-_SUMMARY_NUMA_NODES = {
-    "CPUSET": re.compile(r",mems_allowed=([0-9,-]+),(?:oom_memcg|global_oom)"),
-    "MEMORY_POLICY": re.compile(r",nodemask=([0-9,-]+),cpuset="),
-}
-# crun runs every container in a child cgroup named "container", which identifies none.
-_SUMMARY_CPUSET = re.compile(
-    r"[^,]+_CPUSET,nodemask=[^=]+,cpuset=(?!container,)([\w.:@-]{1,255}),mems_allowed="
-)
-_PROCESS_SIZE = re.compile(rf"\b(total-vm|anon-rss|file-rss|shmem-rss):{_NUMBER}kB")
-_SCORE_ADJ = re.compile(r"oom_score_adj:(-?[0-9]{1,4})")
-_INTEGER = re.compile(r"-?[0-9]{1,18}")
 
 
 class _Stage(Enum):
@@ -147,30 +75,30 @@ class KernelLogParser:
         # The reports of the PIDs in the current run of consecutive "Killed process" lines.
         self._run: dict[int, _Report] = {}
         self._handlers = (
-            (_HEADER, self._on_header),
-            (_TASK_ROW, self._on_task),
-            (_STAT, self._on_stat),
-            (_OTHER_DUMP, self._on_other_dump),
-            (_CHARGE_FRAME, self._on_charge_frame),
-            (_USAGE, self._on_usage),
-            (_CGROUP_SWAP, self._on_cgroup_swap),
-            (_NODE_SWAP, self._on_node_swap),
-            (_KMEM_USAGE, self._on_kmem_usage),
-            (_STATS_HEADER, self._on_stats_header),
-            (_NODE_COUNTERS, self._on_node_counters),
-            (_NUMA_NODE_ANON, self._on_numa_node_anon),
-            (_NODE_TOTAL, self._on_node_total),
-            (_FREE_LIST, self._on_free_list),
-            (_HUGEPAGES, self._on_hugepages),
-            (_SLAB_CACHE, self._on_slab_cache),
-            (_TASK_HEADER, self._on_task_header),
-            (_SUMMARY, self._on_summary),
-            (_LEGACY_SUMMARY, self._on_legacy_summary),
-            (_LEGACY_CHOICE, self._on_legacy_choice),
-            (KILLED_PROCESS, self._on_killed),
-            (_REAPED, self._on_reaped),
-            (_GROUP, self._on_group),
-            (_NO_VICTIM, self._on_no_victim),
+            (patterns.HEADER, self._on_header),
+            (patterns.TASK_ROW, self._on_task),
+            (patterns.STAT, self._on_stat),
+            (patterns.OTHER_DUMP, self._on_other_dump),
+            (patterns.CHARGE_FRAME, self._on_charge_frame),
+            (patterns.USAGE, self._on_usage),
+            (patterns.CGROUP_SWAP, self._on_cgroup_swap),
+            (patterns.NODE_SWAP, self._on_node_swap),
+            (patterns.KMEM_USAGE, self._on_kmem_usage),
+            (patterns.STATS_HEADER, self._on_stats_header),
+            (patterns.NODE_COUNTERS, self._on_node_counters),
+            (patterns.NUMA_NODE_ANON, self._on_numa_node_anon),
+            (patterns.NODE_TOTAL, self._on_node_total),
+            (patterns.FREE_LIST, self._on_free_list),
+            (patterns.HUGEPAGES, self._on_hugepages),
+            (patterns.SLAB_CACHE, self._on_slab_cache),
+            (patterns.TASK_HEADER, self._on_task_header),
+            (patterns.SUMMARY, self._on_summary),
+            (patterns.LEGACY_SUMMARY, self._on_legacy_summary),
+            (patterns.LEGACY_CHOICE, self._on_legacy_choice),
+            (patterns.KILLED_PROCESS, self._on_killed),
+            (patterns.REAPED, self._on_reaped),
+            (patterns.GROUP, self._on_group),
+            (patterns.NO_VICTIM, self._on_no_victim),
         )
         self._start()
 
@@ -276,7 +204,7 @@ class KernelLogParser:
         report.record(limited_cgroup=cgroup, by_limit=True)
         for name, size in _parse_v1_stats(match[2]).items():
             report.cgroup_stats[name] = report.cgroup_stats.get(name, 0) + size
-        if first_stat := _STAT.match(match[2].strip()):
+        if first_stat := patterns.STAT.match(match[2].strip()):
             self._on_stat(first_stat)
 
     def _on_stat(self, match: Match[str]) -> None:
@@ -288,7 +216,7 @@ class KernelLogParser:
     def _on_node_counters(self, match: Match[str]) -> None:
         report = self._open_report()
         report.record(by_limit=bool(report.event.by_limit))
-        for name, pages in _COUNTER.findall(match.string):
+        for name, pages in patterns.COUNTER.findall(match.string):
             report.node_pages[name] = parse_int(pages)
 
     def _on_numa_node_anon(self, match: Match[str]) -> None:
@@ -322,13 +250,13 @@ class KernelLogParser:
     def _on_task(self, match: Match[str]) -> None:
         # The columns between rss and oom_score_adj depend on the kernel version.
         report = self._current
-        if not report.task_columns and (row := _HEADLESS_TASK_ROW.match(match.string)):
+        if not report.task_columns and (row := patterns.HEADLESS_TASK_ROW.match(match.string)):
             report = self._open_report()
             middle = _HEADLESS_COLUMNS[len(row[2].split())]
             report.task_columns = f"uid tgid total_vm rss {middle} oom_score_adj".split()
         columns = report.task_columns
         *cells, name = match[2].split(maxsplit=len(columns))
-        if cells and len(cells) == len(columns) and all(map(_INTEGER.fullmatch, cells)):
+        if cells and len(cells) == len(columns) and all(map(patterns.INTEGER.fullmatch, cells)):
             values = dict(zip(columns, map(parse_int, cells)))
             task = Task(
                 pid=parse_int(match[1]),
@@ -345,7 +273,7 @@ class KernelLogParser:
     def _on_summary(self, match: Match[str]) -> None:
         report = self._advance(_Stage.VICTIM_CHOSEN)
         report.event = _apply_summary(report.event, match[1] or "NONE", match.string)
-        if task := _SUMMARY_TASK.search(match.string):
+        if task := patterns.SUMMARY_TASK.search(match.string):
             victim = _parse_process(task)
             report.processes = {victim.pid: victim}
 
@@ -453,10 +381,11 @@ def _parse_v1_stats(text: str) -> dict[str, int]:
     Return sizes in bytes, keyed by their cgroup v2 names.
     """
     stats = {
-        _V2_STAT_NAMES.get(name, name): _kilobytes(size) for name, size in _V1_STAT.findall(text)
+        _V2_STAT_NAMES.get(name, name): _kilobytes(size)
+        for name, size in patterns.V1_STAT.findall(text)
     }
     # Old kernels have no shmem counter. shmem is the page cache on the anonymous LRU lists.
-    anon_lists = sum(map(_kilobytes, _V1_ANON_LIST.findall(text)))
+    anon_lists = sum(map(_kilobytes, patterns.V1_ANON_LIST.findall(text)))
     shmem = min(anon_lists - stats.get("anon", 0), stats.get("file", 0))
     if shmem > 0:
         stats.setdefault("shmem", shmem)
@@ -468,23 +397,23 @@ def _apply_summary(event: OOMEvent, constraint: str, text: str) -> OOMEvent:
 
     Any field may be missing, because a pager such as less can cut off long lines.
     """
-    if scope := _SUMMARY_SCOPE.search(text):
+    if scope := patterns.SUMMARY_SCOPE.search(text):
         event = evolve(event, limited_cgroup=scope[1], by_limit=scope[1] is not None)
     elif constraint != "NONE":  # Before Linux 5.2, NONE also appears for a cgroup's limit.
         event = evolve(event, by_limit=constraint == "MEMCG")
-    if cgroup := _SUMMARY_CGROUP.search(text):
+    if cgroup := patterns.SUMMARY_CGROUP.search(text):
         event = evolve(event, cgroup=cgroup[1])
-    if constraint in _SUMMARY_NUMA_NODES:
-        nodes = _SUMMARY_NUMA_NODES[constraint].search(text)
+    if constraint in patterns.SUMMARY_NUMA_NODES:
+        nodes = patterns.SUMMARY_NUMA_NODES[constraint].search(text)
         event = evolve(event, numa_nodes=nodes[1] if nodes else "")
-    if cpuset := _SUMMARY_CPUSET.match(text):
+    if cpuset := patterns.SUMMARY_CPUSET.match(text):
         event = evolve(event, cpuset=cpuset[1])
     return event
 
 
 def _parse_process(match: Match[str], details: str = "") -> KilledProcess:
     sizes = _parse_sizes(details)
-    score_adj = _SCORE_ADJ.search(details)
+    score_adj = patterns.SCORE_ADJ.search(details)
     return KilledProcess(
         pid=parse_int(match["pid"]),
         name=match["name"],
@@ -502,7 +431,7 @@ def _infer_page_size(pages: int, size_bytes: int) -> int | None:
 
 
 def _parse_sizes(details: str) -> dict[str, int]:
-    return {name: _kilobytes(size) for name, size in _PROCESS_SIZE.findall(details)}
+    return {name: _kilobytes(size) for name, size in patterns.PROCESS_SIZE.findall(details)}
 
 
 def _kilobytes(text: str) -> int:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from memqos.triage.postmortem.parsing.kernel_log import KILLED_PROCESS
+from memqos.triage.postmortem.parsing.kernel_patterns import KILLED_PROCESS
 from memqos.triage.postmortem.parsing.log_lines import LogLine
 from memqos.triage.postmortem.parsing.log_times import seconds_between
 from memqos.triage.postmortem.parsing.unrelated_lines import ORDER_SAMPLE_SIZE

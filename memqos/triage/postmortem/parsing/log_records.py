@@ -19,7 +19,7 @@ from memqos.formats.log_envelope import (
     unwrap,
 )
 from memqos.formats.log_fragments import split_record
-from memqos.triage.postmortem.parsing.kernel_log import KILLED_PROCESS
+from memqos.triage.postmortem.parsing.kernel_patterns import KILLED_PROCESS
 from memqos.triage.postmortem.parsing.log_lines import KLOG_HEADER, LogLine, strip_syslog_prefix
 from memqos.triage.postmortem.parsing.text_log import parse_text_log, split_message
 

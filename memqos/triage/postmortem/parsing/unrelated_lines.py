@@ -1,6 +1,6 @@
 """Skip the lines that cannot affect what `parse_log` finds.
 
-The lists in this module must cover each pattern in `kernel_log.py`, `userspace_log.py`,
+The lists in this module must cover each pattern in `kernel_patterns.py`, `userspace_log.py`,
 `parser.py`, `symptoms.py` and `log_period.py`. They can cover more, which only costs time.
 Using those patterns here would double it.
 """

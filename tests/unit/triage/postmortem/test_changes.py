@@ -6,7 +6,7 @@ import pytest
 
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.triage.postmortem.causes.incident import KnownNode
-from memqos.triage.postmortem.changes import CurrentNode
+from memqos.triage.postmortem.current_node import CurrentNode
 from memqos.triage.postmortem.parsing.parser import parse_log
 from memqos.triage.postmortem.report import explain_log
 from tests.support.oom_logs import (

@@ -8,10 +8,11 @@ import pytest
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.formats.timestamps import parse_log_time
 from memqos.manifests.pod_spec import parse_pod
+from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.causes.incident import KnownNode
-from memqos.triage.postmortem.changes import CurrentNode
+from memqos.triage.postmortem.current_node import CurrentNode
 from memqos.triage.postmortem.explanations import KillExplanation
-from memqos.triage.postmortem.report import OOMAnalysis, explain_text
+from memqos.triage.postmortem.report import explain_text
 from tests.support.oom_logs import (
     CONTAINER,
     MIB,

@@ -6,10 +6,11 @@ from typing import Any
 import pytest
 
 from memqos.manifests.pod import Container, ContainerRole, Pod
+from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
-from memqos.triage.postmortem.causes.recurrence import find_series
 from memqos.triage.postmortem.parsing.parser import parse_log
-from memqos.triage.postmortem.report import OOMAnalysis, explain_log, explain_text
+from memqos.triage.postmortem.report import explain_log, explain_text
+from memqos.triage.postmortem.series import find_series
 from tests.support.oom_logs import ID, MIB, POD, UID, cgroup_report, log_text, node_report
 
 

@@ -6,7 +6,9 @@ from typing import Any
 import pytest
 
 from memqos.memory_qos.inputs import pods_to_audit
-from memqos.triage.postmortem.report import OOMAnalysis, explain_text, find_bursts
+from memqos.triage.postmortem.analysis import OOMAnalysis
+from memqos.triage.postmortem.bursts import find_bursts
+from memqos.triage.postmortem.report import explain_text
 from tests.support.talos_actions import action, timestamp
 
 

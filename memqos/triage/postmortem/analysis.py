@@ -1,0 +1,144 @@
+"""The result of explaining a log."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection
+from typing import Any
+
+from attrs import frozen
+
+from memqos.base.wording import counted, join_words
+from memqos.reporting.findings import Finding, Report
+from memqos.reporting.serialize import document, pick
+from memqos.triage.postmortem.causes.incident import is_certain
+from memqos.triage.postmortem.events import KillOutcome, OOMEvent, TalosAction
+from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
+
+
+#: How many of the largest processes are reported for an event.
+LISTED_CONSUMERS = 10
+#: The noun for each kind of event, in the order of the output, and the words that follow it.
+_KINDS = {"OOM kill": "", "eviction": "", "rejected pod": "", "OOM event": " without a victim"}
+
+
+@frozen(kw_only=True)
+class OOMAnalysis:
+    """The analysis of a log.
+
+    Attributes:
+        events: Every event, oldest first, including those that found no victim.
+        groups: The events by workload and cause, most frequent first.
+        node_findings: The problems of a node or its OOM handler that no single event shows.
+        exits: The containers that exited with code 137 without an OOM event, as information.
+        report: `node_findings`, `exits` and the causes of each group. The main cause is an error,
+            so the status is OK only for a log without events.
+    """
+
+    events: tuple[KillExplanation, ...]
+    groups: tuple[KillGroup, ...]
+    node_findings: tuple[Finding, ...] = ()
+    exits: tuple[Finding, ...] = ()
+    report: Report
+
+    def count_events(self) -> str:
+        """Count the events by kind, as in ``2 OOM kills, 1 eviction, and 5 rejected pods``.
+
+        If there are several groups, the text also says how many evictions were for low memory.
+        """
+        counts: Counter[str] = Counter()
+        for_memory = 0
+        for item in self.events:
+            counts[_kind(item.event)] += item.event.count
+            if item.event.eviction and item.event.eviction.resource == "memory":
+                for_memory += item.event.count
+        kinds = dict(_KINDS)
+        if for_memory and len(self.groups) > 1:
+            is_all = for_memory == counts["eviction"]
+            kinds["eviction"] = (
+                (" for low memory") if is_all else f" ({for_memory} for low memory)"
+            )
+        return join_words(
+            [
+                counted(counts[noun], noun) + suffix
+                for noun, suffix in kinds.items()
+                if counts[noun]
+            ]
+        )
+
+    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+        """Return the ``OOMKills`` document. See `Report.failures` for `fail_on`."""
+        events = [_event_fields(item) for item in self.events]
+        fields = {
+            "groups": [_group_fields(group) for group in self.groups],
+            "kills": [item for item in events if item["outcome"] != KillOutcome.NO_VICTIM],
+            "withoutVictim": [item for item in events if item["outcome"] == KillOutcome.NO_VICTIM],
+        }
+        return document("OOMKills", self.report.to_dict(fail_on), fields)
+
+
+def _kind(event: OOMEvent) -> str:
+    if event.eviction:
+        return "rejected pod" if event.is_rejection else "eviction"
+    return "OOM kill" if event.outcome is KillOutcome.KILLED else "OOM event"
+
+
+def _group_fields(group: KillGroup) -> dict[str, Any]:
+    example = group.example
+    return {
+        **pick(example, "workload cause"),
+        "diagnosis": example.diagnoses[0].code,
+        "certain": is_certain(example.diagnoses[0]),
+        "count": group.count,
+        "first": group.first_time,
+        "last": group.events[-1].event.when,
+        **pick(group, "pods nodes"),
+    }
+
+
+def _event_fields(item: KillExplanation) -> dict[str, Any]:
+    event = item.event
+    return {
+        **pick(event, "node when killer outcome"),
+        **pick(item, "cause workload pod container"),
+        **pick(event, "cgroup limited_cgroup"),
+        "memoryUsage": event.usage_bytes,
+        "memoryLimit": event.limit_bytes,
+        "held": event.cgroup_stats,
+        "memory": {
+            **pick(item.memory, "total_bytes breakdown"),
+            "largestProcesses": [
+                pick(consumer, "name count rss_bytes swap_bytes oom_score_adj")
+                for consumer in item.memory.consumers[:LISTED_CONSUMERS]
+            ],
+        },
+        "processes": [
+            {
+                **pick(process, "pid name"),
+                "anon": process.anon_bytes,
+                "file": process.file_bytes,
+                "shmem": process.shmem_bytes,
+                "oomScoreAdj": process.oom_score_adj,
+            }
+            for process in event.processes
+        ],
+        **({"classes": _class_fields(event.action)} if event.action else {}),
+        "group": event.is_group,
+        "message": item.message,
+        "diagnoses": [
+            {
+                **pick(diagnosis, "code severity"),
+                "certain": is_certain(diagnosis),
+                "evidence": diagnosis.message,
+                "advice": diagnosis.advice.to_dict(),
+            }
+            for diagnosis in item.diagnoses
+        ],
+    }
+
+
+def _class_fields(action: TalosAction) -> dict[str, Any]:
+    return {
+        "usageBytes": {key.label: size for key, size in action.usage_bytes.items()},
+        "stallPercent": {key.label: percent for key, percent in action.stall_percent.items()},
+    }

@@ -1,0 +1,39 @@
+"""Group Talos' records into bursts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from memqos.triage.postmortem.explanations import KillExplanation
+
+
+_QUIET_SECONDS = 60
+
+
+def find_bursts(events: Iterable[KillExplanation]) -> list[list[KillExplanation]]:
+    """Group the events from Talos action records, oldest first.
+
+    A node's burst ends after a quiet minute, when another QoS class or group of services holds
+    the most memory, or when a storm of kills has freed most of the memory.
+    """
+    bursts: list[list[KillExplanation]] = []
+    latest: dict[str, list[KillExplanation]] = {}
+    for item in events:
+        if item.event.action is None:
+            continue
+        burst = latest.get(item.event.node)
+        if burst is None or not _is_same_burst(burst[-1], item):
+            burst = latest[item.event.node] = []
+            bursts.append(burst)
+        burst.append(item)
+    return bursts
+
+
+def _is_same_burst(previous: KillExplanation, current: KillExplanation) -> bool:
+    if previous.is_aftermath != current.is_aftermath:
+        return False
+    action, later = previous.event.action, current.event.action
+    if action is None or later is None or action.time is None or later.time is None:
+        return False
+    is_soon = later.time - action.time <= _QUIET_SECONDS
+    return is_soon and action.largest_class is later.largest_class

@@ -1,0 +1,67 @@
+"""Diagnose a consumer by its share of the memory."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from memqos.base.quantity import format_bytes
+from memqos.reporting.advice import Advice
+from memqos.reporting.findings import Evidence, Finding, Rule
+from memqos.triage.postmortem.causes.accounting import Consumer
+from memqos.triage.postmortem.causes.estimates import CERTAIN_SHARE, POSSIBLE_SHARE, private_bytes
+from memqos.triage.postmortem.causes.incident import Incident, diagnosis
+from memqos.triage.postmortem.events import KillCause
+
+
+def diagnose_share(
+    incident: Incident,
+    rule: Rule,
+    size_bytes: int,
+    holder: str,
+    advice: Advice | None = None,
+    detail: str = "",
+    amount: str = "",
+) -> Finding | None:
+    """Return a diagnosis if `size_bytes` is a large enough share of total memory to matter."""
+    share = incident.memory.share(size_bytes)
+    if share <= POSSIBLE_SHARE:
+        return None
+    has_total = incident.memory.total_bytes is not None
+    percent = int(share * 100)  # Rounding up could make several shares exceed 100%.
+    suffix = f" ({percent}% of {_describe_total(incident)})" if has_total else ""
+    message = f"{holder} used {amount or format_bytes(size_bytes)}{suffix}. {detail}".rstrip()
+    finding = diagnosis(rule, message, advice, certain=has_total and share > CERTAIN_SHARE)
+    usage: Evidence = {"bytes": size_bytes, "percent": percent if has_total else None}
+    return evolve(finding, evidence={**finding.evidence, **usage})
+
+
+def diagnose_process(
+    incident: Incident, rule: Rule, process: Consumer, advice: Advice, detail: str = ""
+) -> Finding | None:
+    """Return a diagnosis if one process used a large share of the memory."""
+    holder = f"Process {process.name}"
+    if process.count > 1:
+        holder = f"The largest of {process.count} {process.name} processes"
+    amount = f"{format_bytes(process.rss_bytes)} RSS"
+    if process.swap_bytes:
+        amount += f" and {format_bytes(process.swap_bytes)} of swap"
+    finding = diagnose_share(incident, rule, process.size_bytes, holder, advice, detail, amount)
+    share = incident.memory.share(private_bytes(incident, process))
+    if finding is None or share <= POSSIBLE_SHARE:
+        return None
+    return finding if share > CERTAIN_SHARE else as_possible(finding)
+
+
+def as_possible(finding: Finding) -> Finding:
+    """Mark a cause as one that the log only suggests."""
+    return evolve(finding, evidence={**finding.evidence, "certain": False})
+
+
+def _describe_total(incident: Incident) -> str:
+    """Return what a percentage refers to, such as ``the pod's memory``."""
+    event, owner = incident.event, "node"
+    if event.by_limit:
+        owners = {KillCause.CONTAINER_LIMIT: "container", KillCause.POD_LIMIT: "pod"}
+        owner = owners.get(incident.cause, "cgroup")
+    has_swap = event.swap_bytes or any(item.swap_bytes for item in incident.memory.consumers)
+    return f"the {owner}'s memory and used swap" if has_swap else f"the {owner}'s memory"
