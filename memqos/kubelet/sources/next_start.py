@@ -1,6 +1,9 @@
-"""Decide which unit starts kubelet, and whether its files show the whole command.
+"""Predict the flags that kubelet will get when systemd next starts it.
 
-A node can have the leftovers of other installers, so a process identifies the unit if it can.
+A running kubelet keeps its flags, so a bad edit of its unit goes unnoticed until a restart.
+The unit's files show the *full command* if nothing else, such as a start script, can add flags.
+The startup checks then use the flags in the files. Otherwise, they use the running flags, and
+can only warn about the *edits*, which are the visible differences between the two.
 """
 
 from __future__ import annotations
@@ -36,102 +39,141 @@ from memqos.kubelet.sources.rancher import RKE2_CONFIG_DIR
 from memqos.kubelet.sources.systemd import Unit, last_file_that_sets
 
 
-#: What a shell, a template or a specifier of systemd replaces before kubelet sees it.
+#: What a shell, a template or systemd replaces before kubelet sees it, as in "%S/kubelet".
 _SUBSTITUTION: Final = r"[$`{]|%[A-Za-z]"
 
 
 class Installation(NamedTuple):
-    """A kubelet, and what the files that start it say.
+    """A kubelet, and what the files that start it say."""
 
-    Attributes:
-        launcher: The program that takes the flags; see `find_launcher`.
-        program: The first argument of the process, or an empty string if kubelet is stopped.
-        running: Its flags, or None if there is no process that shows them.
-        command: The flags in the files.
-        service: The service that starts it, which has no unit if that is not visible.
-    """
-
-    launcher: str
-    program: str
-    running: Flags | None
-    command: CommandLine
-    service: Service
+    launcher: str  # "kubelet", or the distribution that runs it and takes its flags, like "k3s"
+    program: str  # the first argument of the process; empty if kubelet is stopped
+    running: Flags | None  # None if no process shows them
+    command: CommandLine  # the flags in the files
+    service: Service  # It has no unit if that is not visible.
 
 
 def predict_next_start(installation: Installation) -> NextStart | None:
-    """Compare an installation's files with its process. Without one, return only mistakes."""
-    launcher, program, running, command, service = installation
-    # MicroK8s and MicroShift show no flags, and are read as if they were stopped.
-    is_stopped = not program or (running is None and launcher != "k3s")
-    flags, unit, file = (
-        command.flags,
-        service.unit,
-        last_file_that_sets("ExecStart", service.texts),
-    )
-    main = next((name for name in service.texts if name.endswith(".service")), "")
-    start = NextStart(
-        has_full_command=is_stopped or _has_full_command(installation),
-        missing_file=service.missing_file,
-        rejected_file=file if unit and unit.repeats_command else "",
-        masking_file=service.masking_file,
-        clearing_file="" if unit and unit.words else file or main,
-    )
-    if is_stopped:
-        start = evolve(start, replacing_file=service.replacing_file)
-        if unit and unit.substitutes_command:
-            return evolve(start, has_full_command=False, computes_flags=True)
-        return start if start.is_uncertain else None
-    if unit and unit.broken_line_end and not start.has_full_command:
-        start = evolve(start, malformed_file=file)
-    if running is None:
-        return start
-    literal = {name for name in (*running, *flags) if _is_literal(name, command)}
-    if "kubeconfig" in literal.intersection(running, flags):
-        old, new = (each["kubeconfig"][-1].partition(" ")[0] for each in (running, flags))
-        if old != new:
-            return NextStart()  # The unit is left over from another installation.
-    # The checkpoint is read from the directory of the process.
-    has_full_command = start.has_full_command and _is_same("root-dir", running, flags)
+    """Find the mistakes in the files that start kubelet, and how they differ from its process.
+
+    Return None if there is no process to compare with, and nothing to report about the files.
+    """
+    # MicroK8s and MicroShift never show flags, and are read as if they were stopped.
+    hides_flags = installation.running is None and installation.launcher != "k3s"
+    if not installation.program or hides_flags:
+        return _predict_for_stopped_kubelet(installation.service)
+    return _predict_for_running_kubelet(installation)
+
+
+def _predict_for_stopped_kubelet(service: Service) -> NextStart | None:
+    start = evolve(_find_unit_mistakes(service), replacing_file=service.replacing_file)
+    if service.unit and service.unit.substitutes_command:
+        return evolve(start, has_full_command=False, computes_flags=True)
+    if not start.is_uncertain:
+        return None
+    # There are no running flags to fall back on, so the files count as the full command.
+    return evolve(start, has_full_command=True)
+
+
+def _predict_for_running_kubelet(installation: Installation) -> NextStart:
+    service, running, command = installation.service, installation.running, installation.command
+    start = _find_unit_mistakes(service)
+    shows_every_flag = _shows_every_flag(installation)
+    # White space after a backslash ends the command early. If the flags in the files are
+    # checked, `check_flags` reports that instead.
+    if service.unit and service.unit.broken_line_end and not shows_every_flag:
+        start = evolve(start, malformed_file=last_file_that_sets("ExecStart", service.texts))
+    if running is None:  # This is a k3s whose process shows no flags to compare with.
+        return evolve(start, has_full_command=shows_every_flag)
+    if _has_other_kubeconfig(command, running):
+        return NextStart()  # The unit is left over from another installation.
+
+    # memqos reads the checkpoint from the process' --root-dir, so it cannot check another one.
+    has_full_command = shows_every_flag and _has_same_effect("root-dir", running, command.flags)
     edits = tuple(_find_edits(installation, running, has_full_command=has_full_command))
-    if launcher != "kubelet":  # A distribution adds flags and paths of its own.
-        literal = literal.intersection(flags).difference(PATH_FLAGS)
-    differs = any(running.get(name) != flags.get(name) for name in literal)
-    may_need_reload = has_full_command and (differs or bool(edits))
+    has_changed = bool(edits) or _has_any_different_flag(installation, running)
     return evolve(
-        start, has_full_command=has_full_command, may_need_reload=may_need_reload, edits=edits
+        start,
+        has_full_command=has_full_command,
+        edits=edits,
+        may_need_reload=has_full_command and has_changed,
     )
 
 
-def _has_full_command(installation: Installation) -> bool:
-    """Return whether the service's files show the whole command of its next start."""
+def _find_unit_mistakes(service: Service) -> NextStart:
+    """Name the files because of which systemd would refuse to start a service."""
+    unit = service.unit
+    exec_start_file = last_file_that_sets("ExecStart", service.texts)
+    start = NextStart(missing_file=service.missing_file, masking_file=service.masking_file)
+    if unit and unit.repeats_command:
+        start = evolve(start, rejected_file=exec_start_file)
+    if not unit or not unit.words:
+        unit_file = next((name for name in service.texts if name.endswith(".service")), "")
+        start = evolve(start, clearing_file=exec_start_file or unit_file)
+    return start
+
+
+def _shows_every_flag(installation: Installation) -> bool:
+    """Return whether the service's files show every flag of its next start."""
     launcher, program, running, command, service = installation
     unit = service.unit
-    if unit is None or not service.sees_files or unit.substitutes_command or not _can_expand(unit):
+    if unit is None or not service.sees_files:
+        return False
+    if unit.substitutes_command or not _can_expand_flag_words(unit):
         return False
     if not all(_is_literal(name, command) for name in READ_FLAGS):
         return False
+
     if launcher == "kubelet":
-        words = unit.arguments[1:] if unit.program_name == "kubenswrapper" else unit.arguments
-        return words[:1] == (program,)
-    if launcher == "rke2" and (running or {}).get("config-dir") != [RKE2_CONFIG_DIR]:
-        return False
+        arguments = unit.arguments
+        if unit.program_name == "kubenswrapper":  # OpenShift starts kubelet through it.
+            arguments = arguments[1:]
+        # Any other program is a wrapper, which can add flags.
+        return bool(arguments) and arguments[0] == program
+    if launcher == "rke2" and (running is None or running.get("config-dir") != [RKE2_CONFIG_DIR]):
+        return False  # This RKE2 is older than 1.32, or has another data directory.
     # name+= and name-= extend a value that only the distribution knows.
-    is_relative = any(name.endswith(("+", "-")) for name in command.flags)
-    return unit.program_name == launcher and not is_relative
+    extends_unknown_value = any(name.endswith(("+", "-")) for name in command.flags)
+    return unit.program_name == launcher and not extends_unknown_value
 
 
-def _can_expand(unit: Unit) -> bool:
-    """Return whether every word that can hold flags is known."""
+def _can_expand_flag_words(unit: Unit) -> bool:
+    """Return whether memqos can expand each word of ``ExecStart`` that could turn into flags."""
     flags, operands = group_flags(unit.words)
-    words = [*flags, *operands, *(word for word in unit.words if re.fullmatch(r"\$\w+", word))]
-    has_specifier = any("%" in word for word in words)
-    words += [*flags.get("kubelet-arg", ()), *flags.get("kubelet-extra-args", ())]
-    return unit.can_expand(words) and not has_specifier
+    bare_variables = [word for word in unit.words if re.fullmatch(r"\$\w+", word)]
+    words = [*flags, *operands, *bare_variables]
+    has_systemd_specifier = any("%" in word for word in words)
+    nested_flags = [*flags.get("kubelet-arg", ()), *flags.get("kubelet-extra-args", ())]
+    return unit.can_expand(words + nested_flags) and not has_systemd_specifier
 
 
 def _is_literal(name: str, command: CommandLine) -> bool:
+    """Return whether nothing is left to substitute in a flag's value. True if it is absent."""
     text = " ".join(command.flags.get(name, ()))
     return command.can_expand(name) and not re.search(_SUBSTITUTION, text)
+
+
+def _has_other_kubeconfig(command: CommandLine, running: Flags) -> bool:
+    is_in_both = "kubeconfig" in running and "kubeconfig" in command.flags
+    if not is_in_both or not _is_literal("kubeconfig", command):
+        return False
+    running_path, _, _ = running["kubeconfig"][-1].partition(" ")
+    next_path, _, _ = command.flags["kubeconfig"][-1].partition(" ")
+    return running_path != next_path
+
+
+def _has_any_different_flag(installation: Installation, running: Flags) -> bool:
+    """Return whether the text of any flag differs, even of one that memqos does not know."""
+    command = installation.command
+    if installation.launcher == "kubelet":
+        names = {*running, *command.flags}
+    else:  # A distribution adds flags and paths of its own to the process.
+        names = set(command.flags).difference(PATH_FLAGS)
+    return any(
+        running.get(name) != command.flags.get(name)
+        for name in names
+        if _is_literal(name, command)
+    )
 
 
 def _find_edits(
@@ -142,57 +184,73 @@ def _find_edits(
     Without the full command, only new values count, because something else may add flags.
     """
     command, launcher = installation.command, installation.launcher
-    flags = kubelet_flags(command)
-    if command.unit and not command.unit.is_direct:  # A semicolon can end a shell's command.
-        flags = {name: [text.removesuffix(";") for text in flags[name]] for name in flags}
-    for name in (*KNOWN_FLAGS, *filter(mistaken_field, flags)):
-        old, new = running.get(name, []), flags.get(name, [])
-        if _is_same(name, running, flags) or not _is_literal(name, command):
+    next_flags = _flags_without_semicolons(command)
+    # Since 1.32, RKE2 copies the user's configuration files, and passes its own directory.
+    copies_config = launcher == "rke2" and "config-dir" in running
+
+    fields_given_as_flags = [name for name in next_flags if mistaken_field(name)]
+    for name in (*KNOWN_FLAGS, *fields_given_as_flags):
+        if _has_same_effect(name, running, next_flags) or not _is_literal(name, command):
             continue
-        if launcher == "rke2" and "config-dir" in running and name in ("config", "config-dir"):
-            continue  # Since 1.32, RKE2 copies these files, and passes its own directory.
-        if name in REMOVED_FLAGS and not (has_full_command and (new or launcher == "kubelet")):
-            continue  # The flag can belong to a wrapper or to the distribution.
-        added = [item for item in _items(name, new) if item not in _items(name, old)]
+        if copies_config and name in ("config", "config-dir"):
+            continue
+        old, new = running.get(name, []), next_flags.get(name, [])
+        if name in REMOVED_FLAGS:  # Newer kubelets reject it, but other programs still take it.
+            may_belong_to_wrapper = not has_full_command
+            may_belong_to_distribution = launcher != "kubelet" and not new
+            if may_belong_to_wrapper or may_belong_to_distribution:
+                continue
+
+        added = _added_values(name, old, new)
         if added or has_full_command:
+            file, line = locate_flag(name, added[-1] if added else "", command.texts)
+            # Anything but a valid setting could hold a secret, so it must not reach a report.
             values = tuple(new) if _are_valid(name, new) else None
-            place = locate_flag(name, added[-1] if added else "", command.texts)
-            yield EditedFlag(name, values, *place, is_deleted=len(new) < len(old))
+            yield EditedFlag(name, values, file, line, is_deleted=len(new) < len(old))
 
 
-def _items(name: str, values: Sequence[str]) -> Sequence[str]:
-    if name == "feature-gates":  # A wrapper can join its own gates to the list.
-        return [item for text in values for item in text.split(",")]
-    return values
+def _flags_without_semicolons(command: CommandLine) -> Flags:
+    """Return kubelet's flags, without the semicolon that can end a shell's command."""
+    flags = kubelet_flags(command)
+    if command.unit is None or command.unit.is_direct:
+        return flags
+    return {name: [text.removesuffix(";") for text in values] for name, values in flags.items()}
+
+
+def _added_values(name: str, old: Sequence[str], new: Sequence[str]) -> list[str]:
+    if name == "feature-gates":  # Compare single gates, because a wrapper can add its own.
+        old = [gate for text in old for gate in text.split(",")]
+        new = [gate for text in new for gate in text.split(",")]
+    return [value for value in new if value not in old]
+
+
+def _has_same_effect(name: str, running: Flags, next_flags: Flags) -> bool:
+    """Return whether a flag means the same in both commands, as ``=0`` and ``=false`` do."""
+    default = [DEFAULT_ROOT_DIR] if name == "root-dir" else []
+    old, new = running.get(name, default), next_flags.get(name, default)
+    if old == new:
+        return True
+    if not old or not new:
+        return False
+    if name in PATH_FLAGS:
+        return posixpath.normpath(old[-1]) == posixpath.normpath(new[-1])
+    if name not in FLAGS:  # For any other flag, only its presence matters.
+        return True
+    return _are_valid(name, [*old, *new]) and parse_flag(name, old) == parse_flag(name, new)
 
 
 def _are_valid(name: str, values: Sequence[str]) -> bool:
     return all(name in FLAGS and is_valid(name, text) for text in values)
 
 
-def _is_same(name: str, running: Flags, flags: Flags) -> bool:
-    """Return whether a flag has the same effect in both commands."""
-    default = [DEFAULT_ROOT_DIR] if name == "root-dir" else []
-    old, new = running.get(name, default), flags.get(name, default)
-    if old == new or not (old and new):
-        return old == new
-    if name in PATH_FLAGS:
-        return posixpath.normpath(old[-1]) == posixpath.normpath(new[-1])
-    if name not in FLAGS:  # memqos knows only its name.
-        return True
-    return _are_valid(name, [*old, *new]) and parse_flag(name, old) == parse_flag(name, new)
+def recheck_removed_flag(fault: FlagFault, flags: Flags, executable: str | None) -> FlagFault:
+    """Check whether a running kubelet still proves that its next start accepts an old flag.
 
-
-def recheck(fault: FlagFault, flags: Flags, executable: str | None) -> FlagFault:
-    """Stop trusting a removed flag that kubelet runs with, if its program may have been replaced.
-
-    Args:
-        fault: A result of `check_flags`.
-        flags: The flags in the files.
-        executable: The target of ``/proc/PID/exe``, or None if it cannot be read.
+    `flags` are those in the files. `executable` is the target of ``/proc/PID/exe``, if readable.
     """
     if not fault.is_running or fault.flag not in flags:
         return fault
     if executable is None:
         return evolve(fault, needs_executable=True)
+    # The process proves nothing if an upgrade has since replaced its program on disk.
     return evolve(fault, is_running=not executable.endswith(" (deleted)"))

@@ -24,8 +24,9 @@ class NodeSources(NamedTuple):
     Attributes:
         name: The source to show in messages.
         file: The path of the configuration file, or None if kubelet runs without one.
-        overrides: What kubelet merges with that file.
-        found_at: See `SourceFacts`.
+        overrides: The drop-ins, and the `command`, which has the flags and the facts about them.
+        found_at: The default location that was tried because no flag named one, unless it is
+            kubeadm's. A note tells the user about it.
         lacks_file: Whether kubelet has a configuration file that was not found.
         is_merged: Whether the file already includes the drop-ins, as in a snapshot.
         is_rancher: Whether k3s or RKE2 generates the flags and drop-ins.
@@ -60,13 +61,17 @@ class NodeSources(NamedTuple):
         return self._replace(overrides=self.overrides._replace(command=command))
 
     def with_unread(self, *named: NamedSetting) -> NodeSources:
-        """Record the settings that a unit or a distribution's file names, but the flags lack."""
+        """Record the settings that a unit or a distribution's file names, but the flags lack.
+
+        They may reach kubelet in a way that memqos does not follow, so they must not be ignored.
+        """
         command = self.overrides.command
         return self.with_command(unread=(*command.unread, *find_unread(named, command)))
 
     def with_running_gates(self, flags: Flags) -> NodeSources:
         """Record the feature gates among the flags of the running kubelet, or of k3s."""
-        values = (list_flags(flags.get("kubelet-arg")) or flags).get("feature-gates", ())
+        kubelet_flags = list_flags(flags.get("kubelet-arg")) or flags
+        values = kubelet_flags.get("feature-gates", ())
         gates = parse_flag("feature-gates", values).get("featureGates", {})
         return self.with_command(running_gates=gates)
 

@@ -19,6 +19,7 @@ from memqos.kubelet.sources.systemd import Unit
 from memqos.kubelet.sources.unread import NamedSetting, settings_in_data
 
 
+RANCHER_LAUNCHERS: Final = ("k3s", "rke2")
 #: Since 1.32, k3s and RKE2 create this directory for kubelet's drop-ins in their data directory.
 RANCHER_DIRECTORY: Final = "agent/etc/kubelet.conf.d"
 RKE2_CONFIG_DIR: Final = f"/var/lib/rancher/rke2/{RANCHER_DIRECTORY}"

@@ -1,4 +1,6 @@
-"""Parse systemd units and environment files.
+"""Work out a service's command line from its systemd unit and its environment files.
+
+A node's files are read as leniently as systemd reads them, to predict what kubelet will get.
 
 Source: systemd.syntax(7), systemd.service(5) and systemd.exec(5).
 """
@@ -17,9 +19,14 @@ from memqos.kubelet.sources.arguments import split_flags
 from memqos.kubelet.sources.shell_words import MAX_COMMAND_LENGTH, split_words
 
 
+#: "ExecStart=/bin/true"
 _SETTING: Final = r"([A-Za-z][\w-]*)\s*=(.*)"
+#: "$ARGS" or "${ARGS}"
 _VARIABLE: Final = r"\$\{?(\w+)"
+#: A backslash that does not continue its line, because spaces or tabs follow it.
 _BROKEN_LINE_END: Final = r"(?m)\\[ \t]+(?=\r?$)"
+#: A C escape, such as \s, \x20, \u00e9 or \101. Both \q and \x00 are unknown. It also matches a
+#: NUL character, which `_split_escaped` could otherwise confuse with its own placeholder.
 _ESCAPE: Final = r"""(?x)
     \\ (?:
         (?P<letter>[abfnrstv\\"'])
@@ -30,6 +37,8 @@ _ESCAPE: Final = r"""(?x)
     ) | \0
 """
 _ESCAPED_LETTERS: Final = dict(zip("abfnrstv", "\a\b\f\n\r \t\v"))
+#: An assignment such as "export A=1" or "B='2'", a comment, or any other line. A value has an
+#: optional part in double or single quotes, which can span lines, and then a bare part.
 _ENVIRONMENT_ENTRY: Final = r"""(?x)
     [ \t]* (?:
         (?P<export>export[ ]+)? (?P<name>\w+) [ \t]* = [ \t]*
@@ -130,12 +139,34 @@ def parse_unit(text: str, environment: Iterable[str] | None = None) -> Unit | No
     settings, invalid_lines, other_lines = _service_settings(text)
     if not any(settings.values()):
         return None
+    variables = _service_variables(settings, environment)
+    files = tuple(path.removeprefix("-") for path in settings["EnvironmentFile"])
+    words = _command_words(settings["ExecStart"], text)
+    is_direct = len(words) > 1 and words[0].rpartition("/")[2] == "kubelet"
+    words = _without_shell(words)
+    is_drop_in = _is_drop_in(text)
+    knows_all_variables = environment is not None or not (files or is_drop_in)
+    return Unit(
+        arguments=tuple(_expand(words, variables, is_complete=knows_all_variables)),
+        variables=variables,
+        environment_files=files,
+        required_files=tuple(path for path in files if path in settings["EnvironmentFile"]),
+        invalid_lines=tuple(invalid_lines),
+        other_lines=tuple(other_lines),
+        is_drop_in=is_drop_in,
+        is_direct=is_direct,
+        words=tuple(words),
+        repeats_command=len(settings["ExecStart"]) > 1 and "Type=oneshot" not in other_lines,
+    )
+
+
+def _service_variables(
+    settings: Mapping[str, list[str]], environment: Iterable[str] | None
+) -> dict[str, str]:
+    """Apply ``Environment``, then the environment files, and then ``UnsetEnvironment``."""
     variables = {}
-    for assignments in settings["Environment"]:
-        quote = "" if environment is None else _open_quote(re.sub(_ESCAPE, "", assignments))
-        closed = assignments.rstrip("\\") + quote if quote else assignments
-        entries = list(_split_escaped(closed, keeps_unknown=False))
-        for assignment in entries[:-1] if quote else entries:
+    for line in settings["Environment"]:
+        for assignment in _split_assignments(line, allows_open_quote=environment is not None):
             name, _, value = assignment.partition("=")
             variables[name] = value
     for file in environment or ():
@@ -144,43 +175,51 @@ def parse_unit(text: str, environment: Iterable[str] | None = None) -> Unit | No
         name, has_value, value = entry.partition("=")
         if not has_value or variables.get(name) == value:
             variables[name] = ""
-    files = tuple(path.removeprefix("-") for path in settings["EnvironmentFile"])
-    command = settings["ExecStart"][-1] if settings["ExecStart"] else ""
+    return variables
+
+
+def _split_assignments(line: str, *, allows_open_quote: bool) -> list[str]:
+    if allows_open_quote and (quote := _open_quote(re.sub(_ESCAPE, "", line))):
+        # Of 'A=1 "B=2 C=3', systemd keeps only A=1. Close the last word in order to drop it.
+        closed = line.rstrip("\\") + quote
+        return list(_split_escaped(closed, keeps_unknown=False))[:-1]
+    return list(_split_escaped(line, keeps_unknown=False))
+
+
+def _command_words(exec_starts: Sequence[str], unit_text: str) -> list[str]:
+    """Split the command that starts the service, without systemd's prefixes such as ``-``."""
+    command = exec_starts[-1] if exec_starts else ""
     if "docker logs " in command:  # Typhoon starts kubelet's container in ExecStartPre.
-        runs = [line for line in pre_start_commands([text]) if "docker run " in line]
-        command = runs[0] if len(runs) == 1 else command
-    words = list(_split_escaped(command.lstrip("-+!"), keeps_unknown=True))
-    is_direct = len(words) > 1 and words[0].rpartition("/")[2] == "kubelet"
+        runs = [line for line in pre_start_commands([unit_text]) if "docker run " in line]
+        if len(runs) == 1:
+            command = runs[0]
+    return list(_split_escaped(command.lstrip("-+!"), keeps_unknown=True))
+
+
+def _without_shell(words: list[str]) -> list[str]:
+    """Return the words of the script in ``sh -c SCRIPT``, and any other command unchanged."""
     if words[1:-1] == ["-c"] and words[0].rpartition("/")[2] in ("sh", "bash"):
-        words = split_words(words[-1])
-    is_drop_in = _is_drop_in(text)
-    is_complete = environment is not None or not (files or is_drop_in)
-    arguments = _expand(words, variables, is_complete=is_complete)
-    return Unit(
-        tuple(arguments),
-        variables,
-        files,
-        tuple(path for path in files if path in settings["EnvironmentFile"]),
-        tuple(invalid_lines),
-        tuple(other_lines),
-        is_drop_in,
-        is_direct,
-        tuple(words),
-        repeats_command=len(settings["ExecStart"]) > 1 and "Type=oneshot" not in other_lines,
-    )
+        return split_words(words[-1])
+    return words
 
 
 def parse_node_unit(text: str, environment: Sequence[str]) -> Unit | None:
-    """Like `parse_unit`, but also find a `Unit.broken_line_end`."""
+    """Like `parse_unit`, but also find a `Unit.broken_line_end`.
+
+    If white space follows a backslash, systemd ends the command there, and kubelet gets the
+    backslash as its last argument. In that case, return the unit without the white space.
+    """
     line_end = re.search(_BROKEN_LINE_END, text)
-    corrected = line_end and parse_unit(re.sub(_BROKEN_LINE_END, r"\\", text), environment)
-    # k3s, RKE2 and k0s do not pass the backslash on.
-    if not line_end or not corrected or corrected.program_name in ("k3s", "rke2", "k0s"):
+    if line_end is None:
         return parse_unit(text, environment)
-    with suppress(InputError):  # The line can end inside quotation marks.
-        unit = parse_unit(text, environment)
-        if unit is None or unit.words[-1:] != ("\\",):
-            return unit
+    corrected = parse_unit(re.sub(_BROKEN_LINE_END, r"\\", text), environment)
+    # k3s, RKE2 and k0s do not pass the backslash on.
+    if corrected is None or corrected.program_name in ("k3s", "rke2", "k0s"):
+        return parse_unit(text, environment)
+    with suppress(InputError):  # The command can break off inside quotation marks.
+        as_written = parse_unit(text, environment)
+        if as_written is None or as_written.words[-1:] != ("\\",):
+            return as_written  # The broken line is not part of the command.
     return corrected._replace(broken_line_end=line_end[0])
 
 
@@ -202,7 +241,7 @@ def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
         if strict:
             if entry.end() in (entry.end("double"), entry.end("single")):
                 raise InputError("a quoted value has no closing quotation mark")
-            bare = re.split(r"(?:^|\s)#", bare)[0]
+            bare = re.split(r"(?:^|\s)#", bare)[0]  # A shell allows a comment after the value.
             if entry["other"] or (is_quoted and bare):
                 line = entry.string.count("\n", 0, entry.start()) + 1
                 raise InputError(
@@ -210,6 +249,7 @@ def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
                 )
         if entry["name"] and (strict or not entry["export"]):
             escaped = (entry["double"] or "") + bare
+            # A backslash joins two lines, or makes one of " \ $ ` literal.
             unescaped = re.sub(r'\\(?:\n|(["\\$`]))', r"\1", escaped)
             variables[entry["name"]] = (entry["single"] or "") + unescaped
     return variables
@@ -228,6 +268,7 @@ def split_flag_file(text: str) -> dict[str, list[str]]:
 
 def _open_quote(text: str) -> str:
     """Return the quotation mark that the text does not close, or an empty string."""
+    # Delete closed strings, escapes and all other text. Of "c 'd e", only the ' remains.
     return re.sub(r"""(?s)'[^']*'|"(?:[^"\\]|\\.)*"|\\.|(['"]).*|.""", r"\1", text)
 
 
@@ -281,7 +322,7 @@ def _service_settings(
     section = "[Service]"
     for number, line in _logical_lines(text):
         setting = re.fullmatch(_SETTING, line)
-        if re.fullmatch(r"\[[\w -]+\]", line):
+        if re.fullmatch(r"\[[\w -]+\]", line):  # "[Service]"
             section = line
         elif setting is None:
             invalid_lines.append(number)
@@ -333,7 +374,7 @@ def _expand(words: Sequence[str], variables: Mapping[str, str], *, is_complete: 
     return arguments
 
 
-def last_file_that_sets(pattern: str, texts: Mapping[str, str]) -> str:
-    """Return the last file that has a matching setting, or an empty string."""
-    search = re.compile(rf"(?m)^[ \t]*(?:{pattern})[ \t]*=").search
-    return next((name for name in reversed(list(texts)) if search(texts[name])), "")
+def last_file_that_sets(name_pattern: str, texts: Mapping[str, str]) -> str:
+    """Return the last file with a ``NAME=`` line whose name matches, or an empty string."""
+    assignment = re.compile(rf"(?m)^[ \t]*(?:{name_pattern})[ \t]*=")
+    return next((file for file in reversed(list(texts)) if assignment.search(texts[file])), "")

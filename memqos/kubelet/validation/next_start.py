@@ -1,4 +1,9 @@
-"""Report mistakes in the files that start kubelet, and how they differ from its process."""
+"""Report how kubelet's next start differs from the running kubelet.
+
+An *edit* is a flag whose value in the files of kubelet's unit differs from that in its process.
+If those files show the *full command*, the startup checks have used the new values, and the edits
+help to explain a failure. Otherwise, they have used the running flags, and each edit is a warning.
+"""
 
 from __future__ import annotations
 
@@ -46,50 +51,47 @@ _LOST_DROP_IN = evolve(
 )
 
 
-def new_value(edit: EditedFlag) -> object:
-    """Return the value that an edit gives its KubeletConfiguration field, or None."""
-    return parse_flag(edit.flag, edit.values)[flag_setting(edit.flag)] if edit.values else None
-
-
-def without_checked(start: NextStart, fields: Mapping[str, Any]) -> NextStart:
-    """Drop the edits whose new values the user has passed as `fields`."""
-    edits = (
-        edit
-        for edit in start.edits
-        if not edit.values or new_value(edit) != fields.get(flag_setting(edit.flag))
-    )
-    return evolve(start, edits=tuple(edits))
-
-
 def report_next_start(start: NextStart, checks: Report) -> Report:
-    """Say what stands between the result of the startup `checks` and the next start."""
-    has_undo = any(finding.advice.undo for finding in checks.findings)
+    """Report what the startup `checks` do not already say about the next start."""
     findings = mistakes_in(start)
-    if start.replacing_file and not has_undo:  # An undo names the `lost_flags`.
-        lost = _LOST_CONFIG if start.replacing_file.endswith(".conf") else _LOST_DROP_IN
-        findings.append(evolve(lost, location=Location(start.replacing_file)))
-    if start.has_full_command and findings:
+    # Advice that offers to restore earlier settings already names --config; see `lost_flags`.
+    offers_undo = any(finding.advice.undo for finding in checks.findings)
+    if start.replacing_file and not offers_undo:
+        lost_config = _LOST_CONFIG if _is_drop_in(start.replacing_file) else _LOST_DROP_IN
+        findings.append(evolve(lost_config, location=Location(start.replacing_file)))
+
+    if not start.has_full_command:
+        problem = "memqos could not read this file, which can set kubelet's flags"
+        return Report(
+            findings=[*map(_edit_warning, start.edits), *findings],
+            skipped=[SkippedCheck("next-start-flags", MissingInput.KUBELET_COMMAND)],
+            notes=[Note.for_file(start.unread_file, problem)] if start.unread_file else [],
+        )
+    if findings:
         return Report(findings=findings)
-    if start.has_full_command:
-        is_advised = any(RELOAD_CAUTION in item.advice.side_effects for item in checks.findings)
-        return Report(notes=[Note(_RELOAD)] if start.may_need_reload and not is_advised else [])
-    problem = "memqos could not read this file, which can set kubelet's flags"
-    return Report(
-        findings=[*map(_edit_warning, start.edits), *findings],
-        skipped=[SkippedCheck("next-start-flags", MissingInput.KUBELET_COMMAND)],
-        notes=[Note.for_file(start.unread_file, problem)] if start.unread_file else [],
-    )
+    advises_reload = any(RELOAD_CAUTION in item.advice.side_effects for item in checks.findings)
+    if start.may_need_reload and not advises_reload:
+        return Report(notes=[Note(_RELOAD)])
+    return Report()
+
+
+def _is_drop_in(replacing_file: str) -> bool:
+    """Tell a drop-in that removes ``--config`` from a unit that has lost kubeadm's drop-in."""
+    return replacing_file.endswith(".conf")
 
 
 def _edit_warning(edit: EditedFlag) -> Finding:
     flag, setting = f"--{edit.flag}", flag_setting(edit.flag)
     advice = fix(FLAG_EDITED.fix.replace("`", ""))
-    if edit.values == ():
+    is_no_longer_passed = edit.values == ()
+    # An edit keeps its values only if they are valid for one of `FLAGS`, which memqos can parse.
+    has_invalid_value = edit.values is None and edit.flag in FLAGS
+    if is_no_longer_passed:
         problem = f"kubelet runs with {flag}, which its unit no longer passes"
     elif path := mistaken_field(edit.flag):
         problem = f"This file adds {flag}, but kubelet has no such flag"
         advice = fix(f"{how_to_set(path)}.")
-    elif edit.values is None and edit.flag in FLAGS:
+    elif has_invalid_value:
         problem = f"{flag} in this file is not in the form {flag_form(edit.flag)}"
     else:
         problem = f"{flag} in this file has a value that kubelet does not use yet"
@@ -103,49 +105,65 @@ def _edit_warning(edit: EditedFlag) -> Finding:
 
 
 def explain_failures(report: Report, config: KubeletConfig | None) -> Report:
-    """Name the flags that differ in the first startup failure, and put the unit's fix first."""
-    flags = [f"--{edit.flag}" for edit in _checked_edits(config)]
-    findings = []
-    for finding in report.findings:
-        message, advice = finding.message, finding.advice
-        if finding.prevents_startup:
-            if unit_mistakes(config) and not advice.condition:
-                advice = after_unit_fix(None if advice.steps else advice, config)
-            if flags:
-                difference = (
-                    f"The next start differs from the running kubelet in {join_words(flags)}"
-                )
-                message, flags = f"{message.removesuffix('.')}. {difference}.", []
-        findings.append(evolve(finding, message=message, advice=advice))
+    """Put any fix of the unit first in each startup failure, and name the edits in the first."""
+    findings = [_with_unit_fix_first(finding, config) for finding in report.findings]
+    edits = _checked_edits(config)
+    for index, finding in enumerate(findings):
+        if edits and finding.prevents_startup:
+            flags = join_words([f"--{edit.flag}" for edit in edits])
+            difference = f"The next start differs from the running kubelet in {flags}."
+            message = f"{finding.message.removesuffix('.')}. {difference}"
+            findings[index] = evolve(finding, message=message)
+            break
     return evolve(report, findings=findings)
+
+
+def _with_unit_fix_first(finding: Finding, config: KubeletConfig | None) -> Finding:
+    if not finding.prevents_startup or not unit_mistakes(config):
+        return finding
+    if finding.advice.condition:  # The advice already tells the user what to confirm first.
+        return finding
+    # Correcting the unit may cure the failure, so withhold a procedure, such as a drain.
+    remaining_advice = None if finding.advice.steps else finding.advice
+    return evolve(finding, advice=after_unit_fix(remaining_advice, config))
 
 
 def lost_flags(config: KubeletConfig | None, state_files: Collection[str]) -> dict[str, str]:
     """Return each flag that kubelet's next start has lost, and a sentence on restoring it.
 
-    Some differences count only if the fix would replace these `state_files`.
+    The loss may be an accident. The user should consider that before applying a fix that replaces
+    `state_files`, which are the names of kubelet's checkpoints.
     """
     if config is None:
         return {}
-    unrecorded = _CPU_FLAGS if CPU_CHECKPOINT in state_files else ()
-    flags = {
-        f"--{edit.flag}": _restore_running_flag(edit, config)
-        for edit in _checked_edits(config)
-        if edit.flag in (READ_FLAGS if edit.is_deleted else unrecorded)
-    }
+    instructions = {}
+    for edit in _checked_edits(config):
+        if edit.is_deleted:
+            is_lost = edit.flag in READ_FLAGS  # the flags that memqos' checks depend on
+        else:  # Only the process still has the value that the CPU checkpoint was made with.
+            is_lost = edit.flag in _CPU_FLAGS and CPU_CHECKPOINT in state_files
+        if is_lost:
+            instructions[f"--{edit.flag}"] = _restore_running_flag(edit, config)
+    if instruction := _restore_config_flag(config, replaces_checkpoint=bool(state_files)):
+        instructions["--config"] = instruction
+    return instructions
+
+
+def _restore_config_flag(config: KubeletConfig, *, replaces_checkpoint: bool) -> str | None:
+    """Say how to restore ``--config``, if the files of a stopped kubelet suggest its loss."""
     start = config.source.next_start
-    replacing_file = start.replacing_file if start else None
-    if replacing_file and replacing_file.endswith(".conf"):
-        flags["--config"] = f"Restore --config as kubelet's unit has it without {replacing_file}."
-    elif replacing_file:
-        flags["--config"] = "Restore --config with the rest of kubeadm's drop-in, 10-kubeadm.conf."
-    elif state_files and NO_CONFIG_FLAG in config.notes:
-        flags["--config"] = f"Add --config={KUBEADM_CONFIG} to the command in kubelet's unit."
-    return flags
+    if start and start.replacing_file:
+        if _is_drop_in(start.replacing_file):
+            return f"Restore --config as kubelet's unit has it without {start.replacing_file}."
+        return "Restore --config with the rest of kubeadm's drop-in, 10-kubeadm.conf."
+    ignores_kubeadm_file = NO_CONFIG_FLAG in config.notes
+    if ignores_kubeadm_file and replaces_checkpoint:
+        return f"Add --config={KUBEADM_CONFIG} to the command in kubelet's unit."
+    return None
 
 
 def _restore_running_flag(edit: EditedFlag, config: KubeletConfig) -> str:
-    if config.source.distribution.flags_file:
+    if config.source.distribution.flags_file:  # k3s and RKE2 list the flags without dashes.
         flag, place = edit.flag, "kubelet-arg"
     elif edit.is_deleted:  # No file shows where it was.
         flag, place = f"--{edit.flag}", "kubelet's unit or its environment file"
@@ -155,5 +173,21 @@ def _restore_running_flag(edit: EditedFlag, config: KubeletConfig) -> str:
 
 
 def _checked_edits(config: KubeletConfig | None) -> tuple[EditedFlag, ...]:
+    """Return the edits whose new values the startup checks have used."""
     start = config.source.next_start if config else None
     return start.edits if start and start.has_full_command else ()
+
+
+def without_checked(start: NextStart, fields: Mapping[str, Any]) -> NextStart:
+    """Drop the edits whose new values the user has passed as `fields`."""
+    edits = (
+        edit
+        for edit in start.edits
+        if not edit.values or new_value(edit) != fields.get(flag_setting(edit.flag))
+    )
+    return evolve(start, edits=tuple(edits))
+
+
+def new_value(edit: EditedFlag) -> object:
+    """Return the value that an edit gives its KubeletConfiguration field, or None."""
+    return parse_flag(edit.flag, edit.values)[flag_setting(edit.flag)] if edit.values else None

@@ -1,4 +1,8 @@
-"""Report the mistakes with which kubelet's unit does not start at all."""
+"""Report the mistakes with which kubelet's systemd unit does not start at all.
+
+No other fix helps until the unit is corrected, and correcting it can change kubelet's flags. Its
+fix therefore comes before any other advice.
+"""
 
 from __future__ import annotations
 
@@ -79,18 +83,18 @@ def mistakes_in(start: NextStart) -> list[Finding]:
 
 
 def after_unit_fix(advice: Advice | None, config: KubeletConfig | None) -> Advice:
-    """Return the fix of the `unit_mistakes`, followed by any advice that still applies."""
-    mistakes = unit_mistakes(config)
+    """Return the fix of the `unit_mistakes`, followed by `advice` if any still applies."""
     advice = advice or fix("Change nothing else until memqos has checked the corrected unit.")
-    fixes = (
-        f"{sentence(f'{item.summary} ({item.location.file})')} {item.advice.explanation}"
-        for item in mistakes
-        if item.location
-    )
-    effects = (effect for item in mistakes for effect in item.advice.side_effects)
+    sentences = []
+    side_effects: list[str] = []
+    for mistake in unit_mistakes(config):
+        if mistake.location:
+            sentences.append(sentence(f"{mistake.summary} ({mistake.location.file})"))
+            sentences.append(mistake.advice.explanation)
+        side_effects += mistake.advice.side_effects
     return evolve(
         advice,
-        explanation=" ".join((*fixes, advice.explanation)),
-        side_effects=tuple(dict.fromkeys((*effects, *advice.side_effects))),
+        explanation=" ".join((*sentences, advice.explanation)),
+        side_effects=tuple(dict.fromkeys((*side_effects, *advice.side_effects))),
         condition="kubelet's unit has been corrected.",
     )

@@ -16,7 +16,7 @@ from memqos.kubelet.sources.launchers import (
     SELF_CONFIGURED,
     Service,
     find_launcher,
-    may_start,
+    may_have_started,
     process_flags,
     rank_service,
     resolve_root_dir,
@@ -46,7 +46,7 @@ def find_process_service(host: Host, process: Process) -> tuple[str, Service]:
     if is_visible and launcher in f"{name} {owner.unit and owner.unit.text}":
         return launcher, owner
     _, usual = find_service(host, launcher, is_running=True)
-    if (usual.unit or usual.error) and may_start(usual, process.cgroup, owner):
+    if (usual.unit or usual.error) and may_have_started(usual, process.cgroup, owner):
         return launcher, usual
     return launcher, Service(name, {})
 

@@ -32,7 +32,7 @@ from memqos.kubelet.faults import NextStart
 from memqos.kubelet.sources.arguments import list_flags
 from memqos.kubelet.sources.command_line import CommandLine
 from memqos.kubelet.sources.flags import Flags
-from memqos.kubelet.sources.next_start import Installation, recheck
+from memqos.kubelet.sources.next_start import Installation, recheck_removed_flag
 from memqos.kubelet.sources.node_sources import NodeSources
 from memqos.kubelet.sources.rancher import (
     RKE2_CONFIG_DIR,
@@ -69,7 +69,7 @@ def next_sources(host: Host) -> NodeSources | None:
         return None
     executable = host.link_target(f"proc/{process.pid}/exe")
     faults = tuple(
-        recheck(fault, installation.command.flags, executable)
+        recheck_removed_flag(fault, installation.command.flags, executable)
         for fault in sources.overrides.command.flag_faults
     )
     return sources.with_running_gates(flags).with_command(next_start=start, flag_faults=faults)

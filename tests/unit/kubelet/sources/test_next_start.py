@@ -10,7 +10,7 @@ from memqos.kubelet.sources.launchers import (
     Service,
     find_launcher,
     k0s_flags,
-    may_start,
+    may_have_started,
     rank_service,
     unit_name,
 )
@@ -144,7 +144,7 @@ def test_cgroup_names_the_unit() -> None:
 
 
 def test_unit_that_cannot_be_parsed_does_not_start_a_container() -> None:
-    assert not may_start(Service("kubelet", {}), "0::/docker-a.scope", Service("", {}))
+    assert not may_have_started(Service("kubelet", {}), "0::/docker-a.scope", Service("", {}))
 
 
 def test_disabled_k0s_counts_if_it_passes_flags_to_kubelet() -> None:
