@@ -1,4 +1,11 @@
-"""Read the files in which installers keep kubelet's flags."""
+"""Read the files in which installers keep kubelet's flags, outside the systemd unit.
+
+kubeadm has environment files, and MicroK8s a file with one flag per line. k3s and RKE2, both from
+Rancher, have the list ``kubelet-arg`` in their own configuration file and its drop-ins.
+
+A file *names* a setting if it mentions it anywhere. Callers compare the named settings with the
+flags, to notice one that reaches kubelet in a way that memqos does not follow.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +22,7 @@ from memqos.kubelet.sources.flags import Flags
 from memqos.kubelet.sources.kubeadm import KUBEADM_FLAG_FILES, kubeadm_flags
 from memqos.kubelet.sources.launchers import Service
 from memqos.kubelet.sources.rancher import (
+    RANCHER_LAUNCHERS,
     RancherDocuments,
     arguments_by_file,
     rancher_config_path,
@@ -25,19 +33,28 @@ from memqos.kubelet.sources.unread import NamedSetting, settings_in_text
 
 
 MICROK8S_FLAG_FILE = "var/snap/microk8s/current/args/kubelet"
+_FLAG_FILES_BY_LAUNCHER = {"microk8s": (MICROK8S_FLAG_FILE,), "kubelet": KUBEADM_FLAG_FILES}
 
 
 def read_start_flags(host: Host, launcher: str, service: Service) -> Flags:
-    """Read the flags in a launcher's unit, and those in its own files."""
-    flags = service.flags
-    if launcher in ("k3s", "rke2"):
-        in_file = read_rancher_file_arguments(host, rancher_config_path(launcher, service.unit))
-        given = flags.get("kubelet-arg", [])
-        return list_flags(in_file + given) | ({"kubelet-arg": given} if given else {})
-    files = {"microk8s": [MICROK8S_FLAG_FILE], "kubelet": KUBEADM_FLAG_FILES}.get(launcher, ())
-    return flags or dict(
-        item for path in files for item in split_flag_file(host.find_text(path)).items()
-    )
+    """Read a service's flags well enough to rank it, and to find its ``--root-dir``.
+
+    `launcher` is the program that takes the flags: ``kubelet``, or a distribution such as ``k3s``.
+    """
+    unit_flags = service.flags
+    if launcher in RANCHER_LAUNCHERS:
+        in_files = read_rancher_file_arguments(host, rancher_config_path(launcher, service.unit))
+        in_unit = unit_flags.get("kubelet-arg", [])
+        flags = list_flags(in_files + in_unit)
+        if in_unit:  # `rank_service` prefers a unit that has arguments of its own.
+            flags["kubelet-arg"] = in_unit
+        return flags
+    if unit_flags:
+        return unit_flags
+    flags = {}
+    for path in _FLAG_FILES_BY_LAUNCHER.get(launcher, ()):
+        flags.update(split_flag_file(host.find_text(path)))
+    return flags
 
 
 def read_kubeadm_command(host: Host) -> CommandLine:
@@ -47,8 +64,12 @@ def read_kubeadm_command(host: Host) -> CommandLine:
 
 
 def _read_kubeadm_environment(host: Host) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the text of each of kubeadm's environment files, and the variables that they set."""
     texts = by_display_name(host, {path: host.find_text(path) for path in KUBEADM_FLAG_FILES})
-    return texts, dict(item for text in texts.values() for item in parse_environment(text).items())
+    variables = {}
+    for text in texts.values():
+        variables.update(parse_environment(text))
+    return texts, variables
 
 
 def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
@@ -63,15 +84,15 @@ def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
 
 
 def find_rancher_file_to_edit(host: Host, config_file: str) -> str:
-    """Return the name of that file or of the drop-in in which a change takes effect."""
+    """Return the name of the file or drop-in in which an edit of ``kubelet-arg`` takes effect."""
     lists = {}
-    with suppress(MemqosError):  # Without root, only a running kubelet shows the flags.
+    with suppress(MemqosError):  # The files can be private to root.
         lists = arguments_by_file(_read_rancher_documents(host, config_file))
     return list_to_edit(lists) if lists else host.display(config_file)
 
 
 def read_rancher_texts(host: Host, config_file: str) -> dict[str, str]:
-    """Return the `CommandLine.texts` of a k3s or RKE2 configuration."""
+    """Return the text of the file and its drop-ins by name, for finding the line of a flag."""
     paths = _rancher_paths(host, config_file)
     return by_display_name(host, {path: host.find_text(path) for path in paths})
 
@@ -108,7 +129,8 @@ def read_rancher_file_settings(host: Host, config_file: str) -> Iterator[NamedSe
     return settings_in_documents(_read_rancher_documents(host, config_file))
 
 
-def _named_settings(texts: Mapping[str, str], active: str | None) -> Iterator[NamedSetting]:
-    for name, text in reversed(list(texts.items())):  # a later file overrides an earlier one
-        for place in settings_in_text(text, active):
-            yield place._replace(source=name)
+def _named_settings(texts: Mapping[str, str], active_text: str | None) -> Iterator[NamedSetting]:
+    """Yield the settings that files name. `active_text` is their part that takes effect."""
+    for name, text in reversed(list(texts.items())):  # A later file overrides an earlier one.
+        for setting in settings_in_text(text, active_text):
+            yield setting._replace(source=name)

@@ -13,6 +13,7 @@ from memqos.kubelet.sources.launchers import process_flags
 from memqos.reporting.advice import MissingInput, MissingInputError
 
 
+#: If several kubelets run, they must agree on these flags.
 _CONFIG_FLAGS = frozenset({"config", "config-dir", "kubelet-arg", *FLAGS})
 
 
@@ -23,10 +24,10 @@ def find_kubelet(host: Host) -> KubeletProcesses:
     except HostIOError:
         names = []
     pids = sorted(parse_int(name) for name in names if name.isascii() and name.isdigit())
-    return identify_kubelet([_read_process(host, pid) for pid in pids])
+    return identify_kubelet([_read_proc_entry(host, pid) for pid in pids])
 
 
-def _read_process(host: Host, pid: int) -> Process:
+def _read_proc_entry(host: Host, pid: int) -> Process:
     errors = []
 
     def read(name: str) -> str:
