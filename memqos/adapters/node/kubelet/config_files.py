@@ -1,4 +1,8 @@
-"""Read the files that kubelet's command line names."""
+"""Find and parse the configuration files that kubelet's command line names.
+
+``--config`` names the main file, and ``--config-dir`` a directory of drop-ins that override it.
+Each file becomes a `ConfigFragment`. Paths are relative to the node's root.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,10 @@ from memqos.reporting.findings import Location
 
 
 def command_sources(host: Host, line: CommandLine, *, shows_flags: bool = True) -> NodeSources:
-    """Return the sources that a kubelet command line specifies."""
+    """Return the sources that a kubelet command line specifies, with the drop-ins read.
+
+    `shows_flags` is false if kubelet may get other flags than those in `line`.
+    """
     flags, faults = check_flags(line)
     file = flags["config"][-1].lstrip("/") if "config" in flags else None
     directory = flags.get("config-dir", [""])[-1]
@@ -34,8 +41,9 @@ def command_sources(host: Host, line: CommandLine, *, shows_flags: bool = True) 
         missing_config_dir=missing_config_dir(host, directory),
     )
     drop_ins = [read_node_file(host, path) for path in paths] if directory else None
-    last = paths[-1] if paths else file  # the last file wins
-    name = "kubelet's command line" if last is None else host.display(last)
+    # Messages name the last file, because it overrides the others.
+    last_file = paths[-1] if paths else file
+    name = "kubelet's command line" if last_file is None else host.display(last_file)
     return NodeSources(name, file, Overrides(command, drop_ins))
 
 
@@ -44,8 +52,10 @@ def missing_config_dir(host: Host, directory: str) -> str | None:
 
     Source: ``mergeKubeletConfigurations`` returns the error of ``filepath.WalkDir``.
     """
-    if not directory or directory.rstrip("/").endswith(RANCHER_DIRECTORY):
+    if not directory:
         return None
+    if directory.rstrip("/").endswith(RANCHER_DIRECTORY):
+        return None  # k3s and RKE2 create it before they start kubelet.
     return None if host.has_file(directory.lstrip("/")) else directory
 
 
@@ -55,6 +65,7 @@ def list_drop_ins(host: Host, directory: str) -> list[str]:
     pending = [directory] if directory else []
     while pending:  # depth-first and by name, as Go's filepath.WalkDir
         path = pending.pop()
+        # Links below the directory are not followed into other directories.
         is_link = path != directory and host.is_link(path)
         names = None if is_link else _list_if_directory(host, path)
         if names is not None:
@@ -85,13 +96,20 @@ def read_node_file(
 def parse_file(
     data: bytes, name: str, *, is_drop_in: bool = False, follows_talos: bool = False
 ) -> ConfigFragment:
-    """Parse a file in any supported format, and record which fields it sets."""
+    """Parse a file in any supported format, and record which fields and flags it sets.
+
+    The options are those of `parse_fragment`.
+    """
     config = parse_fragment(data, name, is_drop_in=is_drop_in, follows_talos=follows_talos)
     config = evolve(config, flag_locations=dict.fromkeys(config.flags, Location(name)))
     return _record_fields(check_passed_types(config, name, is_drop_in=is_drop_in), name)
 
 
 def _record_fields(config: ConfigFragment, name: str) -> ConfigFragment:
+    """Record which fields the file sets, so that advice can say where to edit each of them.
+
+    Another tool's file has them below `fields_setting`, such as ``.spec.kubeletConfig``.
+    """
     if not config.fields and not config.fields_setting:
         return config
     place = f"{config.fields_setting} of {name}" if config.fields_setting else name

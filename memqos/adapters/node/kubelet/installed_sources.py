@@ -1,6 +1,13 @@
-"""Find kubelet's sources without its process."""
+"""Find kubelet's flags, file and drop-ins when no process shows them.
+
+The systemd unit is the best evidence. But it can be absent from a copy of the node, or leave the
+flags to a script, so the default locations of the installers fill the gaps. A *launcher* is the
+program that takes the flags: kubelet itself, or a distribution such as k3s.
+"""
 
 from __future__ import annotations
+
+from typing import NamedTuple
 
 from attrs import evolve
 
@@ -24,68 +31,103 @@ from memqos.base.distributions import K3S, RKE2
 from memqos.errors import UnreadSettingError
 from memqos.formats.fields import is_template
 from memqos.kubelet.sources.command_line import CommandLine
-from memqos.kubelet.sources.flags import FLAGS, has_flag
-from memqos.kubelet.sources.fragment import SETTINGS_HINT, ConfigFragment
-from memqos.kubelet.sources.kubeadm import NO_CONFIG_FLAG, runs_without_config
+from memqos.kubelet.sources.flags import FLAGS, Flags, has_flag
+from memqos.kubelet.sources.fragment import SETTINGS_HINT
+from memqos.kubelet.sources.kubeadm import KUBEADM_CONFIG_FILE, NO_CONFIG_FLAG, runs_without_config
 from memqos.kubelet.sources.launchers import Service, k0s_flags, may_be_leftover
 from memqos.kubelet.sources.node_sources import NodeSources
 from memqos.kubelet.sources.overrides import Overrides
-from memqos.kubelet.sources.rancher import rancher_config_path
+from memqos.kubelet.sources.rancher import RANCHER_LAUNCHERS, rancher_config_path
 from memqos.kubelet.sources.unread import NamedSetting
 
 
-#: The default configuration file and drop-in directory of each distribution.
-KUBELET_CONFIGS = (
-    ("var/lib/kubelet/config.yaml", ""),  # kubeadm
-    ("etc/kubernetes/kubelet/config.json", "etc/kubernetes/kubelet/config.json.d"),  # EKS
-    ("etc/kubernetes/kubelet/kubelet-config.json", ""),  # EKS with Amazon Linux 2
-    ("etc/kubernetes/kubelet.conf", ""),  # OpenShift
-    ("etc/kubernetes/kubelet.yaml", ""),  # Talos
-    (RKE2.flags_file, f"{RKE2.flags_file}.d"),
-    (K3S.flags_file, f"{K3S.flags_file}.d"),
-    (MICROK8S_FLAG_FILE, ""),
-    ("run/k0s/kubelet/config.yaml", ""),
-    ("var/lib/k0s/kubelet-config.yaml", ""),  # older k0s
+class _DefaultLocation(NamedTuple):
+    launcher: str
+    file: str
+    drop_in_directory: str = ""
+
+
+#: Where each installer keeps kubelet's configuration. The first location that exists is used.
+_DEFAULT_LOCATIONS = (
+    _DefaultLocation("kubelet", KUBEADM_CONFIG_FILE),
+    _DefaultLocation(  # EKS
+        "kubelet", "etc/kubernetes/kubelet/config.json", "etc/kubernetes/kubelet/config.json.d"
+    ),
+    _DefaultLocation("kubelet", "etc/kubernetes/kubelet/kubelet-config.json"),  # Amazon Linux 2
+    _DefaultLocation("kubelet", "etc/kubernetes/kubelet.conf"),  # OpenShift
+    _DefaultLocation("kubelet", "etc/kubernetes/kubelet.yaml"),  # Talos
+    _DefaultLocation("rke2", RKE2.flags_file),
+    _DefaultLocation("k3s", K3S.flags_file),
+    _DefaultLocation("microk8s", MICROK8S_FLAG_FILE),
+    _DefaultLocation("k0s", "run/k0s/kubelet/config.yaml"),
+    _DefaultLocation("k0s", "var/lib/k0s/kubelet-config.yaml"),  # older releases
 )
 
 
 def installed_sources(host: Host, launcher: str, service: Service) -> NodeSources | None:
-    """Return the sources of a service whose flags no process shows."""
+    """Return the sources of the service that starts kubelet, or None if none are found."""
     if launcher == "kubelet":
-        return _kubelet_sources(host, service)
-    if launcher in ("k3s", "rke2") and "kubelet-arg" in service.flags:
+        return _kubelet_service_sources(host, service)
+    if launcher in RANCHER_LAUNCHERS and "kubelet-arg" in service.flags:
         return installed_rancher_sources(host, launcher, service)
-    return default_sources_below(host, "" if may_be_leftover(launcher, service) else launcher)
+    if may_be_leftover(launcher, service):  # Any other installer may have replaced it.
+        return default_sources(host)
+    return default_sources(host, launcher)
 
 
-def _kubelet_sources(host: Host, service: Service) -> NodeSources | None:
-    """Return the sources of kubelet.service. Default paths complete a unit that is partly seen."""
-    kubeadm_file, unit, flags = KUBELET_CONFIGS[0][0], service.unit, service.flags
-    has_unit = has_flag(flags)
-    line = CommandLine(flags, service.texts, unit) if has_unit else read_kubeadm_command(host)
-    if "config" in flags:
-        is_complete = host.exists(flags["config"][-1].lstrip("/"))
+def _kubelet_service_sources(host: Host, service: Service) -> NodeSources | None:
+    """Return the sources of kubelet.service, from the best evidence that the node has."""
+    unit_flags = service.flags
+    if has_flag(unit_flags):
+        command = CommandLine(unit_flags, service.texts, service.unit)
     else:
-        is_complete = "memory-manager-policy" in flags
-    notes: tuple[str, ...] = ()
-    lacks_file = False
-    if not is_complete and has_flag(line.flags) and host.has_file(kubeadm_file):
-        if not runs_without_config(service):
-            line = line._replace(flags={"config": [kubeadm_file], **line.flags})
-        elif not service.replacing_file and "config-dir" not in flags:
-            notes = (NO_CONFIG_FLAG,)
-    elif not is_complete:
-        is_in_use = service.is_enabled and has_flag(line.flags) and "config" not in flags
-        default_sources = default_sources_below(host, "etc/kubernetes" if is_in_use else "")
-        if default_sources or not has_flag(line.flags):
-            return default_sources
-        lacks_file = "config" in line.flags or not has_unit
-    is_computed = unit is not None and unit.substitutes_command
-    if is_computed and any(is_template(text) for name in FLAGS for text in flags.get(name, ())):
+        command = read_kubeadm_command(host)
+
+    if _shows_configuration(host, unit_flags):
+        return _read_unit_command(host, service, command)
+    if not has_flag(command.flags):
+        return default_sources(host)
+    if host.has_file(KUBEADM_CONFIG_FILE):
+        return _kubeadm_sources(host, service, command)
+
+    # Beside a unit that is in use, the files of k3s and the like are leftovers. A unit whose
+    # --config is gone, as after "kubeadm reset", may itself be the leftover.
+    is_in_use = service.is_enabled and "config" not in unit_flags
+    if sources := default_sources(host, "kubelet" if is_in_use else None):
+        return sources
+    has_only_flags = has_flag(unit_flags) and "config" not in unit_flags
+    return _read_unit_command(host, service, command)._replace(lacks_file=not has_only_flags)
+
+
+def _shows_configuration(host: Host, unit_flags: Flags) -> bool:
+    """Return whether a unit names a file that exists, or sets up the Memory Manager by flags."""
+    if "config" in unit_flags:
+        return host.exists(unit_flags["config"][-1].lstrip("/"))
+    return "memory-manager-policy" in unit_flags
+
+
+def _kubeadm_sources(host: Host, service: Service, command: CommandLine) -> NodeSources:
+    """Return the sources if the node has kubeadm's file, but the unit does not name it."""
+    if not runs_without_config(service):  # A script or an unseen variable may pass the file.
+        flags = {"config": [KUBEADM_CONFIG_FILE], **command.flags}
+        return _read_unit_command(host, service, command._replace(flags=flags))
+    sources = _read_unit_command(host, service, command)
+    # A drop-in that removes --config gets its own finding, and --config-dir is a valid substitute.
+    if service.replacing_file or "config-dir" in service.flags:
+        return sources
+    return sources.with_command(notes=(NO_CONFIG_FLAG,))
+
+
+def _read_unit_command(host: Host, service: Service, command: CommandLine) -> NodeSources:
+    """Read the sources that `command` names, and record what the unit may add unseen."""
+    unit_flags = service.flags
+    shell_computes_flags = service.unit is not None and service.unit.substitutes_command
+    setting_values = (value for name in FLAGS for value in unit_flags.get(name, ()))
+    if shell_computes_flags and any(map(is_template, setting_values)):
         raise UnreadSettingError(f"a shell computes a setting in kubelet's unit. {SETTINGS_HINT}")
-    shows_flags = has_unit and not is_computed
-    sources = command_sources(host, line, shows_flags=shows_flags)._replace(lacks_file=lacks_file)
-    return sources.with_command(notes=notes).with_unread(*_kubelet_unit_settings(host, service))
+    shows_flags = has_flag(unit_flags) and not shell_computes_flags
+    sources = command_sources(host, command, shows_flags=shows_flags)
+    return sources.with_unread(*_kubelet_unit_settings(host, service))
 
 
 def _kubelet_unit_settings(host: Host, service: Service) -> list[NamedSetting]:
@@ -94,34 +136,63 @@ def _kubelet_unit_settings(host: Host, service: Service) -> list[NamedSetting]:
     return named if has_flag(service.flags) else [*named, *read_kubeadm_settings(host)]
 
 
-def default_sources_below(host: Host, below: str) -> NodeSources | None:
-    """Return the first configuration in a default location whose path contains `below`."""
-    for file, directory in (paths for paths in KUBELET_CONFIGS if below in paths[0]):
-        if file.startswith("etc/rancher/"):
-            distribution, service = find_service(host, file.split("/")[2])
-            path = rancher_config_path(distribution, service.unit)
-            sources = installed_rancher_sources(host, distribution, service)
-        else:
-            path = file
-            sources = _file_sources(host, file, directory) if host.has_file(file) else None
-        if sources is not None:
-            if not host.has_file(path) and host.exists(f"{path}.d"):
-                path += ".d"
-            return sources._replace(found_at=None if path == KUBELET_CONFIGS[0][0] else path)
+def default_sources(host: Host, launcher: str | None = None) -> NodeSources | None:
+    """Return the sources at the first default location that exists, of one launcher or of any."""
+    for location in _DEFAULT_LOCATIONS:
+        if launcher is not None and location.launcher != launcher:
+            continue
+        if sources := _read_location(host, location):
+            return sources
     return None
 
 
-def _file_sources(host: Host, file: str, directory: str) -> NodeSources:
-    if file == MICROK8S_FLAG_FILE:
-        command = parse_file(host.read(file), host.display(file))
-        command = evolve(command, node_files=(file,), shows_flags=True)
-        return NodeSources(host.display(file), None, Overrides(command))
-    if "k0s" in file:
-        _, service = find_service(host, "k0s")
-        flags = {"config": [file], **(k0s_flags(service.unit, {}) if service.unit else {})}
-        line = CommandLine(flags, service.texts)
-        sources = command_sources(host, line, shows_flags=bool(service.flags))
-        return sources.with_unread(*unit_settings(service))
-    drop_ins = [read_node_file(host, path) for path in list_drop_ins(host, directory)]
-    sources = NodeSources(host.display(file), file, Overrides(ConfigFragment(), drop_ins or None))
+def _read_location(host: Host, location: _DefaultLocation) -> NodeSources | None:
+    if location.launcher in RANCHER_LAUNCHERS:  # Their unit can choose another file.
+        return _read_rancher_location(host, location.launcher)
+    if not host.has_file(location.file):
+        return None
+    if location.launcher == "microk8s":
+        sources = _read_microk8s_location(host, location.file)
+    elif location.launcher == "k0s":
+        sources = _read_k0s_location(host, location.file)
+    else:
+        sources = _read_kubelet_location(host, location)
+    return _with_location(sources, location.file)
+
+
+def _read_rancher_location(host: Host, launcher: str) -> NodeSources | None:
+    service = find_service(host, launcher).service
+    file = rancher_config_path(launcher, service.unit)
+    sources = installed_rancher_sources(host, launcher, service)
+    if sources is None:
+        return None
+    has_only_drop_ins = not host.has_file(file) and host.exists(f"{file}.d")
+    return _with_location(sources, f"{file}.d" if has_only_drop_ins else file)
+
+
+def _with_location(sources: NodeSources, path: str) -> NodeSources:
+    """Record where the configuration was found for a note, unless that is the usual place."""
+    return sources if path == KUBEADM_CONFIG_FILE else sources._replace(found_at=path)
+
+
+def _read_microk8s_location(host: Host, flag_file: str) -> NodeSources:
+    name = host.display(flag_file)
+    command = parse_file(host.read(flag_file), name)
+    command = evolve(command, node_files=(flag_file,), shows_flags=True)
+    return NodeSources(name, file=None, overrides=Overrides(command))
+
+
+def _read_k0s_location(host: Host, file: str) -> NodeSources:
+    service = find_service(host, "k0s").service
+    unit_flags = k0s_flags(service.unit, running={}) if service.unit else {}
+    command = CommandLine({"config": [file], **unit_flags}, service.texts)
+    sources = command_sources(host, command, shows_flags=bool(service.flags))
+    return sources.with_unread(*unit_settings(service))
+
+
+def _read_kubelet_location(host: Host, location: _DefaultLocation) -> NodeSources:
+    paths = list_drop_ins(host, location.drop_in_directory)
+    drop_ins = [read_node_file(host, path) for path in paths]
+    overrides = Overrides(drop_ins=drop_ins or None)
+    sources = NodeSources(host.display(location.file), location.file, overrides)
     return sources.with_unread(*_kubelet_unit_settings(host, read_service(host, "kubelet")))

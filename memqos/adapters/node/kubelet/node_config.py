@@ -1,10 +1,13 @@
-"""Read the configuration of a node's kubelet from its sources."""
+"""Read the configuration of a node's kubelet.
+
+`NodeSources` has the path of the main file, and the *overrides*: the drop-ins and flags that
+kubelet merges with it. The main file is read last, because the user can pass another in its place.
+"""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Optional
 
 from attrs import evolve
@@ -20,7 +23,7 @@ from memqos.kubelet.sources.node_sources import NodeSources
 from memqos.kubelet.sources.overrides import Overrides
 
 
-#: `next_sources` or `running_sources`.
+#: Selects the configuration: `next_sources` for kubelet's next start, or `running_sources`.
 SourceFinder = Callable[[Host], Optional[NodeSources]]
 
 
@@ -57,26 +60,39 @@ def read_node_files(host: Host) -> dict[str, ConfigFragment]:
 
     The result is empty if they cannot be read, because the user may pass others in their place.
     """
-    parts = []
-    with suppress(MemqosError):
-        if sources := next_sources(host):
-            parts = [_read_main_file(host, sources), *(sources.overrides.drop_ins or ())]
+    try:
+        sources = next_sources(host)
+        if sources is None:
+            return {}
+        main_file = _read_main_file(host, sources)
+    except MemqosError:
+        return {}
+    fragments = [main_file] if main_file else []
+    fragments += sources.overrides.drop_ins or ()
     return {
-        os.path.realpath(host.display(path)): part
-        for part in filter(None, parts)
-        for path in part.node_files
+        os.path.realpath(host.display(path)): fragment
+        for fragment in fragments
+        for path in fragment.node_files
     }
 
 
 def _read_main_file(host: Host, sources: NodeSources) -> ConfigFragment | None:
-    if sources.file is None:
+    path = sources.file
+    if path is None:
         return None
-    require_saved_config(host, sources.file)
-    if sources.found_at == sources.file and not mentions_header(data := host.read(sources.file)):
-        # Another distribution can use the same path for a kubeconfig or a file of flags.
-        file = parse_file(data, host.display(sources.file))
-        return evolve(file, node_files=(sources.file,), unread=())
-    is_guessed = not sources.overrides.command.shows_flags
-    # k3s and RKE2 copy the file to their drop-ins.
-    file = read_node_file(host, sources.file, is_drop_in=sources.is_rancher, is_guessed=is_guessed)
+    require_saved_config(host, path)
+
+    is_at_default_location = sources.found_at == path
+    if is_at_default_location and not mentions_header(data := host.read(path)):
+        # This is no KubeletConfiguration, so kubelet's strict rules do not apply. Another
+        # distribution can use the same path for a kubeconfig or a file of flags.
+        other_file = parse_file(data, host.display(path))
+        return evolve(other_file, node_files=(path,), unread=())
+
+    file = read_node_file(
+        host,
+        path,
+        is_drop_in=sources.is_rancher,  # k3s and RKE2 copy the file to their drop-ins.
+        is_guessed=not sources.overrides.command.shows_flags,
+    )
     return evolve(file, faults=(*sources.file_faults, *file.faults))

@@ -1,9 +1,17 @@
-"""Find kubelet's sources on k3s and RKE2."""
+"""Find the flags, file and drop-ins that k3s or RKE2, both from Rancher, passes to kubelet.
+
+The flags come from *arguments*, the items of ``kubelet-arg`` in the distribution's files and on
+its command line. At each start, it fills a drop-in directory with its own defaults, and with
+copies of what the arguments ``config`` and ``config-dir`` name. The copies can be outdated, so
+memqos reads the originals. *Accepted* flags are valid, because a running kubelet has them.
+
+Source: extractConfigArgs in pkg/daemons/agent/agent.go of k3s.
+"""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
 from attrs import evolve
 
@@ -26,6 +34,7 @@ from memqos.kubelet.sources.arguments import file_has_settings, list_flags
 from memqos.kubelet.sources.command_line import CommandLine, check_flags
 from memqos.kubelet.sources.flag_locations import locate_flags
 from memqos.kubelet.sources.flags import Flags
+from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.launchers import Service
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.kubelet.sources.node_sources import NodeSources
@@ -33,9 +42,13 @@ from memqos.kubelet.sources.overrides import Overrides
 from memqos.kubelet.sources.rancher import RANCHER_DIRECTORY, rancher_config_path, rancher_flags
 
 
-_RANCHER_DROP_INS = "var/lib/rancher/{}/" + RANCHER_DIRECTORY
-#: At each start, k3s and RKE2 copy the paths in these flags to their drop-in directory.
-COPY_NAMES = {"config": "10-cli-config.conf", "config-dir": "20-cli-config-dir"}
+#: The name of each copy in the drop-in directory, by the flag that names its original.
+_COPY_NAMES = {"config": "10-cli-config.conf", "config-dir": "20-cli-config-dir"}
+
+
+class _Arguments(NamedTuple):
+    items: list[str]  # such as "max-pods=200"
+    place: str  # where advice says to edit them
 
 
 def installed_rancher_sources(
@@ -43,91 +56,120 @@ def installed_rancher_sources(
 ) -> NodeSources | None:
     """Return the sources in the files of k3s or RKE2, or None if it is not installed."""
     file = rancher_config_path(distribution, service.unit)
-    has_files = host.has_file(file) or host.exists(_RANCHER_DROP_INS.format(distribution))
-    has_arguments = service.unit and "kubelet-arg" in service.flags
-    if not (has_files or has_arguments or read_rancher_file_arguments(host, file)):
+    has_files = host.has_file(file) or host.exists(_drop_in_directory(distribution))
+    has_unit_arguments = service.unit and "kubelet-arg" in service.flags
+    if not (has_files or has_unit_arguments or read_rancher_file_arguments(host, file)):
         return None
-    given, name = service.flags.get("kubelet-arg", []), display_unit(host, service.name)
-    sources = rancher_command_sources(host, distribution, service, given, name)
+    sources = rancher_unit_sources(host, distribution, service, running={})
     return sources.with_unread(*unit_settings(service))
 
 
-def rancher_command_sources(
-    host: Host,
-    distribution: str,
-    service: Service,
-    given: list[str],
-    name: str,
-    *,
-    running: Flags | None = None,
+def rancher_unit_sources(
+    host: Host, distribution: str, service: Service, running: Flags
 ) -> NodeSources:
-    """Like `rancher_sources`, for a command line that adds to the configuration file."""
+    """Return the sources with the arguments of the unit. `running` has a process' flags."""
+    in_unit = _Arguments(service.flags.get("kubelet-arg", []), display_unit(host, service.name))
+    accepted = list_flags(running.get("kubelet-arg")) or running  # Only k3s shows the list.
+    return _join_with_files(host, distribution, service, in_unit, accepted)
+
+
+def k3s_process_sources(
+    host: Host, service: Service, arguments: list[str], *, accepted: Flags
+) -> NodeSources:
+    """Return the sources with the `arguments` on the command line of a running k3s."""
+    return _join_with_files(host, "k3s", service, _Arguments(arguments, place="k3s"), accepted)
+
+
+def rke2_process_sources(
+    host: Host, service: Service, running: Flags, next_flags: Flags
+) -> NodeSources:
+    """Return the sources of RKE2's running kubelet, with the originals that `next_flags` name."""
+    # RKE2 regenerates kubelet's flags and files, so advice must point to its own configuration.
+    place = find_rancher_file_to_edit(host, rancher_config_path("rke2", service.unit))
+    visible_originals = {
+        flag: paths
+        for flag, paths in next_flags.items()
+        if flag in _COPY_NAMES and host.exists(paths[-1].lstrip("/"))
+    }
+    arguments = _Arguments(_as_arguments({**running, **visible_originals}), place)
+    return _read_sources(host, "rke2", service, arguments, accepted=running)
+
+
+def _join_with_files(
+    host: Host, distribution: str, service: Service, command_line: _Arguments, accepted: Flags
+) -> NodeSources:
+    """Return the sources with the arguments in the files, followed by the command line's."""
     file = rancher_config_path(distribution, service.unit)
-    in_file = read_rancher_file_arguments(host, file)
-    if not given or file_has_settings(list_flags(in_file), list_flags(given)):
-        name = find_rancher_file_to_edit(host, file)
-    sources = rancher_sources(host, distribution, service, in_file + given, name, running=running)
+    in_files = read_rancher_file_arguments(host, file)
+    should_edit_file = not command_line.items or file_has_settings(
+        list_flags(in_files), list_flags(command_line.items)
+    )
+    place = find_rancher_file_to_edit(host, file) if should_edit_file else command_line.place
+    arguments = _Arguments(in_files + command_line.items, place)
+    sources = _read_sources(host, distribution, service, arguments, accepted)
     return sources.with_unread(*read_rancher_file_settings(host, file))
 
 
-def rancher_sources(
-    host: Host,
-    distribution: str,
-    service: Service,
-    arguments: Iterable[str],
-    name: str,
-    *,
-    running: Flags | None = None,
+def _read_sources(
+    host: Host, distribution: str, service: Service, arguments: _Arguments, accepted: Flags
 ) -> NodeSources:
-    """Return the file, drop-ins and arguments that k3s or RKE2 passes to kubelet."""
-    flags = rancher_flags(distribution, arguments)
+    """Check the complete list of arguments, and read the drop-ins that result from it."""
+    all_flags = rancher_flags(distribution, arguments.items)
     texts = read_rancher_texts(host, rancher_config_path(distribution, service.unit))
     texts |= service.texts
-    flags, faults = check_flags(CommandLine(flags, texts, running=running or {}))
-    other_flags = {flag: flags[flag] for flag in flags if flag not in COPY_NAMES}
-    document = {"kubelet-arg": as_arguments(other_flags)}
+    flags, faults = check_flags(CommandLine(all_flags, texts, running=accepted))
     command = evolve(
-        parse_fragment(json.dumps(document).encode(), name),
-        unread=(),
-        distribution=DISTRIBUTIONS[distribution],
-        is_pool=False,
+        _parse_with_defaults(distribution, flags, arguments.place),
         flag_faults=faults,
         flag_locations=locate_flags(flags, texts),
-        shows_flags=bool(running or (service.unit and service.unit.arguments)),
+        shows_flags=bool(accepted or (service.unit and service.unit.arguments)),
         missing_config_dir=missing_config_dir(host, flags.get("config-dir", [""])[-1]),
     )
-    paths = _rancher_files(host, distribution, flags)
-    position = COPY_NAMES["config"]
-    file = paths.pop(position, None)
-    parts = {entry: read_node_file(host, path) for entry, path in paths.items()}
-    defaults = f"00-{distribution}-defaults.conf"
-    if defaults in parts:  # k3s and RKE2 write this file again before they start kubelet.
-        parts[defaults] = evolve(parts[defaults], faults=())
-    earlier = [part for entry, part in parts.items() if entry < position]
-    later = [part for entry, part in parts.items() if entry > position]
-    return NodeSources(name, file, Overrides(command, later or None, earlier), is_rancher=True)
+
+    # The file from --config counts as the main file, although it is merged among the drop-ins.
+    paths = _list_next_drop_ins(host, distribution, flags)
+    main_name = _COPY_NAMES["config"]
+    main_file = paths.pop(main_name, None)
+    earlier, later = [], []
+    for name, path in paths.items():
+        drop_in = read_node_file(host, path)
+        if name == f"00-{distribution}-defaults.conf":
+            drop_in = evolve(drop_in, faults=())  # It is written again before kubelet starts.
+        if name < main_name:
+            earlier.append(drop_in)
+        else:
+            later.append(drop_in)
+    overrides = Overrides(command, drop_ins=later or None, earlier=earlier)
+    return NodeSources(arguments.place, main_file, overrides, is_rancher=True)
 
 
-def as_arguments(flags: Mapping[str, list[str]]) -> list[str]:
-    """Return flags as the items of ``kubelet-arg``."""
+def _parse_with_defaults(distribution: str, flags: Flags, place: str) -> ConfigFragment:
+    """Parse flags as the distribution's own file, which adds its defaults for kubelet."""
+    settings = {flag: values for flag, values in flags.items() if flag not in _COPY_NAMES}
+    document = {"kubelet-arg": _as_arguments(settings)}
+    fragment = parse_fragment(json.dumps(document).encode(), place)
+    return evolve(fragment, unread=(), distribution=DISTRIBUTIONS[distribution], is_pool=False)
+
+
+def _as_arguments(flags: Flags) -> list[str]:
     return [f"{name}={value}" for name, values in flags.items() for value in values]
 
 
-def _rancher_files(host: Host, distribution: str, flags: Flags) -> dict[str, str]:
-    """List the drop-ins that kubelet will read when k3s or RKE2 next starts, in merge order.
-
-    At each start, k3s and RKE2 copy the files from ``--config`` and ``--config-dir`` into their
-    own drop-in directory. Those copies may be outdated, so each name in that directory is mapped
-    to the path of the original file.
-
-    Source: extractConfigArgs in pkg/daemons/agent/agent.go of k3s.
-    """
-    directory = _RANCHER_DROP_INS.format(distribution)
+def _list_next_drop_ins(host: Host, distribution: str, flags: Flags) -> dict[str, str]:
+    """Map each name that the drop-in directory will have to the path to read, in merge order."""
+    directory = _drop_in_directory(distribution)
     paths = {path.removeprefix(f"{directory}/"): path for path in list_drop_ins(host, directory)}
-    for flag, copy_name in COPY_NAMES.items():
-        source = flags.get(flag, [""])[-1].strip("/")
-        if not source or source.startswith(directory):
+    for flag, copy_name in _COPY_NAMES.items():
+        original = flags.get(flag, [""])[-1].strip("/")
+        if not original or original.startswith(directory):
             continue
-        for path in [source] if flag == "config" else list_drop_ins(host, source):
-            paths[f"{copy_name}{path.removeprefix(source)}"] = path
+        if flag == "config":
+            paths[copy_name] = original
+        else:
+            for path in list_drop_ins(host, original):
+                paths[copy_name + path.removeprefix(original)] = path
     return {name: paths[name] for name in sorted(paths, key=lambda name: name.split("/"))}
+
+
+def _drop_in_directory(distribution: str) -> str:
+    return f"var/lib/rancher/{distribution}/{RANCHER_DIRECTORY}"

@@ -1,125 +1,143 @@
-"""Discover the configuration file, drop-ins and flags of a node's kubelet."""
+"""Decide where a node's kubelet takes its configuration from.
+
+Its *sources* are its flags, and the file and drop-ins that they name. After an edit, the flags in
+the process differ from those in the files that start it. Startup checks need the sources of the
+next start, and audits those of the running kubelet.
+
+k3s and RKE2 take kubelet's flags from their list ``kubelet-arg``. k3s embeds kubelet, so its
+process shows at most that list. RKE2 starts a separate kubelet, which shows ordinary flags.
+"""
 
 from __future__ import annotations
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.config_files import command_sources
-from memqos.adapters.node.kubelet.flag_files import (
-    find_rancher_file_to_edit,
-    read_rancher_file_arguments,
-    unit_settings,
-)
-from memqos.adapters.node.kubelet.installation import (
-    check_installation,
-    read_next_start,
-)
-from memqos.adapters.node.kubelet.installed_sources import default_sources_below, installed_sources
+from memqos.adapters.node.kubelet.flag_files import read_rancher_file_arguments, unit_settings
+from memqos.adapters.node.kubelet.installation import check_installation
+from memqos.adapters.node.kubelet.installed_sources import default_sources, installed_sources
 from memqos.adapters.node.kubelet.processes import read_process
 from memqos.adapters.node.kubelet.rancher_sources import (
-    COPY_NAMES,
-    as_arguments,
-    rancher_command_sources,
-    rancher_sources,
+    k3s_process_sources,
+    rancher_unit_sources,
+    rke2_process_sources,
 )
 from memqos.adapters.node.kubelet.services import find_service
-from memqos.adapters.node.kubelet.snapshot_sources import require_saved_flags, snapshot_sources
-from memqos.adapters.node.kubelet.unit_files import display_unit, read_service
-from memqos.adapters.node.records import (
-    OVERRIDES_RECORD,
-    RUNNING_PREFIX,
+from memqos.adapters.node.kubelet.snapshot_sources import (
+    require_saved_flags,
+    saved_next_sources,
+    saved_running_sources,
 )
-from memqos.kubelet.faults import NextStart
+from memqos.adapters.node.kubelet.unit_files import read_service
+from memqos.kubelet.process import Process
 from memqos.kubelet.sources.arguments import list_flags
 from memqos.kubelet.sources.command_line import CommandLine
 from memqos.kubelet.sources.flags import Flags
+from memqos.kubelet.sources.launchers import Service
 from memqos.kubelet.sources.next_start import Installation, recheck_removed_flag
 from memqos.kubelet.sources.node_sources import NodeSources
-from memqos.kubelet.sources.rancher import (
-    RKE2_CONFIG_DIR,
-    rancher_config_path,
-)
+from memqos.kubelet.sources.rancher import RKE2_CONFIG_DIR, rancher_config_path
 
 
 def next_sources(host: Host) -> NodeSources | None:
-    """Find the sources of kubelet's next start. The errors are those of `find_node_config`."""
-    if not host.is_local and host.exists(OVERRIDES_RECORD):
-        saved = snapshot_sources(host)
-        # A snapshot of 0.7.0 has the running flags, and a record only if they were edited.
-        default = None if saved.overrides.command.running_gates is None else NextStart()
-        return saved.with_command(next_start=read_next_start(host) or default)
+    """Find the sources of kubelet's next start, or return None if there are none.
+
+    Raises:
+        HostIOError: A file cannot be read.
+        InputError: A file is malformed, or running kubelets disagree.
+    """
+    if saved := saved_next_sources(host):
+        return saved
     require_saved_flags(host)
-    process, flags = read_process(host)
-    installation, start = check_installation(host, process, flags)
+
+    process, running = read_process(host)
+    installation, start = check_installation(host, process, running)
     if installation is None:
-        sources = _process_sources(host, flags) if flags else default_sources_below(host, "k3s")
-        return sources and sources.with_command(next_start=start)
-    launcher, service = installation.launcher, installation.service
-    if process is None or start is None or not (flags or launcher == "k3s"):
-        sources = installed_sources(host, launcher, service)
-        return sources and sources.with_command(next_start=start)
-    if launcher == "k3s" or (launcher == "rke2" and start.has_full_command):
-        sources = _next_rancher_sources(host, flags, installation, start)
-    elif start.has_full_command:
-        words = list(filter(None, process.argv[1:]))
-        line = installation.command._replace(running=flags, running_words=words)
-        sources = command_sources(host, line)
-    else:
-        sources = _process_sources(host, flags, installation.command.flags)
-    if sources is None:
-        return None
-    executable = host.link_target(f"proc/{process.pid}/exe")
-    faults = tuple(
-        recheck_removed_flag(fault, installation.command.flags, executable)
-        for fault in sources.overrides.command.flag_faults
-    )
-    return sources.with_running_gates(flags).with_command(next_start=start, flag_faults=faults)
+        # The files that start kubelet are unusable. Without running flags, that has already raised
+        # an error, unless the process is k3s.
+        sources = _process_sources(host, running) if running else default_sources(host, "k3s")
+    elif process and start and (running or installation.launcher == "k3s"):
+        sources = _restart_sources(
+            host, process, running, installation, has_full_command=start.has_full_command
+        )
+    else:  # kubelet is stopped, or its process tells nothing, as in MicroK8s.
+        sources = installed_sources(host, installation.launcher, installation.service)
+    return None if sources is None else sources.with_command(next_start=start)
 
 
 def running_sources(host: Host) -> NodeSources | None:
     """Like `next_sources`, but with the flags of the running kubelet, if it shows them."""
-    if not host.is_local and host.exists(RUNNING_PREFIX + OVERRIDES_RECORD):
-        return snapshot_sources(host, RUNNING_PREFIX)
-    _, flags = read_process(host)
-    return _process_sources(host, flags) if flags else next_sources(host)
+    if saved := saved_running_sources(host):
+        return saved
+    _, running = read_process(host)
+    return _process_sources(host, running) if running else next_sources(host)
 
 
-def _process_sources(host: Host, flags: Flags, next_flags: Flags | None = None) -> NodeSources:
-    """Return the sources of the running flags. RKE2 will copy the files that `next_flags` name."""
-    if given := flags.get("kubelet-arg"):
-        _, service = find_service(host, "k3s")
-        in_file = read_rancher_file_arguments(host, rancher_config_path("k3s", service.unit))
-        running = list_flags(in_file + given)
-        sources = rancher_command_sources(host, "k3s", service, given, "k3s", running=running)
-    elif flags.get("config-dir") == [RKE2_CONFIG_DIR]:
-        # RKE2 regenerates these flags and files, so advice must point to its own configuration.
-        _, service = find_service(host, "rke2")
-        name = find_rancher_file_to_edit(host, rancher_config_path("rke2", service.unit))
-        originals = {
-            flag: paths
-            for flag, paths in (next_flags or {}).items()
-            if flag in COPY_NAMES and host.exists(paths[-1].lstrip("/"))
-        }
-        arguments = as_arguments({**flags, **originals})
-        sources = rancher_sources(host, "rke2", service, arguments, name, running=flags)
-    else:
-        texts = read_service(host, "kubelet").texts
-        sources = command_sources(host, CommandLine(flags, texts, running=flags))
-    return sources.with_running_gates(flags)
-
-
-def _next_rancher_sources(
-    host: Host, flags: Flags, installation: Installation, start: NextStart
+def _restart_sources(
+    host: Host,
+    process: Process,
+    running: Flags,
+    installation: Installation,
+    *,
+    has_full_command: bool,
 ) -> NodeSources | None:
-    """Return the sources in the files of a running k3s or RKE2."""
-    launcher, service = installation.launcher, installation.service
-    if flags and not start.has_full_command:
-        given, name = flags["kubelet-arg"], launcher
-    elif service.unit:
-        given, name = service.flags.get("kubelet-arg", []), display_unit(host, service.name)
+    """Return the sources that a running kubelet will have after a restart.
+
+    `has_full_command` says that the files show every flag of that start. Otherwise, a script may
+    add flags, so the running ones are the best estimate.
+    """
+    service, next_command = installation.service, installation.command
+    if installation.launcher == "k3s":
+        sources = _k3s_restart_sources(host, service, running, has_full_command=has_full_command)
+    elif not has_full_command:
+        sources = _process_sources(host, running, next_command.flags)
+    elif installation.launcher == "rke2":
+        # The process shows that no other key of RKE2's files reaches kubelet, so none is unread.
+        sources = rancher_unit_sources(host, "rke2", service, running).with_command(unread=())
     else:
-        return installed_sources(host, *find_service(host, launcher))
-    running = list_flags(flags.get("kubelet-arg")) or flags
-    sources = rancher_command_sources(host, launcher, service, given, name, running=running)
-    if launcher == "rke2":  # Its process shows that no other key of the file reaches kubelet.
-        return sources.with_command(unread=())
-    return sources if flags else sources.with_unread(*unit_settings(service))
+        # What kubelet already runs with is valid, even if memqos does not know it.
+        words = [word for word in process.argv[1:] if word]
+        command = next_command._replace(running=running, running_words=words)
+        sources = command_sources(host, command)
+    if sources is None:
+        return None
+
+    # After an upgrade on disk, the next start can reject an old flag that the process accepted.
+    executable = host.link_target(f"proc/{process.pid}/exe")
+    faults = tuple(
+        recheck_removed_flag(fault, next_command.flags, executable)
+        for fault in sources.overrides.command.flag_faults
+    )
+    return sources.with_running_gates(running).with_command(flag_faults=faults)
+
+
+def _k3s_restart_sources(
+    host: Host, service: Service, running: Flags, *, has_full_command: bool
+) -> NodeSources | None:
+    """Join the ``kubelet-arg`` in the files of k3s with that of its unit or its process."""
+    if running and has_full_command:
+        return rancher_unit_sources(host, "k3s", service, running)
+    if running:
+        arguments = running["kubelet-arg"]
+        return k3s_process_sources(
+            host, service, arguments, accepted=list_flags(arguments) or running
+        )
+    # The process shows no arguments, so only the files tell.
+    if service.unit:
+        return rancher_unit_sources(host, "k3s", service, {}).with_unread(*unit_settings(service))
+    return installed_sources(host, "k3s", find_service(host, "k3s").service)
+
+
+def _process_sources(host: Host, running: Flags, next_flags: Flags | None = None) -> NodeSources:
+    """Return the sources that the running flags name. Only RKE2 also uses `next_flags`."""
+    if arguments := running.get("kubelet-arg"):
+        service = find_service(host, "k3s").service
+        in_files = read_rancher_file_arguments(host, rancher_config_path("k3s", service.unit))
+        accepted = list_flags(in_files + arguments)
+        sources = k3s_process_sources(host, service, arguments, accepted=accepted)
+    elif running.get("config-dir") == [RKE2_CONFIG_DIR]:
+        service = find_service(host, "rke2").service
+        sources = rke2_process_sources(host, service, running, next_flags or {})
+    else:
+        unit_texts = read_service(host, "kubelet").texts  # only to find the line of each flag
+        sources = command_sources(host, CommandLine(running, unit_texts, running=running))
+    return sources.with_running_gates(running)
