@@ -1,4 +1,12 @@
-"""Read the configuration and version of a kubelet. Every node command does this here."""
+"""Read the configuration and version of a kubelet. Every node command does this here.
+
+The configuration is built in three steps, each of which overrides the one before:
+
+1. The main file: the files that the user has *given*, or else the node's own.
+2. The node's drop-ins and flags. Startup checks take the flags of kubelet's next start, and
+   audits those of the running kubelet. The two differ between an edit and the restart.
+3. The flags that the user passes to memqos.
+"""
 
 from __future__ import annotations
 
@@ -7,17 +15,16 @@ import os
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property
-from typing import Any, Union
-
-from attrs import evolve
+from typing import Any, NamedTuple, Union
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cpus import read_hardware
 from memqos.adapters.node.distribution import read_distribution
+from memqos.adapters.node.kubelet.editable_files import given_files_to_edit, node_files_to_edit
 from memqos.adapters.node.kubelet.given_config import (
-    NODE_CONFIG,
+    GivenConfig,
     apply_node_overrides,
-    given_files,
+    apply_talos_patch,
     read_given_config,
 )
 from memqos.adapters.node.kubelet.installation import find_malformed_file
@@ -25,28 +32,21 @@ from memqos.adapters.node.kubelet.node_config import (
     SourceFinder,
     find_node_config,
     read_node_files,
+    runs_k0s,
 )
-from memqos.adapters.node.kubelet.root_dir import read_recorded_root_dir
 from memqos.adapters.node.kubelet.snapshot_sources import may_hide_config_dir
 from memqos.adapters.node.kubelet.sources import next_sources, running_sources
 from memqos.adapters.node.kubelet.version import read_kubelet_version
-from memqos.adapters.node.memory import KUBELET_CONFIG
-from memqos.adapters.node.records import DISTRIBUTION_RECORD, FLAGS_SOURCE_RECORD, K0S_KEY
 from memqos.base.versions import unsupported_config
 from memqos.errors import InputError, MemqosError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
 from memqos.kubelet.sources.command_line import for_version
-from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
-from memqos.kubelet.sources.fragment import ConfigFragment, find_unread
+from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.merging import apply_overlay
-from memqos.kubelet.sources.overrides import (
-    keep_reserved_cpu,
-)
-from memqos.kubelet.sources.talos_patch import TalosPatchError
+from memqos.kubelet.sources.overrides import keep_reserved_cpu
 from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.review import review_config
-from memqos.placement.platforms import shows_k0s
 from memqos.placement.precedence import main_file_fields
 from memqos.placement.site import ConfigFiles, with_distribution
 from memqos.reporting.advice import MissingInput, MissingInputError
@@ -56,6 +56,18 @@ from memqos.reporting.findings import Note
 StrPath = Union[str, "os.PathLike[str]"]
 
 _NO_CONFIG = "no kubelet configuration was found, so defaults are assumed for unset fields"
+
+
+class _Settings(NamedTuple):
+    """The result of the first two steps."""
+
+    name: str = ""  # of the source, for messages
+    fragment: ConfigFragment | None = None  # None if no configuration was found
+
+
+class _Version(NamedTuple):
+    minor: int | None
+    source: str
 
 
 class KubeletReader:
@@ -74,8 +86,9 @@ class KubeletReader:
         flags: The fields that additional flags set; see `parse_flags` and `keep_reserved_cpu`.
         version: The minor version, such as 37 for 1.37. None detects it.
         validate: How to treat unknown fields.
-        allow_unread: Whether a configuration with an unread setting counts as not found, instead
-            of as an error. Repairs, metrics and unrelated checks must not depend on it.
+        allow_unread: Whether a configuration counts as not found, instead of as an error, if it
+            has a setting in a place that memqos cannot read. That must not block repairs, metrics
+            or unrelated checks.
     """
 
     def __init__(
@@ -95,7 +108,8 @@ class KubeletReader:
         self.validate = validate
         self.allow_unread = allow_unread
         self.is_audit = False
-        self._merged: dict[SourceFinder, tuple[str, ConfigFragment | None]] = {}
+        # The copies from `with_version` and `for_audit` share this, so the node is read once.
+        self._settings_by_finder: dict[SourceFinder, _Settings] = {}
 
     @property
     def config(self) -> KubeletConfig | None:
@@ -106,128 +120,102 @@ class KubeletReader:
             InputError: A file is malformed or in an unsupported format, or a copy of a node lacks
                 kubelet's ``--config-dir``.
         """
-        return self._for_version(self._audit_config if self.is_audit else self._next_config)
+        config = self._audit_config if self.is_audit else self._next_config
+        return self._with_faults_of_version(config)
 
-    def _for_version(self, config: KubeletConfig | None) -> KubeletConfig | None:
-        if config is None or not config.source.flag_faults:
-            return config
-        faults = for_version(config.source.flag_faults, self.version, self._detected[0])
-        return with_source(config, flag_faults=tuple(faults))
+    @property
+    def given_config(self) -> KubeletConfig | None:
+        """The configuration in `files` and `flags` alone, for a kubelet on another machine."""
+        if self._given is None:
+            return self._parse_with_flags(_Settings())
+        return self._parse_with_flags(_Settings(self._given.name, self._given.fragment))
 
-    @cached_property
-    def _next_config(self) -> KubeletConfig | None:
-        return self._read(next_sources)
+    @property
+    def own_config(self) -> KubeletConfig | None:
+        """The node's configuration without `files` and `flags`, to compare them with.
 
-    @cached_property
-    def _audit_config(self) -> KubeletConfig | None:
-        """Combine the running flags with the files on disk, unless kubelet rejects that."""
-        if self.host is None or (self._given and self._given[1].shows_defaults):
-            return self._next_config
-        with suppress(MemqosError):  # The file that the process names may be gone.
-            config = self._read(running_sources)
-            if not self._is_rejected(self._for_version(config), self.host):
-                return config
-        with suppress(MemqosError):
-            require_settings(self._next_config, self.version)
-            return self._next_config
-        return self._read(running_sources)
+        It is None unless the node shows everything that the comparison needs.
+        """
+        node_reader = KubeletReader(self.host) if self.files or self.flags else self
+        try:
+            config = node_reader.config
+            require_settings(config, None)
+        except MemqosError:  # This can be the reason that the user passed files.
+            return None
+        if config is None or config.source.is_partial:
+            return None
+        user_passed_flags = self.flags or (self._given and self._given.fragment.flags)
+        if user_passed_flags and not config.source.shows_flags:
+            return None  # The node may have the same flags, unseen.
+        return config
 
-    def _is_rejected(self, config: KubeletConfig | None, host: Host) -> bool:
-        if config is None or config.source.running_gates is None:
-            return False
-        version = self.version or assume_version(config)
-        review = review_config(
-            config, version, read_hardware(host), kep_6232=True, is_running=True
-        )
-        return bool(review.report.findings)
-
-    def _read(self, find: SourceFinder) -> KubeletConfig | None:
-        if self.host is None:
-            return self.given_config
-        source, config = self._merge(self.host, find)
-        is_copy = may_hide_config_dir(self.host)
-        if config and config.missing_config_dir and is_copy and not config.fatal_faults:
-            raise MissingInputError(
-                MissingInput.DROP_INS,
-                f"kubelet's --config-dir {config.missing_config_dir} was not found. "
-                "If it does not exist on the node either, kubelet will not start",
-            )
-        parsed = self._parse(source, config)
-        is_node = self._given is None or read_node_files(self.host)
-        in_main_file = main_file_fields(config, source) if config and is_node else frozenset()
-        return parsed and with_source(
-            with_distribution(parsed, read_distribution(self.host)),
-            may_hide_reserved_cpu=not parsed.source.shows_flags,
-            main_file_fields=in_main_file,
-            is_k0s=parsed.source.is_k0s or runs_k0s(self.host, source),
-        )
-
-    def _merge(self, host: Host, find: SourceFinder) -> tuple[str, ConfigFragment | None]:
-        """Return the name of the source, and the settings with the node's flags and drop-ins."""
-        if find not in self._merged and self._given:
-            self._merged[find] = self._given[0], apply_node_overrides(host, self._given[1], find)
-        elif find not in self._merged:
-            self._merged[find] = find_node_config(host, find) or ("", None)
-        return self._merged[find]
+    @property
+    def given_root_dir(self) -> str | None:
+        """The ``--root-dir`` that `files` specify, if any."""
+        return None if self._given is None else self._given.fragment.root_dir
 
     @property
     def config_files(self) -> ConfigFiles | None:
         """The files in which to edit the configuration, or None if they cannot be read."""
         if self.host is None:
             return None
-        for find in (next_sources, running_sources):  # A misspelled edit does not stop an audit.
+        # A misspelled flag makes the next start unreadable, but an audit must still give advice.
+        for find in (next_sources, running_sources):
             with suppress(MemqosError):
-                return self._config_files(self.host, *self._merge(self.host, find))
+                name, merged = self._read_settings(self.host, find)
+                if merged and self._given:
+                    return given_files_to_edit(self.host, self.files, self._given.fragment, merged)
+                return node_files_to_edit(self.host, name, merged)
         return None
 
-    def _config_files(self, host: Host, source: str, config: ConfigFragment | None) -> ConfigFiles:
-        root = None if host.is_local else host.display("")
-        if config and self._given:
-            source, config = given_files(self.files, self._given[1], config)
-        elif host.is_snapshot() and (recorded := host.find_text(FLAGS_SOURCE_RECORD).strip()):
-            source, config = recorded, parse_rancher_arguments([])
-        elif config is None:
-            source = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
-        elif host.is_archive and not config.flags_setting:  # A snapshot merges files and flags.
-            may_be_merged = all(path.endswith(KUBELET_CONFIG) for path in config.node_files)
-            files = None if may_be_merged else ConfigFiles(source, config, copy_root=root)
-            merged = evolve(config, fields_by_file={})
-            return ConfigFiles(NODE_CONFIG, merged, copy_root=root, in_archive=files)
-        return ConfigFiles(source, config, is_given=bool(self.files), copy_root=root)
+    @property
+    def version(self) -> int | None:
+        """The minor version, or None if it is unknown."""
+        if self.requested_version is None:
+            return self._installed_version.minor
+        return self.requested_version
+
+    @property
+    def version_source(self) -> str:
+        """How `version` was determined."""
+        return self._installed_version.source if self.requested_version is None else "specified"
 
     def config_or_gap(self) -> tuple[KubeletConfig | None, Note | None]:
-        """Return `config`, for checks that also work without one.
+        """Return `config`, for checks that also work without the node's configuration.
 
-        Unseen drop-ins can change any field, so the node then counts as having no configuration,
-        and the note says why. That is still an error if it would leave `files` unused.
+        If that is unusable for one of the reasons below, it is left out, and the note says why.
         """
         try:
             return self.skip_unsupported(self.config)
         except UnreadSettingError as error:
             return self.skip_unread(error)
         except MissingInputError as error:
-            if self.files or error.needs is not MissingInput.DROP_INS:
-                raise
-            return self.given_config, Note.from_error(error)
+            # Drop-ins that were not copied can change any field. That stays an error if the user
+            # passed files, which would otherwise go unused.
+            if error.needs is MissingInput.DROP_INS and not self.files:
+                return self.given_config, Note.from_error(error)
+            raise
         except InputError as error:
-            # k3s still runs with the flags that the file had, and does not show them.
-            host = self.host if self.is_audit and not self.files else None
-            if host is None or error.source != find_malformed_file(host):
-                raise
-            return None, Note.from_error(error)
+            # After a bad edit of its file, k3s still runs with the old flags, but does not show
+            # them. Its cgroups can be audited all the same.
+            audits_own_config = self.is_audit and not self.files
+            if audits_own_config and self.host and error.source == find_malformed_file(self.host):
+                return None, Note.from_error(error)
+            raise
 
     def skip_unsupported(
         self, config: KubeletConfig | None
     ) -> tuple[KubeletConfig | None, Note | None]:
         """Return `config`, or a note in its place if kubelet is too old for memqos to read it."""
-        problem = config and unsupported_config(self.version)
-        return (None, Note(problem)) if problem else (config, None)
+        if config and (problem := unsupported_config(self.version)):
+            return None, Note(problem)
+        return config, None
 
     def skip_unread(self, error: UnreadSettingError) -> tuple[KubeletConfig | None, Note]:
-        """Like `config_or_gap`, after reading raised `error`. Raise it unless `allow_unread`."""
+        """Return only what `flags` set, with `error` as a note. Raise it unless `allow_unread`."""
         if not self.allow_unread:
             raise error
-        return self._parse("", None), Note(str(error), MissingInput.KUBELET_CONFIG)
+        return self._parse_with_flags(_Settings()), Note(str(error), MissingInput.KUBELET_CONFIG)
 
     def with_version(self, version: int | None) -> KubeletReader:
         """Return a reader that requests `version`, and does not read the configuration again."""
@@ -247,74 +235,129 @@ class KubeletReader:
         Raises:
             InputError: The file is malformed, or is a Talos patch that memqos cannot merge.
         """
-        reader = KubeletReader(self.host, [file], version=version, validate=self.validate)
-        _, base = self._given or ("", ConfigFragment(is_partial=self.host is None))
-        reader._given = read_given_config([file], self.host, follows_talos=base.is_talos)
-        _, patch = reader._given or ("", ConfigFragment())
-        # If both are partial, they are two revisions of one patch.
-        if patch.talos_settings is None or patch.is_pool or base.is_partial:
-            return reader
-        if base.talos_settings is None:  # Generated files do not show which values are defaults.
-            raise TalosPatchError("comes without its machine configuration")
-        merged = apply_overlay(base, patch)
-        merged = evolve(merged, unread=find_unread(merged.unread, base, patch))
-        reader.files = (*self.files, file)
-        reader._given = " and ".join(reader.files), merged
+        # Without files, the current configuration is the node's, or unknown if there is no node.
+        no_files = ConfigFragment(is_partial=self.host is None)
+        current = self._given.fragment if self._given else no_files
+        files = [file]
+        proposed = read_given_config(files, self.host, follows_talos=current.is_talos)
+        if patched := apply_talos_patch(current, proposed.fragment):
+            files = [*self.files, file]
+            proposed = GivenConfig(" and ".join(files), patched)
+        reader = KubeletReader(self.host, files, version=version, validate=self.validate)
+        reader._given = proposed  # Fill its cache, because a pipe cannot be read again.
         return reader
 
-    @property
-    def given_config(self) -> KubeletConfig | None:
-        """The configuration in `files` and `flags` alone, for a kubelet on another machine."""
-        return self._parse(*self._given or ("", None))
-
-    @property
-    def own_config(self) -> KubeletConfig | None:
-        """The node's configuration without `files` and `flags`, or None unless all of it shows."""
-        try:
-            config = (KubeletReader(self.host) if self.files or self.flags else self).config
-            require_settings(config, None)
-        except MemqosError:  # This can be the reason that the user passed files.
-            return None
-        if config is None or config.source.is_partial:
-            return None
-        has_flags = self.flags or (self._given and self._given[1].flags)
-        return None if has_flags and not config.source.shows_flags else config
-
-    @property
-    def given_root_dir(self) -> str | None:
-        """The ``--root-dir`` that `files` specify, if any."""
-        return None if self._given is None else self._given[1].root_dir
-
-    @property
-    def version(self) -> int | None:
-        """The minor version, or None if it is unknown."""
-        return self._detected[0] if self.requested_version is None else self.requested_version
-
-    @property
-    def version_source(self) -> str:
-        """How `version` was determined."""
-        return self._detected[1] if self.requested_version is None else "specified"
+    @cached_property
+    def _given(self) -> GivenConfig | None:
+        return read_given_config(self.files, self.host) if self.files else None
 
     @cached_property
-    def _given(self) -> tuple[str, ConfigFragment] | None:
-        return read_given_config(self.files, self.host)
-
-    @cached_property
-    def _detected(self) -> tuple[int | None, str]:
+    def _installed_version(self) -> _Version:
         detected = None if self.host is None else read_kubelet_version(self.host)
-        return detected or (None, "assumed")
+        return _Version(*detected) if detected else _Version(None, "assumed")
 
-    def _parse(self, source: str, config: ConfigFragment | None) -> KubeletConfig | None:
+    @cached_property
+    def _next_config(self) -> KubeletConfig | None:
+        if self.host is None:
+            return self.given_config
+        return self._read_config(self.host, next_sources)
+
+    @cached_property
+    def _audit_config(self) -> KubeletConfig | None:
+        """The best estimate of what kubelet runs with, whose files may have changed since."""
+        is_configz = self._given is not None and self._given.fragment.shows_defaults
+        if self.host is None or is_configz:  # There are no running flags to add.
+            return self._next_config
+
+        # Prefer the running flags with the files on disk. But the file that they name may be gone,
+        # and after an edit of both, the old flags may not fit the new file.
+        with suppress(MemqosError):
+            config = self._read_config(self.host, running_sources)
+            if not self._cannot_be_running(self.host, config):
+                return config
+        # Then take the next start, if its settings can be read.
+        with suppress(MemqosError):
+            require_settings(self._next_config, self.version)
+            return self._next_config
+        # Neither is usable, so report the problem of the first, as an error or as findings.
+        return self._read_config(self.host, running_sources)
+
+    def _cannot_be_running(self, host: Host, config: KubeletConfig | None) -> bool:
+        """Return whether kubelet runs, although it would have rejected `config`."""
+        config = self._with_faults_of_version(config)
+        if config is None or config.source.running_gates is None:  # No process was seen.
+            return False
+        version = self.version or assume_version(config)
+        review = review_config(
+            config, version, read_hardware(host), kep_6232=True, is_running=True
+        )
+        return bool(review.report.findings)
+
+    def _with_faults_of_version(self, config: KubeletConfig | None) -> KubeletConfig | None:
+        """Keep only the errors in flags that can apply to `version`, such as a removed flag."""
+        if config is None or not config.source.flag_faults:
+            return config
+        faults = for_version(
+            config.source.flag_faults, self.version, self._installed_version.minor
+        )
+        return with_source(config, flag_faults=tuple(faults))
+
+    def _read_config(self, host: Host, find: SourceFinder) -> KubeletConfig | None:
+        settings = self._read_settings(host, find)
+        _require_drop_ins(host, settings.fragment)
+        config = self._parse_with_flags(settings)
+        if config is None:
+            return None
+        return self._with_node_facts(host, config, settings)
+
+    def _read_settings(self, host: Host, find: SourceFinder) -> _Settings:
+        if find in self._settings_by_finder:
+            return self._settings_by_finder[find]
+        if given := self._given:
+            settings = _Settings(given.name, apply_node_overrides(host, given.fragment, find))
+        elif found := find_node_config(host, find):
+            settings = _Settings(*found)
+        else:
+            settings = _Settings()
+        self._settings_by_finder[find] = settings
+        return settings
+
+    def _parse_with_flags(self, settings: _Settings) -> KubeletConfig | None:
+        name, fragment = settings
         if not self.flags:
-            return None if config is None else config.parse(source, self.validate)
-        # Flags that include the policy are taken as the Memory Manager's complete configuration.
-        is_pool = "memoryManagerPolicy" in self.flags
-        base = config or ConfigFragment(notes=(_NO_CONFIG,), is_partial=True, is_pool=is_pool)
-        flags = keep_reserved_cpu(self.flags, base)
-        return apply_overlay(base, ConfigFragment(flags=flags)).parse(source, self.validate)
+            return None if fragment is None else fragment.parse(name, self.validate)
+        if fragment is None:
+            # Flags that include the policy count as the Memory Manager's complete configuration,
+            # like that of a node pool.
+            has_policy = "memoryManagerPolicy" in self.flags
+            fragment = ConfigFragment(notes=(_NO_CONFIG,), is_partial=True, is_pool=has_policy)
+        flags = keep_reserved_cpu(self.flags, fragment)
+        return apply_overlay(fragment, ConfigFragment(flags=flags)).parse(name, self.validate)
+
+    def _with_node_facts(
+        self, host: Host, config: KubeletConfig, settings: _Settings
+    ) -> KubeletConfig:
+        """Add what advice needs to know about the node, such as its distribution."""
+        in_main_file: frozenset[str] = frozenset()
+        # The user can pass files on a machine that has no kubelet, and so no main file to edit.
+        is_kubelet_node = self._given is None or bool(read_node_files(host))
+        if settings.fragment and is_kubelet_node:
+            in_main_file = main_file_fields(settings.fragment, settings.name)
+        return with_source(
+            with_distribution(config, read_distribution(host)),
+            may_hide_reserved_cpu=not config.source.shows_flags,
+            main_file_fields=in_main_file,
+            is_k0s=config.source.is_k0s or runs_k0s(host, settings.name),
+        )
 
 
-def runs_k0s(host: Host, main_file: str) -> bool:
-    """Return whether k0s generated kubelet's file, whose path a snapshot does not keep."""
-    is_recorded = not host.is_local and host.find_text(DISTRIBUTION_RECORD).strip() == K0S_KEY
-    return is_recorded or shows_k0s(main_file, read_recorded_root_dir(host))
+def _require_drop_ins(host: Host, fragment: ConfigFragment | None) -> None:
+    """Raise MissingInputError if a copy of a node lacks drop-ins that could change the result."""
+    if fragment is None or fragment.fatal_faults:  # Such a fault stops kubelet in any case.
+        return
+    if fragment.missing_config_dir and may_hide_config_dir(host):
+        raise MissingInputError(
+            MissingInput.DROP_INS,
+            f"kubelet's --config-dir {fragment.missing_config_dir} was not found. "
+            "If it does not exist on the node either, kubelet will not start",
+        )

@@ -1,4 +1,10 @@
-"""Read the kubelet configuration that the user passes."""
+"""Read the *given* kubelet configuration, which is the one in the files that the user passes.
+
+It normally stands in for the node's main file, so the node's flags and drop-ins still override it.
+Three kinds of input differ. The output of kubelet's ``/configz`` already includes the overrides.
+A *pool* is a platform's complete node pool configuration, from which the platform generates them.
+A *Talos patch* has a meaning only on top of its machine configuration.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +12,7 @@ import os
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import reduce
+from typing import NamedTuple
 
 from attrs import evolve
 
@@ -26,54 +33,160 @@ from memqos.placement.site import site_of
 from memqos.reporting.advice import MissingInputError
 
 
-NODE_CONFIG = "the node's kubelet configuration"
+class GivenConfig(NamedTuple):
+    """The merged content of the user's files."""
+
+    name: str  # for messages
+    fragment: ConfigFragment
 
 
 def read_given_config(
     paths: Sequence[str], host: Host | None, *, follows_talos: bool = False
-) -> tuple[str, ConfigFragment] | None:
-    """Merge the named files and drop-in directories; see `KubeletReader`.
+) -> GivenConfig:
+    """Merge one or more files or drop-in directories, in order.
 
-    Returns:
-        The name of the source to show in messages, and the configuration. None without names.
+    `follows_talos` says that they come after a Talos machine configuration, and so may patch it.
     """
-    files = [file for name in paths for file in _files(name)]
-    if not files:
-        return None
-    # kubelet's own rules apply to a file that it loads, even if the user names that file.
-    own_files = {} if host is None else read_node_files(host)
+    files = list_config_files(paths)
+    parts = _parse_files(files, host, follows_talos=follows_talos)
+    merged = _merge_files(files, parts)
+
+    # One input can refer to another, as a command line does with --config.
+    passed_names = {os.path.basename(os.path.normpath(path)) for path in paths}
+    not_passed = [
+        file for file in merged.referenced_files if os.path.basename(file) not in passed_names
+    ]
+    is_talos_machine_config = merged.is_talos and merged.is_pool
+    fragment = evolve(
+        merged,
+        unread=find_unread(merged.unread, *parts),
+        referenced_files=tuple(not_passed),
+        fields_by_file=dict(item for part in parts for item in part.fields_by_file.items()),
+        shows_flags=is_talos_machine_config or any(map(_shows_flags, parts)),
+    )
+    return GivenConfig(" and ".join(files), fragment)
+
+
+def _parse_files(
+    files: Sequence[str], host: Host | None, *, follows_talos: bool
+) -> list[ConfigFragment]:
+    """Parse each file. The earlier ones decide whether it is a drop-in, or can be a patch."""
+    node_files = {} if host is None else read_node_files(host)
     parts: list[ConfigFragment] = []
     referenced: list[str] = []
     for file in files:
-        is_patch = is_drop_in(file, referenced) or any(part.fields for part in parts)
-        own = own_files.get(os.path.realpath(file))
-        is_talos = follows_talos or any(part.is_talos for part in parts)
-        parts.append(
-            own or parse_file(read_input(file), file, is_drop_in=is_patch, follows_talos=is_talos)
-        )
-        referenced += parts[-1].referenced_files
-    config = reduce(
-        apply_overlay,
-        (
-            evolve(part, is_partial=True) if is_drop_in(file, referenced) else part
-            for file, part in zip(files, parts)
-        ),
-    )
-    base_names = {os.path.basename(os.path.normpath(name)) for name in paths}
-    missing = (
-        file for file in config.referenced_files if os.path.basename(file) not in base_names
-    )
-    return " and ".join(files), evolve(
-        config,
-        unread=find_unread(config.unread, *parts),
-        referenced_files=tuple(missing),
-        fields_by_file=dict(item for part in parts for item in part.fields_by_file.items()),
-        shows_flags=(config.is_talos and config.is_pool)
-        or any(part.flags or part.fields is None or part.shows_defaults for part in parts),
-    )
+        # kubelet's stricter rules apply to a file that it loads, even if the user names that file.
+        part = node_files.get(os.path.realpath(file))
+        if part is None:
+            follows_main_file = any(earlier.fields for earlier in parts)
+            part = parse_file(
+                read_input(file),
+                file,
+                is_drop_in=is_drop_in(file, referenced) or follows_main_file,
+                follows_talos=follows_talos or any(earlier.is_talos for earlier in parts),
+            )
+        parts.append(part)
+        referenced += part.referenced_files
+    return parts
 
 
-def _files(name: str) -> Iterator[str]:
+def _merge_files(files: Sequence[str], parts: Sequence[ConfigFragment]) -> ConfigFragment:
+    # A *.conf file has only a part of the settings, unless any input names it as the main file.
+    referenced = [file for part in parts for file in part.referenced_files]
+    layers = [
+        evolve(part, is_partial=True) if is_drop_in(file, referenced) else part
+        for file, part in zip(files, parts)
+    ]
+    return reduce(apply_overlay, layers)
+
+
+def _shows_flags(part: ConfigFragment) -> bool:
+    is_file_of_flags = part.fields is None
+    is_configz = part.shows_defaults
+    return bool(part.flags) or is_file_of_flags or is_configz
+
+
+def apply_talos_patch(current: ConfigFragment, proposed: ConfigFragment) -> ConfigFragment | None:
+    """Return `current` with the patch `proposed`, or None if `proposed` replaces it instead.
+
+    Raises:
+        TalosPatchError: `proposed` is a patch, but `current` is no machine configuration.
+    """
+    is_patch = proposed.talos_settings is not None and not proposed.is_pool
+    if not is_patch:
+        return None
+    if current.is_partial:  # The two are revisions of one patch.
+        return None
+    if current.talos_settings is None:  # Generated files do not show which values are defaults.
+        raise TalosPatchError("comes without its machine configuration")
+    merged = apply_overlay(current, proposed)
+    return evolve(merged, unread=find_unread(merged.unread, current, proposed))
+
+
+def apply_node_overrides(host: Host, given: ConfigFragment, find: SourceFinder) -> ConfigFragment:
+    """Return the configuration that the node's kubelet would have with `given`."""
+    is_configz = given.shows_defaults
+    if is_configz:
+        return _with_unchecked_next_start(host, given)
+    given = _with_talos_release(host, given)
+
+    # A new pool replaces the overrides that were generated from the old one. Only on EKS can some
+    # of them come from a second NodeConfig, such as Karpenter's, and so remain.
+    node_distribution = read_distribution(host)
+    distribution = site_of(None, given.distribution, node_distribution).distribution
+    regenerates_overrides = given.is_pool and distribution.generates_config
+    if regenerates_overrides and distribution != EKS:
+        return given
+
+    try:
+        overrides = find_overrides(host, find)
+    except MemqosError as error:
+        # The user can make up for the error: by passing flags, or by passing the configuration
+        # that it asks for because several kubelets run.
+        if not given.shows_flags and not isinstance(error, MissingInputError):
+            raise
+        note = f"the node's kubelet flags and drop-ins were not applied: {error}"
+        return evolve(given, notes=(*given.notes, note))
+
+    is_talos_patch = given.talos_settings is not None and given.is_partial
+    if is_talos_patch and (overrides is not None or node_distribution == TALOS):
+        # The node keeps its other settings, and its files do not show which values are defaults.
+        raise TalosPatchError("comes without its machine configuration")
+    if overrides is None and node_distribution.flags_file:
+        # An archive from collect.sh has no settings of k3s or RKE2, but their defaults apply.
+        overrides = Overrides(parse_rancher_arguments([]))
+    if overrides is None:
+        return given
+    if regenerates_overrides:
+        return overrides.replace_eks_pool(given)
+    return overrides.replace_file(given)
+
+
+def _with_unchecked_next_start(host: Host, configz: ConfigFragment) -> ConfigFragment:
+    """Add any edits of kubelet's unit as unchecked, because configz has the running flags."""
+    with suppress(MemqosError):
+        if start := read_next_start(host):
+            return evolve(configz, next_start=evolve(start, has_full_command=False))
+    return configz
+
+
+def _with_talos_release(host: Host, given: ConfigFragment) -> ConfigFragment:
+    """Use the node's release of Talos if it is newer than that of the given installer image.
+
+    An upgrade leaves the old image in the machine configuration.
+    """
+    release = read_talos_version(host, None)
+    if not release or given.talos_settings is None:
+        return given
+    return evolve(given, talos_version=max(release, given.talos_version or release))
+
+
+def list_config_files(paths: Iterable[str]) -> list[str]:
+    """Replace each directory with its drop-ins. Raise HostIOError if it has none."""
+    return [file for path in paths for file in _expand_directory(path)]
+
+
+def _expand_directory(name: str) -> Iterator[str]:
     if name == "-" or not os.path.isdir(name):
         yield name
         return
@@ -86,58 +199,10 @@ def _files(name: str) -> Iterator[str]:
     yield from sorted(drop_ins, key=lambda path: path.split("/"))  # as Go's filepath.WalkDir
 
 
-def apply_node_overrides(host: Host, given: ConfigFragment, find: SourceFinder) -> ConfigFragment:
-    """Apply the node's flags, drop-ins and defaults to a configuration that the user supplied."""
-    if given.shows_defaults:  # configz already includes them, as kubelet runs with them
-        with suppress(MemqosError):
-            if start := read_next_start(host):
-                return evolve(given, next_start=evolve(start, has_full_command=False))
-        return given
-    # A platform generates the flags and drop-ins from its node pool configuration, so those on
-    # the node come from the configuration that this one replaces.
-    distribution = site_of(None, given.distribution, read_distribution(host)).distribution
-    is_replaced = given.is_pool and distribution.generates_config
-    release = read_talos_version(host, None)
-    if release and given.talos_settings is not None:  # An upgrade leaves the installer image.
-        given = evolve(given, talos_version=max(release, given.talos_version or release))
-    if is_replaced and distribution != EKS:
-        return given
-    try:
-        overrides = find_overrides(host, find)
-    except MemqosError as error:
-        # With the flags, or with the file of one of several kubelets, the user has chosen.
-        if not given.shows_flags and not isinstance(error, MissingInputError):
-            raise
-        note = f"the node's kubelet flags and drop-ins were not applied: {error}"
-        return evolve(given, notes=(*given.notes, note))
-    is_talos_patch = given.talos_settings is not None and given.is_partial
-    if is_talos_patch and (overrides is not None or read_distribution(host) == TALOS):
-        # The node keeps its other settings, and its files do not show which values are defaults.
-        raise TalosPatchError("comes without its machine configuration")
-    if overrides is None and read_distribution(host).flags_file:  # collect.sh saves no settings.
-        overrides = Overrides(parse_rancher_arguments([]))
-    if overrides is None:
-        return given
-    return overrides.replace_eks_pool(given) if is_replaced else overrides.replace_file(given)
-
-
-def given_files(
-    paths: Sequence[str], given: ConfigFragment, merged: ConfigFragment
-) -> tuple[str, ConfigFragment]:
-    """Return the main file among those that the user named, and the files that set each field."""
-    files = [file for name in paths for file in _files(name)]
-    if not all(map(os.path.isfile, files)):  # A pipe cannot be edited.
-        return "kubelet's configuration file", ConfigFragment(fields={})
-    if given.shows_defaults:  # kubelet does not read configz
-        return NODE_CONFIG, evolve(given, fields_by_file={})
-    by_file = {} if given.fields is None else merged.fields_by_file
-    return next(iter(given.fields_by_file), files[-1]), evolve(given, fields_by_file=by_file)
-
-
 def includes_copy(names: Sequence[str], host: Host) -> bool:
     """Return whether the node has configuration files, and `names` include any other file."""
     own_files = read_node_files(host) if names else {}
-    files = (os.path.realpath(file) for name in names for file in _files(name))
+    files = (os.path.realpath(file) for name in names for file in _expand_directory(name))
     return bool(own_files) and any(file not in own_files for file in files)
 
 
@@ -146,5 +211,5 @@ def read_config_texts(names: Iterable[str]) -> dict[str, str]:
 
     Pipes are skipped, because they cannot be read a second time.
     """
-    files = (file for name in names for file in _files(name) if os.path.isfile(file))
+    files = (file for name in names for file in _expand_directory(name) if os.path.isfile(file))
     return {file: read_input(file).decode("utf-8", "replace") for file in files}

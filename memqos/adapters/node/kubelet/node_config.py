@@ -14,13 +14,16 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.config_files import parse_file, read_node_file
+from memqos.adapters.node.kubelet.root_dir import read_recorded_root_dir
 from memqos.adapters.node.kubelet.snapshot_sources import require_saved_config
 from memqos.adapters.node.kubelet.sources import next_sources
+from memqos.adapters.node.records import DISTRIBUTION_RECORD, K0S_KEY
 from memqos.errors import MemqosError
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.node_file import mentions_header
 from memqos.kubelet.sources.node_sources import NodeSources
 from memqos.kubelet.sources.overrides import Overrides
+from memqos.placement.platforms import shows_k0s
 
 
 #: Selects the configuration: `next_sources` for kubelet's next start, or `running_sources`.
@@ -96,3 +99,9 @@ def _read_main_file(host: Host, sources: NodeSources) -> ConfigFragment | None:
         is_guessed=not sources.overrides.command.shows_flags,
     )
     return evolve(file, faults=(*sources.file_faults, *file.faults))
+
+
+def runs_k0s(host: Host, main_file: str) -> bool:
+    """Return whether k0s generated kubelet's file, whose path a snapshot does not keep."""
+    is_recorded = not host.is_local and host.find_text(DISTRIBUTION_RECORD).strip() == K0S_KEY
+    return is_recorded or shows_k0s(main_file, read_recorded_root_dir(host))

@@ -16,9 +16,13 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution
-from memqos.adapters.node.kubelet.config import runs_k0s
 from memqos.adapters.node.kubelet.installation import read_next_start
-from memqos.adapters.node.kubelet.node_config import SourceFinder, find_node_config, find_overrides
+from memqos.adapters.node.kubelet.node_config import (
+    SourceFinder,
+    find_node_config,
+    find_overrides,
+    runs_k0s,
+)
 from memqos.adapters.node.kubelet.snapshot_sources import may_hide_config_dir
 from memqos.adapters.node.kubelet.sources import next_sources, running_sources
 from memqos.adapters.node.memory import KUBELET_CONFIG
