@@ -77,6 +77,7 @@ def find_last_flag(field: str, texts: Mapping[str, str]) -> tuple[str, int] | No
     flag = flag_name(field)
     if flag is None:
         return None
+    # This matches "--reserved-cpus", "name: reserved-cpus", "reserved-cpus=" and "reserved-cpus:".
     # The bare name is not enough: system-reserved is also a value of enforceNodeAllocatable.
     return _find_last(rf"""(?:--|name: ["']?){flag}(?![\w-])|\b{flag}["']? ?[:=]""", texts)
 
@@ -86,6 +87,7 @@ def find_last_key(key: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
 
     `texts` holds the text of each configuration file, keyed by file name.
     """
+    # This matches the start of 'kubeReserved: {}' in YAML, or '"kubeReserved": {}' in JSON.
     return _find_last(rf"""\b{re.escape(key)}["']?[:= ]""", texts)
 
 

@@ -24,6 +24,7 @@ from memqos.kubelet.sources.systemd import pre_start_commands
 #: Marks a snapshot of a node that updates the checkpoint's sizes before each start of kubelet.
 REBASELINED = "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
 _UNIT = "memqos-rebaseline.service"
+#: Matches the end of "memqos rebaseline-checkpoint --write".
 _REBASELINE_COMMAND = re.compile(r"\brebaseline-checkpoint\b.*\s--write")
 
 

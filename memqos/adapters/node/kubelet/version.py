@@ -92,5 +92,5 @@ def query_version(program: str) -> int | None:
 
 
 def _parse(text: str) -> int | None:
-    match = re.search(r"\bv1\.(\d{1,3})\.", text)
+    match = re.search(r"\bv1\.(\d{1,3})\.", text)  # "Kubernetes v1.37.2"
     return parse_int(match[1]) if match else None
