@@ -9,15 +9,24 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
-from memqos.base._util import parse_int
-from memqos.base.quantity import parse_exact_quantity
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.base.wording import nearest
 from memqos.errors import InputError, UnrenderedError
-from memqos.formats.api_fields import has_known_field
 from memqos.formats.fields import is_field_name, is_template, require_literal
-from memqos.kubelet.config import FIELDS, eviction_threshold_bytes
+from memqos.kubelet.config import FIELDS
+from memqos.kubelet.sources._flag_table import OTHER_FLAGS
 from memqos.kubelet.sources.field_names import flag_spelling, spelled_field
+from memqos.kubelet.sources.flag_values import (
+    VALUE_FORMS,
+    parse_boolean,
+    parse_gates,
+    parse_list,
+    parse_options,
+    parse_reserved_memory,
+    parse_resources,
+    parse_single_option,
+    parse_thresholds,
+)
 
 
 #: The values of each flag, by its name without the dashes.
@@ -25,169 +34,48 @@ Flags = Mapping[str, list[str]]
 
 DEFAULT_ROOT_DIR: Final = "/var/lib/kubelet"
 PATH_FLAGS: Final = ("config", "config-dir", "root-dir")
-_BOOLEANS: Final = {
-    **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
-    **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
-}
-_MAX_INT32: Final = 2**31 - 1
 
 
 class FlagError(InputError):
     """kubelet has no such flag, or rejects its value."""
 
 
-def _boolean(text: str) -> bool:
-    if text not in _BOOLEANS:
-        raise InputError("the value must be true or false")
-    return _BOOLEANS[text]
-
-
-def _list(text: str) -> list[str]:
-    return text.split(",") if text else []
-
-
-def _pairs(text: str, form: str, separator: str = "=") -> dict[str, str]:
-    pairs: dict[str, str] = {}
-    for item in filter(None, text.split(",")):  # kubelet skips empty items
-        name, has_separator, value = item.partition(separator)
-        if not has_separator or not name.strip():
-            raise InputError(f"an item is not of the form {form}")
-        pairs[name.strip()] = value.strip()
-    return pairs
-
-
-def _options(text: str) -> dict[str, str]:
-    return _pairs(text, "OPTION=VALUE")
-
-
-def _single_option(text: str) -> dict[str, str]:
-    """Parse a flag that kubelet does not split at commas, and that cannot be empty."""
-    if not text or "," in text:
-        raise InputError("the value must be one OPTION=VALUE. Repeat the flag for each option")
-    return _options(text)
-
-
-def _resources(text: str) -> dict[str, str]:
-    amounts = _pairs(text, "RESOURCE=QUANTITY")
-    for amount in amounts.values():
-        parse_exact_quantity(amount)
-    return amounts
-
-
-def _thresholds(text: str) -> dict[str, str]:
-    thresholds = _pairs(text, "SIGNAL<THRESHOLD", "<")
-    eviction_threshold_bytes(thresholds.get("memory.available"), 0)
-    return thresholds
-
-
-def _gates(text: str) -> dict[str, bool]:
-    gates = _pairs(text, "GATE=true|false")
-    for name, value in gates.items():
-        if value not in _BOOLEANS:
-            raise InputError(f"{name} must be true or false")
-    return {name: _BOOLEANS[value] for name, value in gates.items()}
-
-
-def _reservations(text: str) -> list[dict[str, Any]]:
-    """Parse the value of kubelet's ``--reserved-memory`` flag.
-
-    An entry looks like ``0:memory=1Gi,hugepages-1Gi=2Gi``. Semicolons separate the entries of
-    different NUMA nodes.
-    """
-    reservations = []
-    for part in text.split(";") if text else ():
-        node, colon, limits = part.partition(":")
-        form = "NODE:RESOURCE=QUANTITY[,…]"
-        if not colon or not re.fullmatch("[0-9]{1,10}", node) or parse_int(node) > _MAX_INT32:
-            raise InputError(f"an item is not of the form {form}")
-        if re.search(r",[0-9]+:", limits):
-            raise InputError(
-                "kubelet rejects ',' between NUMA nodes. Repeat the flag for each one, or use ';'"
-            )
-        amounts: dict[str, str] = {}
-        for limit in limits.split(","):
-            name, equals, amount = limit.partition("=")
-            if not equals or not name:
-                raise InputError(f"an item is not of the form {form}")
-            parse_exact_quantity(amount)
-            amounts[name] = amount
-        reservations.append({"numaNode": parse_int(node), "limits": amounts})
-    return reservations
-
-
 #: The field that each flag sets, and the parser for its value.
 FLAGS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "cgroup-driver": ("cgroupDriver", str),
     "cgroup-root": ("cgroupRoot", str),
-    "cgroups-per-qos": ("cgroupsPerQOS", _boolean),
+    "cgroups-per-qos": ("cgroupsPerQOS", parse_boolean),
     "cpu-manager-policy": ("cpuManagerPolicy", str),
-    "cpu-manager-policy-options": ("cpuManagerPolicyOptions", _single_option),
-    "enforce-node-allocatable": ("enforceNodeAllocatable", _list),
-    "eviction-hard": ("evictionHard", _thresholds),
-    "eviction-minimum-reclaim": ("evictionMinimumReclaim", _options),
-    "eviction-soft": ("evictionSoft", _thresholds),
-    "eviction-soft-grace-period": ("evictionSoftGracePeriod", _options),
-    "fail-cgroupv1": ("failCgroupV1", _boolean),
-    "fail-swap-on": ("failSwapOn", _boolean),
-    "feature-gates": ("featureGates", _gates),
-    "kube-reserved": ("kubeReserved", _resources),
+    "cpu-manager-policy-options": ("cpuManagerPolicyOptions", parse_single_option),
+    "enforce-node-allocatable": ("enforceNodeAllocatable", parse_list),
+    "eviction-hard": ("evictionHard", parse_thresholds),
+    "eviction-minimum-reclaim": ("evictionMinimumReclaim", parse_options),
+    "eviction-soft": ("evictionSoft", parse_thresholds),
+    "eviction-soft-grace-period": ("evictionSoftGracePeriod", parse_options),
+    "fail-cgroupv1": ("failCgroupV1", parse_boolean),
+    "fail-swap-on": ("failSwapOn", parse_boolean),
+    "feature-gates": ("featureGates", parse_gates),
+    "kube-reserved": ("kubeReserved", parse_resources),
     "kube-reserved-cgroup": ("kubeReservedCgroup", str),
     "memory-manager-policy": ("memoryManagerPolicy", str),
-    "qos-reserved": ("qosReserved", _options),
+    "qos-reserved": ("qosReserved", parse_options),
     "reserved-cpus": ("reservedSystemCPUs", str),
-    "reserved-memory": ("reservedMemory", _reservations),
-    "system-reserved": ("systemReserved", _resources),
+    "reserved-memory": ("reservedMemory", parse_reserved_memory),
+    "system-reserved": ("systemReserved", parse_resources),
     "system-reserved-cgroup": ("systemReservedCgroup", str),
     "topology-manager-policy": ("topologyManagerPolicy", str),
-    "topology-manager-policy-options": ("topologyManagerPolicyOptions", _options),
+    "topology-manager-policy-options": ("topologyManagerPolicyOptions", parse_options),
     "topology-manager-scope": ("topologyManagerScope", str),
 }
 
-_FORMS: Final[Mapping[Callable[[str], Any], str]] = {
-    _boolean: "true|false",
-    _gates: "GATE=true,GATE=false",
-    _options: "KEY=VALUE,KEY=VALUE",
-    _reservations: "0:memory=1Gi;1:memory=1Gi",
-    _resources: "cpu=500m,memory=1Gi",
-    _single_option: "KEY=VALUE, and repeat the flag for each option",
-    _thresholds: "memory.available<100Mi,nodefs.available<10%",
-}
 
+_ALL_FLAGS: Final = frozenset((*FLAGS, *OTHER_FLAGS.split()))
 #: The fields that memqos uses and that have no flag, by the name that such a flag would have.
 CONFIG_ONLY_FIELDS: Final[Mapping[str, str]] = {
     flag_spelling(field): field
     for field in FIELDS
     if spelled_field(field) and flag_spelling(field) not in FLAGS
 }
-
-
-def has_flag(flags: Mapping[str, object]) -> bool:
-    """Return whether any key is the name of a kubelet flag, without the dashes."""
-    return not flags.keys().isdisjoint(FLAGS) or has_known_field("kubelet's other flags", flags)
-
-
-def mistaken_field(name: str) -> str | None:
-    """Return the path of the field that a name spells, unless kubelet has such a flag."""
-    return None if has_flag({name: ""}) else spelled_field(name)
-
-
-def how_to_set(path: str) -> str:
-    """Say in a sentence, without its period, how to set a field that was mistaken for a flag."""
-    flag = flag_spelling(path)
-    if has_flag({flag: ""}) and flag not in REMOVED_FLAGS:
-        return f"To set {path}, use the flag --{flag} instead"
-    return f"Remove the flag, and set {path} in kubelet's configuration file instead"
-
-
-def may_be_vendor_flag(name: str) -> bool:
-    """Return whether a name is written like a flag, but is neither known nor a misspelling."""
-    is_well_formed = is_field_name(name) and name.islower() and not is_template(name)
-    return is_well_formed and not has_flag({name: ""}) and not similar_flag(name)
-
-
-def similar_flag(name: str) -> str | None:
-    """Return the flag of which a name is probably a misspelling, or None."""
-    return nearest(name, FLAGS, 0.85)  # no other real flag is this similar
 
 
 def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
@@ -253,10 +141,25 @@ def has_joined_flags(text: str) -> bool:
     return re.search(r"\s--\w", text) is not None
 
 
-def flag_form(name: str) -> str:
-    """Return an example of how to write a flag and its value."""
-    form = _FORMS.get(FLAGS[name][1]) if name in FLAGS else None
-    return f"--{name}={form or 'VALUE'}"
+def has_flag(flags: Mapping[str, object]) -> bool:
+    """Return whether any key is the name of a kubelet flag, without the dashes."""
+    return not _ALL_FLAGS.isdisjoint(flags)
+
+
+def mistaken_field(name: str) -> str | None:
+    """Return the path of the field that a name spells, unless kubelet has such a flag."""
+    return None if has_flag({name: ""}) else spelled_field(name)
+
+
+def similar_flag(name: str) -> str | None:
+    """Return the flag of which a name is probably a misspelling, or None."""
+    return nearest(name, FLAGS, 0.85)  # no other real flag is this similar
+
+
+def may_be_vendor_flag(name: str) -> bool:
+    """Return whether a name is written like a flag, but is neither known nor a misspelling."""
+    is_well_formed = is_field_name(name) and name.islower() and not is_template(name)
+    return is_well_formed and not has_flag({name: ""}) and not similar_flag(name)
 
 
 def flag_name(field: str) -> str | None:
@@ -266,7 +169,21 @@ def flag_name(field: str) -> str | None:
 
 def accepts_empty_value(field: str) -> bool:
     """Return whether an empty flag resets a field. Otherwise, the flag must be removed."""
-    return (field, _single_option) not in FLAGS.values()
+    return (field, parse_single_option) not in FLAGS.values()
+
+
+def flag_form(name: str) -> str:
+    """Return an example of how to write a flag and its value."""
+    form = VALUE_FORMS.get(FLAGS[name][1]) if name in FLAGS else None
+    return f"--{name}={form or 'VALUE'}"
+
+
+def how_to_set(path: str) -> str:
+    """Say in a sentence, without its period, how to set a field that was mistaken for a flag."""
+    flag = flag_spelling(path)
+    if has_flag({flag: ""}) and flag not in REMOVED_FLAGS:
+        return f"To set {path}, use the flag --{flag} instead"
+    return f"Remove the flag, and set {path} in kubelet's configuration file instead"
 
 
 def format_flag(field: str, value: Any) -> str:

@@ -9,34 +9,31 @@ then finds the settings that the input names in any other place.
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Mapping, Sequence
 from itertools import chain
 from typing import Any, Final
 
 from attrs import evolve
 
-from memqos.base.wording import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.api_fields import UnknownFieldError, has_known_field, unknown_fields
+from memqos.formats.api_fields import UnknownFieldError
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.kubelet.config import KubeletConfig, with_source
-from memqos.kubelet.sources.distribution_formats import RefusedSettingError
 from memqos.kubelet.sources.field_types import Decoding, check_types
 from memqos.kubelet.sources.file_objects import extract_settings
 from memqos.kubelet.sources.flags import FlagError
-from memqos.kubelet.sources.fragment import CONFIGZ_HINT, KIND, SETTINGS_HINT, ConfigFragment
+from memqos.kubelet.sources.fragment import CONFIGZ_HINT, KIND, ConfigFragment
+from memqos.kubelet.sources.refusals import describe_unsupported, what_to_pass
 from memqos.kubelet.sources.repeated_keys import merge_members, repeated_key_notes
 from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.kubelet.sources.talosctl_output import unwrap_talosctl
-from memqos.kubelet.sources.unread import first_setting, settings_in_data
+from memqos.kubelet.sources.unread import settings_in_data
 
 
 _FLAGS_ONLY_NOTE: Final = (
     "this result assumes kubelet's defaults for settings that the flags do not specify"
 )
-_TOP_LEVEL_KIND: Final = rb"""(?m)^(?:kind|[{ ]{1,4}"kind"): *["']?(\w+)"""
 
 
 def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
@@ -67,7 +64,7 @@ def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
     documents = unwrap_talosctl([document])
     fragment = extract_settings(documents)
     if fragment is None and "kind" in config:
-        raise InputError(f"{_describe([document])}. {CONFIGZ_HINT}")
+        raise InputError(f"{describe_unsupported([document])}. {CONFIGZ_HINT}")
     fragment = fragment or ConfigFragment(fields=document.data)
     return _parse_checked(_with_unread(fragment, documents), "mapping")
 
@@ -111,25 +108,12 @@ def parse_fragment(
         says_what_to_do = isinstance(error, (FlagError, UnknownFieldError, TalosPatchError))
         if not says_what_to_do:
             separator = " " if error.message.endswith("?") else ". "
-            error.message += f"{separator}{_what_to_pass(error, data)}"
+            error.message += f"{separator}{what_to_pass(error, data)}"
         raise error.locate(source=source) from None
     config = evolve(config, unread=tuple(place._replace(source=source) for place in config.unread))
     if config.fields is None and not (config.notes or config.referenced_files or config.is_talos):
         return evolve(config, notes=(_FLAGS_ONLY_NOTE,))
     return config
-
-
-def _what_to_pass(error: InputError, data: bytes) -> str:
-    """Say what to pass instead of a refused file. Only a kubelet that runs serves configz."""
-    if isinstance(error, RefusedSettingError):
-        return SETTINGS_HINT
-    is_own_format = re.findall(_TOP_LEVEL_KIND, data) == [KIND.encode()]
-    if is_own_format and error.line:
-        return CONFIGZ_HINT
-    place = first_setting(data)
-    if place is None:
-        return CONFIGZ_HINT
-    return f"The file mentions {place.name} on line {place.line}. {SETTINGS_HINT}"
 
 
 def _parse(data: bytes, source: str, *, is_drop_in: bool, follows_talos: bool) -> ConfigFragment:
@@ -146,7 +130,7 @@ def _parse(data: bytes, source: str, *, is_drop_in: bool, follows_talos: bool) -
             return _with_unread(config, documents)
         if follows_talos and any(map(_is_json_patch, documents)):
             raise TalosPatchError("is a list of JSON Patch operations")
-        failure = InputError(_describe(documents))
+        failure = InputError(describe_unsupported(documents))
     from memqos.kubelet.sources.text_formats import parse_text  # noqa: PLC0415 - slow to import
 
     config = parse_text(data.decode("utf-8-sig", "replace"))
@@ -182,37 +166,3 @@ def _with_unread(config: ConfigFragment, documents: Sequence[Document]) -> Confi
     stated = config.stated_settings
     places = (settings_in_data(item.data, item.locate, skip=stated) for item in documents)
     return evolve(config, unread=tuple(chain.from_iterable(places)))
-
-
-def _describe(documents: Sequence[Document]) -> str:
-    """Describe an unsupported input for an error message, without revealing its values."""
-    if not documents:
-        return "the file is empty"
-    data = documents[0].data
-    if not isinstance(data, dict):
-        return "the file contains neither an object nor kubelet's flags"
-    kind = data.get("kind")
-    if not fields.is_field_name(kind):
-        keys = ", ".join([key for key in data if fields.is_field_name(key)][:4])
-        problem = "the document is an object without a kind"
-        problem += f" (its keys include {keys})" if keys else ""
-        # With a kind, another tool's settings would pass for kubelet's complete configuration.
-        if not has_known_field(KIND, data) or any(unknown_fields(KIND, data)):
-            return problem
-        return (
-            f"{problem}. If it configures kubelet, add 'kind: {KIND}'. If it is a patch, also "
-            "name the file *.conf"
-        )
-    if kind == "KubeletConfig":
-        return "the KubeletConfig has no spec.kubeletConfig"
-    if kind == "Status" and "message" in data:
-        return f"the document is an API server error: {str(data['message'])[:80]!r}"
-    if kind == "PerformanceProfile":
-        return (
-            "a PerformanceProfile is not supported. "
-            "Use the KubeletConfig that it generates, kubeletconfig/performance-NAME"
-        )
-    if kind == KIND:
-        return "there is unexpected plain text between the documents"
-    hint = f" (did you mean {KIND}?)" if nearest(str(kind), [KIND], 0.8) else ""
-    return f"memqos found no kubelet configuration in an object of kind {kind!r}{hint}"

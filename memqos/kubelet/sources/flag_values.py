@@ -1,0 +1,115 @@
+"""Parse the values of kubelet's flags."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from memqos.base._util import parse_int
+from memqos.base.quantity import parse_exact_quantity
+from memqos.errors import InputError
+from memqos.kubelet.config import eviction_threshold_bytes
+
+
+_BOOLEANS: Final = {
+    **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
+    **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
+}
+_MAX_INT32: Final = 2**31 - 1
+
+
+def parse_boolean(text: str) -> bool:
+    """Parse ``true``, ``false`` or another spelling that Go accepts."""
+    if text not in _BOOLEANS:
+        raise InputError("the value must be true or false")
+    return _BOOLEANS[text]
+
+
+def parse_list(text: str) -> list[str]:
+    """Parse a list such as ``pods,kube-reserved``."""
+    return text.split(",") if text else []
+
+
+def parse_options(text: str) -> dict[str, str]:
+    """Parse a map such as ``memory.available=1m,nodefs.available=2m``."""
+    return _pairs(text, "OPTION=VALUE")
+
+
+def parse_single_option(text: str) -> dict[str, str]:
+    """Parse a flag that kubelet does not split at commas, and that cannot be empty."""
+    if not text or "," in text:
+        raise InputError("the value must be one OPTION=VALUE. Repeat the flag for each option")
+    return parse_options(text)
+
+
+def parse_resources(text: str) -> dict[str, str]:
+    """Parse quantities such as ``cpu=500m,memory=1Gi``."""
+    amounts = _pairs(text, "RESOURCE=QUANTITY")
+    for amount in amounts.values():
+        parse_exact_quantity(amount)
+    return amounts
+
+
+def parse_thresholds(text: str) -> dict[str, str]:
+    """Parse eviction thresholds such as ``memory.available<100Mi,nodefs.available<10%``."""
+    thresholds = _pairs(text, "SIGNAL<THRESHOLD", "<")
+    eviction_threshold_bytes(thresholds.get("memory.available"), 0)
+    return thresholds
+
+
+def parse_gates(text: str) -> dict[str, bool]:
+    """Parse feature gates such as ``MemoryQoS=true,NodeSwap=false``."""
+    gates = _pairs(text, "GATE=true|false")
+    for name, value in gates.items():
+        if value not in _BOOLEANS:
+            raise InputError(f"{name} must be true or false")
+    return {name: _BOOLEANS[value] for name, value in gates.items()}
+
+
+def parse_reserved_memory(text: str) -> list[dict[str, Any]]:
+    """Parse the value of kubelet's ``--reserved-memory`` flag.
+
+    An entry looks like ``0:memory=1Gi,hugepages-1Gi=2Gi``. Semicolons separate the entries of
+    different NUMA nodes.
+    """
+    reservations = []
+    for part in text.split(";") if text else ():
+        node, colon, limits = part.partition(":")
+        form = "NODE:RESOURCE=QUANTITY[,…]"
+        if not colon or not re.fullmatch("[0-9]{1,10}", node) or parse_int(node) > _MAX_INT32:
+            raise InputError(f"an item is not of the form {form}")
+        if re.search(r",[0-9]+:", limits):
+            raise InputError(
+                "kubelet rejects ',' between NUMA nodes. Repeat the flag for each one, or use ';'"
+            )
+        amounts: dict[str, str] = {}
+        for limit in limits.split(","):
+            name, equals, amount = limit.partition("=")
+            if not equals or not name:
+                raise InputError(f"an item is not of the form {form}")
+            parse_exact_quantity(amount)
+            amounts[name] = amount
+        reservations.append({"numaNode": parse_int(node), "limits": amounts})
+    return reservations
+
+
+def _pairs(text: str, form: str, separator: str = "=") -> dict[str, str]:
+    pairs: dict[str, str] = {}
+    for item in filter(None, text.split(",")):  # kubelet skips empty items
+        name, has_separator, value = item.partition(separator)
+        if not has_separator or not name.strip():
+            raise InputError(f"an item is not of the form {form}")
+        pairs[name.strip()] = value.strip()
+    return pairs
+
+
+VALUE_FORMS: Final[Mapping[Callable[[str], Any], str]] = {
+    parse_boolean: "true|false",
+    parse_gates: "GATE=true,GATE=false",
+    parse_options: "KEY=VALUE,KEY=VALUE",
+    parse_reserved_memory: "0:memory=1Gi;1:memory=1Gi",
+    parse_resources: "cpu=500m,memory=1Gi",
+    parse_single_option: "KEY=VALUE, and repeat the flag for each option",
+    parse_thresholds: "memory.available<100Mi,nodefs.available<10%",
+}
