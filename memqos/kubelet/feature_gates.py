@@ -1,11 +1,15 @@
-"""Resolve feature gates for a kubelet version: valid names, defaults and dependencies.
+"""Decide which feature gates are on in a kubelet version, and whether kubelet accepts them.
 
-Source: component-base/featuregate. hack/generate_gate_table.py extracts the data per version.
+kubelet exits if a gate is unknown, is locked to the other value, or depends on one that is off.
+memqos has a *table* of the gates in a few releases. For a version outside the table, it accepts
+whatever might be valid, and says in a note what it could not check.
+
+Source: component-base/featuregate. hack/generate_gate_table.py extracts the table.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from functools import lru_cache
 
 from attrs import field, frozen
@@ -15,8 +19,11 @@ from memqos.base.wording import format_names
 from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.known_gates import (
+    ALPHA,
+    BETA,
     NEWEST_IN_TABLE,
     OLDEST_IN_TABLE,
+    Gate,
     gates_of_version,
     intended_gate,
     versions_with_gate,
@@ -24,9 +31,12 @@ from memqos.kubelet.known_gates import (
 from memqos.reporting.findings import Note
 
 
-#: The gate of KEP-6232.
+#: The gate that KEP-6232 proposes, with which the Memory Manager tolerates a change in memory.
 DRIFT_TOLERANCE_GATE = "MemoryManagerDriftTolerance"
-_STAGE_GATES = {"AllAlpha": "a", "AllBeta": "b"}
+#: The gates that change the default of every gate in a stage.
+_STAGE_GATES = {"AllAlpha": ALPHA, "AllBeta": BETA}
+#: This stands for any version that is older than the table.
+_BEFORE_TABLE = OLDEST_IN_TABLE - 1
 
 
 @frozen
@@ -36,7 +46,8 @@ class FeatureGates:
     Attributes:
         on: The names of all enabled gates.
         errors: kubelet's error messages, if it rejects the gates.
-        cures: For each error about a dependency, the gates whose value could resolve it.
+        cures: For each error about a dependency, the gates with which another file, which memqos
+            has not seen, could resolve it.
     """
 
     on: frozenset[str]
@@ -49,7 +60,7 @@ def resolve_gates(
 ) -> FeatureGates:
     """Apply ``featureGates`` to the defaults of a kubelet version.
 
-    If `KNOWN_GATES` does not list the version, the gates of the nearest listed version are used.
+    If the table does not list the version, the gates of the nearest listed version are used.
     In that case, an unrecognized gate is accepted if it might exist in the requested version.
     An older version also accepts any value, because locks and dependencies may have come later.
 
@@ -64,10 +75,7 @@ def _resolve_gates(
 ) -> FeatureGates:
     configured = dict(settings)
     known = gates_of_version(minor_version)
-    values = {name: "+" in marks for name, marks in known.items()}
-    for name, stage in _STAGE_GATES.items():
-        if name in configured:
-            values |= {other: configured[name] for other in known if known[other][0] == stage}
+    values = _default_values(known, configured)
     errors: list[str] = []
     for name, value in configured.items():
         is_assumed = kep_6232 and name == DRIFT_TOLERANCE_GATE
@@ -78,8 +86,77 @@ def _resolve_gates(
     on = frozenset(name for name, value in values.items() if value)
     if errors or minor_version < OLDEST_IN_TABLE:
         return FeatureGates(on, tuple(errors))
-    cures = dict(_dependency_errors(on, known, configured))
-    return FeatureGates(on, tuple(cures), cures)
+    cures_by_error = _dependency_errors(on, known, configured)
+    return FeatureGates(on, errors=tuple(cures_by_error), cures=cures_by_error)
+
+
+def _default_values(known: Mapping[str, Gate], configured: Mapping[str, bool]) -> dict[str, bool]:
+    """Return the value that each gate has unless it is configured by name."""
+    by_stage = {
+        stage: configured[name] for name, stage in _STAGE_GATES.items() if name in configured
+    }
+    return {name: by_stage.get(gate.stage, gate.default) for name, gate in known.items()}
+
+
+def gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
+    """Return kubelet's error for one entry of ``featureGates``, or None if it may be valid."""
+    gate = gates_of_version(minor_version).get(name)
+    if gate is None:
+        if _may_exist(name, minor_version):
+            return None
+        return f"unrecognized feature gate: {name}{_unknown_gate_hint(name, minor_version)}"
+    if minor_version >= OLDEST_IN_TABLE and gate.is_locked and value is not gate.default:
+        return (
+            f"cannot set feature gate {name} to {str(value).lower()}, feature is locked to "
+            f"{str(not value).lower()}"
+        )
+    return None
+
+
+def _may_exist(name: str, minor_version: int) -> bool:
+    """Return whether a version might have a gate that `gates_of_version` does not list."""
+    if name == DRIFT_TOLERANCE_GATE:  # Once the table has this gate, the table decides.
+        return may_have_kep_6232(minor_version) and not versions_with_gate(name)
+    if minor_version in KNOWN_GATES:
+        return False
+    if minor_version > NEWEST_IN_TABLE:  # It can have new gates, but removed ones do not return.
+        return not versions_with_gate(name)
+    # An older version has gates that were removed before the table starts. Such a name can be one
+    # letter from a known one, as KMSv2 is, so only a difference in case proves a typo.
+    spelling = intended_gate(name) or name
+    differs_only_in_case = spelling != name and spelling.lower() == name.lower()
+    return not differs_only_in_case
+
+
+def _unknown_gate_hint(name: str, minor_version: int) -> str:
+    if name == DRIFT_TOLERANCE_GATE:
+        last = LAST_WITHOUT_KEP_6232
+        return f". KEP-6232 proposes this gate, but it is not in any release up to 1.{last}"
+    if versions := versions_with_gate(name):
+        return f". This feature gate exists in 1.{versions[-1]}, but not in 1.{minor_version}"
+    similar = intended_gate(name)
+    return f". Did you mean {similar}?" if similar else ""
+
+
+def _dependency_errors(
+    on: frozenset[str], known: Mapping[str, Gate], configured: Mapping[str, bool]
+) -> dict[str, tuple[str, ...]]:
+    """Return each error about a disabled dependency, with its `FeatureGates.cures`."""
+    cures_by_error: dict[str, tuple[str, ...]] = {}
+    for name in sorted(on & known.keys()):
+        disabled = [other for other in known[name].dependencies if other not in on]
+        if not disabled:
+            continue
+        names = " ".join(disabled)
+        error = f"{name} is enabled, but depends on features that are disabled: [{names}]"
+        is_disabled_explicitly = any(other in configured for other in disabled)
+        cures_by_error[error] = (name,) if is_disabled_explicitly else (name, *disabled)
+    return cures_by_error
+
+
+def is_upstream_gate(name: str) -> bool:
+    """Return whether the named feature gate exists in any known Kubernetes release."""
+    return name in _STAGE_GATES or bool(versions_with_gate(name))
 
 
 def effective_gates(config: KubeletConfig, minor_version: int) -> Mapping[str, bool]:
@@ -93,20 +170,27 @@ def effective_gates(config: KubeletConfig, minor_version: int) -> Mapping[str, b
     return {name: value for name, value in gates.items() if name in known}
 
 
-def versions_to_try(config: KubeletConfig) -> tuple[int, ...]:
-    """Return the minor versions that may accept what the default version refuses.
+# Versions outside the table
 
-    OpenShift 4.18 to 4.20 set gates that no version in `KNOWN_GATES` accepts together. A
-    running kubelet has accepted the gates on its command line, but its files may have changed.
-    """
-    earlier = OLDEST_IN_TABLE - 1
-    if config.source.distribution.ignores_unknown_gates and unverified_gates(config, earlier):
-        return (*OTHER_KUBELETS, earlier)
-    running = config.source.running_gates or {}
-    others = {name: on for name, on in config.feature_gates.items() if running.get(name) != on}
-    if not _suits_known_version(running) and _suits_known_version(others):
-        return (*OTHER_KUBELETS, earlier)
+
+def versions_to_try(config: KubeletConfig) -> tuple[int, ...]:
+    """Return the versions to try if kubelet's is unknown, and the assumed one rejects `config`."""
+    if _may_predate_table(config):
+        return (*OTHER_KUBELETS, _BEFORE_TABLE)
     return tuple(OTHER_KUBELETS)
+
+
+def _may_predate_table(config: KubeletConfig) -> bool:
+    """Return whether the gates point to an old kubelet rather than to a mistake."""
+    # OpenShift 4.18 to 4.20 set gates that no version in the table accepts together.
+    is_like_openshift = config.source.distribution.ignores_unknown_gates
+    if is_like_openshift and unverified_gates(config, _BEFORE_TABLE):
+        return True
+    # A running kubelet has accepted the gates on its command line, even if no known version does.
+    # That does not excuse the other gates, because its files may have changed since it started.
+    running = config.source.running_gates or {}
+    unproven = {name: on for name, on in config.feature_gates.items() if running.get(name) != on}
+    return not _suits_known_version(running) and _suits_known_version(unproven)
 
 
 def _suits_known_version(gates: Mapping[str, bool]) -> bool:
@@ -114,13 +198,11 @@ def _suits_known_version(gates: Mapping[str, bool]) -> bool:
 
 
 def unverified_gates(config: KubeletConfig, minor_version: int) -> tuple[Note, ...]:
-    """Return a note if the gates are accepted only because the version predates `KNOWN_GATES`."""
+    """Return a note if the gates are accepted only because the version predates the table."""
+    if minor_version >= OLDEST_IN_TABLE:
+        return ()
     configured = effective_gates(config, minor_version)
-    errors = (
-        resolve_gates(configured, OLDEST_IN_TABLE).errors
-        if minor_version < OLDEST_IN_TABLE
-        else ()
-    )
+    errors = resolve_gates(configured, OLDEST_IN_TABLE).errors
     if not errors or resolve_gates(configured, minor_version).errors:
         return ()
     message = (
@@ -139,11 +221,8 @@ def unchecked_upgrade(
     Any release can remove or lock a gate. There is no upgrade if `current_version` is None.
     """
     configured = effective_gates(config, new_version)
-    if (
-        not configured
-        or current_version is None
-        or new_version <= max(current_version, NEWEST_IN_TABLE)
-    ):
+    is_upgrade = current_version is not None and new_version > current_version
+    if not configured or not is_upgrade or new_version <= NEWEST_IN_TABLE:
         return ()
     message = (
         f"memqos knows feature gates only up to kubelet 1.{NEWEST_IN_TABLE}, "
@@ -152,59 +231,3 @@ def unchecked_upgrade(
         "Upgrade memqos, or check the Kubernetes release notes"
     )
     return (Note(message),)
-
-
-def is_upstream_gate(name: str) -> bool:
-    """Return whether the named feature gate exists in any known Kubernetes release."""
-    return name in _STAGE_GATES or bool(versions_with_gate(name))
-
-
-def gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
-    """Return kubelet's error for one entry of ``featureGates``, or None if it may be valid."""
-    marks = gates_of_version(minor_version).get(name)
-    if marks is None:
-        if _may_exist(name, minor_version):
-            return None
-        return f"unrecognized feature gate: {name}{_unknown_gate_hint(name, minor_version)}"
-    if minor_version >= OLDEST_IN_TABLE and "!" in marks and ("+" in marks) is not value:
-        return (
-            f"cannot set feature gate {name} to {str(value).lower()}, feature is locked to "
-            f"{str(not value).lower()}"
-        )
-    return None
-
-
-def _may_exist(name: str, minor_version: int) -> bool:
-    """Return whether an unrecognized feature gate might still exist in this kubelet version."""
-    if name == DRIFT_TOLERANCE_GATE:
-        return may_have_kep_6232(minor_version) and not versions_with_gate(name)
-    if minor_version > NEWEST_IN_TABLE:
-        return not versions_with_gate(name)  # Removed gates do not come back.
-    # A removed gate can be one letter from a known one, as KMSv2 is. None differs only in case.
-    known = intended_gate(name) or name
-    is_miscased = known != name and known.lower() == name.lower()
-    return minor_version not in KNOWN_GATES and not is_miscased
-
-
-def _dependency_errors(
-    on: frozenset[str], known: Mapping[str, str], configured: Mapping[str, bool]
-) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield each error about a disabled dependency, with the gates that could still resolve it."""
-    for name in sorted(on & known.keys()):
-        dependencies = known[name].partition("<")[2].split(",")
-        if missing := [other for other in dependencies if other and other not in on]:
-            names = " ".join(missing)
-            yield (
-                f"{name} is enabled, but depends on features that are disabled: [{names}]",
-                (name, *missing) if configured.keys().isdisjoint(missing) else (name,),
-            )
-
-
-def _unknown_gate_hint(name: str, minor_version: int) -> str:
-    if name == DRIFT_TOLERANCE_GATE:
-        last = LAST_WITHOUT_KEP_6232
-        return f". KEP-6232 proposes this gate, but it is not in any release up to 1.{last}"
-    if versions := versions_with_gate(name):
-        return f". This feature gate exists in 1.{versions[-1]}, but not in 1.{minor_version}"
-    similar = intended_gate(name)
-    return f". Did you mean {similar}?" if similar else ""

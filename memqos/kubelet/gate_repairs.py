@@ -1,4 +1,8 @@
-"""Repair the feature gates that kubelet rejects."""
+"""Propose a ``featureGates`` that kubelet accepts, in place of one that it rejects.
+
+A repair only renames or removes entries. If a gate depends on a disabled one, the dependent gate
+is removed, because enabling the dependency could undo a deliberate rollback.
+"""
 
 from __future__ import annotations
 
@@ -9,26 +13,39 @@ from memqos.kubelet.known_gates import intended_gate
 
 
 def repair_gates(configured: Mapping[str, bool], minor_version: int) -> dict[str, bool]:
-    """Correct misspelled gates, and remove those that the kubelet version rejects.
-
-    If a gate depends on a disabled gate, remove the dependent one. Enabling the dependency could
-    undo a deliberate rollback.
-    """
-    candidates = {}
-    for name, value in configured.items():
-        spelling = (
-            (intended_gate(name) or name) if gate_error(name, minor_version, value=value) else name
-        )
-        if not gate_error(spelling, minor_version, value=value):
-            candidates[spelling] = configured.get(spelling, value)
-    if not resolve_gates(candidates, minor_version).errors:
-        return candidates
-    gates: dict[str, bool] = {}
-    disabled_first = sorted(candidates, key=candidates.__getitem__)
-    for name in disabled_first * 2:  # A gate may depend on a later one.
-        if not resolve_gates({**gates, name: candidates[name]}, minor_version).errors:
-            gates[name] = candidates[name]
+    """Correct misspelled gates, and remove those that the kubelet version rejects."""
+    gates = _individually_valid_gates(configured, minor_version)
+    if resolve_gates(gates, minor_version).errors:
+        return _without_dependency_conflicts(gates, minor_version)
     return gates
+
+
+def _individually_valid_gates(
+    configured: Mapping[str, bool], minor_version: int
+) -> dict[str, bool]:
+    gates = {}
+    for name, value in configured.items():
+        if not gate_error(name, minor_version, value=value):
+            gates[name] = value
+            continue
+        spelling = intended_gate(name)
+        if spelling and not gate_error(spelling, minor_version, value=value):
+            gates[spelling] = configured.get(spelling, value)  # A correctly spelled entry wins.
+    return gates
+
+
+def _without_dependency_conflicts(
+    gates: Mapping[str, bool], minor_version: int
+) -> dict[str, bool]:
+    """Keep each entry that kubelet accepts beside those kept so far, preferring disabled gates."""
+    disabled = [name for name, is_on in gates.items() if not is_on]
+    enabled = [name for name, is_on in gates.items() if is_on]
+    kept: dict[str, bool] = {}
+    for _ in range(2):  # The second pass adds the gates that depend on a later one.
+        for name in disabled + enabled:
+            if not resolve_gates({**kept, name: gates[name]}, minor_version).errors:
+                kept[name] = gates[name]
+    return kept
 
 
 def describe_gate_repairs(configured: Mapping[str, bool], minor_version: int) -> str:

@@ -1,4 +1,10 @@
-"""Validate and correct the entries of a reservation."""
+"""Validate the entries of ``systemReserved`` and ``kubeReserved``, and correct evident typos.
+
+An entry is a resource and its quantity, such as ``memory: 1Gi``. It is *unclear* if kubelet
+rejects it and the intended value is not evident. memqos then asks the user instead of guessing.
+
+Source: parseResourceList in kubelet's server.go.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +12,7 @@ import re
 from collections.abc import Mapping
 
 from memqos.base.quantity import (
+    Quantity,
     QuantityFormat,
     bytes_quantity,
     is_hugepages,
@@ -36,8 +43,10 @@ def reservation_error(resource: str, amount: str, minor_version: int) -> str | N
         return f"for {resource}, {error.message}"
     if quantity.nanos < 0:
         return f'the resource quantity for "{resource}" cannot be negative: {amount}'
-    if not is_hugepages(resource):
-        return None
+    return _hugepages_error(resource, quantity) if is_hugepages(resource) else None
+
+
+def _hugepages_error(resource: str, quantity: Quantity) -> str | None:
     page_size = _page_size(resource)
     if not page_size:
         return f'it has the invalid hugepage resource name "{resource}"'
@@ -50,7 +59,7 @@ def reservation_error(resource: str, amount: str, minor_version: int) -> str | N
 
 
 def _page_size(resource: str) -> int:
-    """Return the page size in a resource name, or 0 if it has no valid one."""
+    """Return the page size in a name such as ``hugepages-2Mi``, or 0 if it has no valid one."""
     try:
         return max(0, parse_exact_quantity(resource.partition(_HUGEPAGES)[2]).value)
     except InputError:
@@ -60,10 +69,10 @@ def _page_size(resource: str) -> int:
 def repair_reservation(
     amounts: Mapping[str, str], minor_version: int, *, prefer_binary: bool = False
 ) -> tuple[dict[str, str], list[str]]:
-    """Return a corrected ``systemReserved`` or ``kubeReserved``, and the unclear entries it lacks.
+    """Return the corrected entries, and the names of the unclear ones, which are left out.
 
     Hugepages are removed if the version cannot reserve them, and so is an empty entry other than
-    memory. See `nearest_quantity` for `prefer_binary`.
+    memory. With `prefer_binary`, a typo such as ``100MB`` becomes ``100Mi`` instead of ``100M``.
     """
     repaired: dict[str, str] = {}
     unclear = []
@@ -71,8 +80,10 @@ def repair_reservation(
         if is_hugepages(name) and not kubelet_has(minor_version, Feature.RESERVED_HUGEPAGES):
             continue
         resource = intended_name(name, RESERVABLE) or name
-        amount = _intended_amount(resource, text, minor_version, prefer_binary=prefer_binary)
-        is_conflict = amounts.get(resource, repaired.get(resource, text)) != text
+        amount = _intended_amount(resource, text, prefer_binary=prefer_binary)
+        # A misspelled name must not overwrite another entry's different amount for the resource.
+        existing_amount = amounts.get(resource, repaired.get(resource, text))
+        is_conflict = existing_amount != text
         if amount and not is_conflict and not reservation_error(resource, amount, minor_version):
             repaired[resource] = amount
         elif text or resource == "memory":
@@ -80,17 +91,23 @@ def repair_reservation(
     return repaired, unclear
 
 
-def _intended_amount(
-    resource: str, text: str, minor_version: int, *, prefer_binary: bool
-) -> str | None:
+def _intended_amount(resource: str, text: str, *, prefer_binary: bool) -> str | None:
     """Return a quantity as it was probably meant, or None if that is unknown."""
-    if reservation_error("memory", text, minor_version) is None:
+    if _is_non_negative_quantity(text):
         return text
     if resource != "cpu":
         return nearest_quantity(text, prefer_binary=prefer_binary)
     # For CPU, "m" means millicores. It is not a misspelled "M", as it would be for memory.
+    # So only spaces and a minus sign are removed: "-500 m" becomes "500m".
     match = re.fullmatch(r"-?([0-9.]+m?)", text.replace(" ", ""))
     return match[1] if match else None
+
+
+def _is_non_negative_quantity(text: str) -> bool:
+    try:
+        return parse_exact_quantity(text).nanos >= 0
+    except InputError:
+        return False
 
 
 def needs_binary_units(config: KubeletConfig) -> bool:

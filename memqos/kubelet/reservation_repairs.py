@@ -1,4 +1,11 @@
-"""Repair the reserved totals."""
+"""Propose reservations whose total kubelet accepts.
+
+The *total* is the memory in ``systemReserved``, ``kubeReserved`` and the hard eviction threshold.
+It must fit the node and, with the Static policy, equal the sum of ``reservedMemory``. The Memory
+Manager's checkpoint records that sum, and changing it requires a drain, so a repair keeps it if it
+can. Throughout, `recorded_bytes` is that recorded sum, or 0 without a checkpoint, and
+`capacity_bytes` is the node's memory, or None if that is unknown.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +30,10 @@ from memqos.kubelet.reservations import (
 
 
 _MIB = 1024 * 1024
-# The same as kubelet's default hard eviction threshold.
+#: The amount to propose if nothing suggests another. It is kubelet's default eviction threshold.
 _DEFAULT_RESERVATION = "100Mi"
+
+# A total that exceeds the node's capacity
 
 
 def with_excess_removed(
@@ -33,16 +42,17 @@ def with_excess_removed(
     hugepages: Mapping[str, int] | None,
     recorded_bytes: int = 0,
 ) -> KubeletConfig:
-    """Correct those `capacity_errors` that need no guess.
+    """Correct the reservations that exceed the node's capacity, as far as that needs no guess.
 
-    Hugepages are removed. Memory is lowered only to `recorded_bytes`, the total in the checkpoint,
-    which also avoids a drain.
+    Hugepages are removed. Memory is lowered only if the checkpoint shows a total that fits.
+    `hugepages` is the node's capacity in bytes by resource name, or None if it is unknown.
     """
+    is_static = config.memory_manager_policy == "Static"
     for resource in capacity_errors(config, capacity_bytes, hugepages):
         if resource != "memory":
             config = without_reservation(config, resource)
-        elif config.memory_manager_policy == "Static" and recorded_bytes < (capacity_bytes or 0):
-            config = _with_recorded_total(config, capacity_bytes or 0, recorded_bytes)
+        elif is_static and capacity_bytes is not None and recorded_bytes < capacity_bytes:
+            config = _with_recorded_total(config, capacity_bytes, recorded_bytes)
     return config
 
 
@@ -55,7 +65,11 @@ def without_reservation(config: KubeletConfig, resource: str) -> KubeletConfig:
 
 
 def oversized_amounts(config: KubeletConfig, capacity_bytes: int) -> dict[str, int]:
-    """Return the bytes of each setting that is to blame if too much memory is reserved."""
+    """Return the bytes of each setting that is to blame if too much memory is reserved.
+
+    As a rule of thumb, that is any setting above an eighth of the node. Smaller ones are left
+    alone, since all three together would take less than half of it.
+    """
     amounts = {
         "systemReserved": reservation_bytes(config.system_reserved),
         "kubeReserved": reservation_bytes(config.kube_reserved),
@@ -64,15 +78,23 @@ def oversized_amounts(config: KubeletConfig, capacity_bytes: int) -> dict[str, i
     return {name: amount for name, amount in amounts.items() if amount > capacity_bytes // 8}
 
 
-def _with_recorded_total(config: KubeletConfig, capacity_bytes: int, total: int) -> KubeletConfig:
-    """Let the oversized settings share what the others leave of `total`, if that is anything."""
-    large = oversized_amounts(config, capacity_bytes)
-    current = allocatable_reservation(config, capacity_bytes, None)["memory"].value
-    rest = total - (current - sum(large.values()))
-    if rest < len(large):
+def _with_recorded_total(
+    config: KubeletConfig, capacity_bytes: int, recorded_bytes: int
+) -> KubeletConfig:
+    """Lower the oversized settings to equal shares of what the others leave of the old total."""
+    oversized = oversized_amounts(config, capacity_bytes)
+    total = allocatable_reservation(config, capacity_bytes, None)["memory"].value
+    kept_bytes = total - sum(oversized.values())
+    bytes_to_share = recorded_bytes - kept_bytes
+    count = len(oversized)
+    if bytes_to_share < count:  # Not even one byte is left for each.
         return config
-    sizes = {name: (rest + index) // len(large) for index, name in enumerate(large)}
+    # Adding the index spreads the remainder, so that the sum is exact: 11 becomes 3, 4 and 4.
+    sizes = {name: (bytes_to_share + index) // count for index, name in enumerate(oversized)}
     return config.with_fields(memory_fields(config, sizes))
+
+
+# A total that reservedMemory can match
 
 
 def with_matchable_total(
@@ -80,10 +102,10 @@ def with_matchable_total(
 ) -> KubeletConfig:
     """Return reservations whose total ``reservedMemory`` can match, as the Static policy requires.
 
-    If no memory is reserved, ``systemReserved`` gets an amount that matches ``reservedMemory``, or
-    else a default. See `with_excess_removed` for the arguments.
+    That total must be a whole number of bytes, known, and above zero. The steps ensure this in
+    that order, because the amount for ``systemReserved`` depends on the final threshold.
     """
-    config = config.with_fields(_whole_reservations(config))
+    config = config.with_fields(_fields_in_whole_bytes(config))
     if capacity_bytes is None and config.has_relative_threshold:
         config = _with_threshold(config, _DEFAULT_RESERVATION)
     config = config.with_fields(system_reserved_to_match(config, capacity_bytes, recorded_bytes))
@@ -93,7 +115,7 @@ def with_matchable_total(
     return evolve(config, system_reserved=system)
 
 
-def _whole_reservations(config: KubeletConfig) -> dict[str, object]:
+def _fields_in_whole_bytes(config: KubeletConfig) -> dict[str, object]:
     """Return new values for the reservation fields that are not a whole number of bytes.
 
     A quantity such as 1.1Gi is rounded up to the next byte.
@@ -116,27 +138,24 @@ def _whole_reservations(config: KubeletConfig) -> dict[str, object]:
 def system_reserved_to_match(
     config: KubeletConfig, capacity_bytes: int | None, recorded_bytes: int = 0
 ) -> dict[str, dict[str, str]]:
-    """Return the ``systemReserved`` that makes up the total of a stated ``reservedMemory``.
+    """Propose ``systemReserved`` for a user who has set ``reservedMemory``, but no reservation.
 
-    The result is empty if the input states a reservation of memory or may get one from elsewhere,
-    if the total already matches, or if no amount can match. `capacity_bytes` is None if unknown.
-
-    It is also empty if the reservations add up to `recorded_bytes`, the total in the checkpoint.
-    Restoring the recorded ``reservedMemory`` then avoids a drain.
+    Return the field by its name, or an empty mapping if that is not the right repair.
     """
     if _states_reservation(config) or unknown_reservations(config):
         return {}
-    current = allocatable_reservation(config, capacity_bytes or 0, None).get("memory")
-    if current is not None and current.value == recorded_bytes:
-        return {}
+    total = allocatable_reservation(config, capacity_bytes or 0, None).get("memory")
+    if total is not None and total.value == recorded_bytes:
+        return {}  # Restoring the recorded reservedMemory instead avoids a drain.
+
     limits = (item.limits for item in config.reserved_memory)
-    total = sum(amounts["memory"].value for amounts in limits if "memory" in amounts)
+    wanted_total = sum(amounts["memory"].value for amounts in limits if "memory" in amounts)
     threshold = eviction_threshold_bytes(config.memory_available, capacity_bytes or 0)
-    if config.has_relative_threshold:  # the advice replaces it with whole MiB
-        threshold = -(-threshold // _MIB) * _MIB
-    amount = total - threshold
-    fits = capacity_bytes is None or total < capacity_bytes
-    if amount <= 0 or amount == reservation_bytes(config.system_reserved) or not fits:
+    if config.has_relative_threshold:  # `with_absolute_threshold` will replace the percentage.
+        threshold = _round_up_to_mib(threshold)
+    amount = wanted_total - threshold
+    fits_node = capacity_bytes is None or wanted_total < capacity_bytes
+    if amount <= 0 or amount == reservation_bytes(config.system_reserved) or not fits_node:
         return {}
     return {"systemReserved": {**config.system_reserved, "memory": str(bytes_quantity(amount))}}
 
@@ -157,19 +176,22 @@ def with_absolute_threshold(
 ) -> KubeletConfig:
     """Replace a percentage, which changes with MemTotal at each boot, by an amount.
 
-    The amount keeps the first existing total that is within 1%, or is rounded up to whole MiB.
+    `existing_totals` are sums of ``reservedMemory`` that are worth keeping, the best one first.
+    If one is within 1% of the total, the threshold absorbs the difference.
     """
     threshold = eviction_threshold_bytes(config.memory_available, capacity_bytes)
-    if not (config.has_relative_threshold and threshold):
+    if not config.has_relative_threshold or threshold == 0:
         return config
-    required = allocatable_reservation(config, capacity_bytes, None)["memory"].value
-    amounts = (
-        threshold + total - required
-        for total in existing_totals
-        if abs(total - required) <= required // 100 and threshold + total > required
-    )
-    amount = next(amounts, -(-threshold // _MIB) * _MIB)
-    return _with_threshold(config, str(bytes_quantity(amount)))
+    total = allocatable_reservation(config, capacity_bytes, None)["memory"].value
+    for existing_total in existing_totals:
+        difference = existing_total - total
+        if abs(difference) <= total // 100 and threshold + difference > 0:
+            return _with_threshold(config, str(bytes_quantity(threshold + difference)))
+    return _with_threshold(config, str(bytes_quantity(_round_up_to_mib(threshold))))
+
+
+def _round_up_to_mib(size: int) -> int:
+    return (size + _MIB - 1) // _MIB * _MIB
 
 
 def _with_threshold(config: KubeletConfig, amount: str) -> KubeletConfig:
@@ -186,20 +208,24 @@ def split_evenly(required: int, headroom: Mapping[int, int]) -> dict[int, int]:
     open_nodes = dict(headroom)
     unassigned = required
     while open_nodes:
-        even = unassigned // len(open_nodes) // _MIB * _MIB
-        small = {node: size for node, size in open_nodes.items() if size < even}
-        if not small:
-            remainder = unassigned - even * len(open_nodes)
-            recipient = next(
-                (node for node, size in open_nodes.items() if size >= even + remainder), None
-            )
-            return shares | {
-                node: even + (remainder if node == recipient else 0) for node in open_nodes
-            }
-        shares |= small
-        unassigned -= sum(small.values())
-        open_nodes = {node: size for node, size in open_nodes.items() if node not in small}
+        even_share = unassigned // len(open_nodes) // _MIB * _MIB
+        too_small = {node: size for node, size in open_nodes.items() if size < even_share}
+        if not too_small:
+            shares |= dict.fromkeys(open_nodes, even_share)
+            unassigned -= even_share * len(open_nodes)
+            break
+        # These nodes give all that they have, and the others share the rest in the next round.
+        shares |= too_small
+        unassigned -= sum(too_small.values())
+        open_nodes = {node: size for node, size in open_nodes.items() if node not in too_small}
+    for node, size in open_nodes.items():
+        if shares[node] + unassigned <= size:
+            shares[node] += unassigned
+            break
     return shares
+
+
+# A repair as KubeletConfiguration fields
 
 
 def memory_fields(config: KubeletConfig, sizes: Mapping[str, int]) -> dict[str, object]:
@@ -218,18 +244,22 @@ def memory_fields(config: KubeletConfig, sizes: Mapping[str, int]) -> dict[str, 
 
 def changed_reservation_fields(before: KubeletConfig, after: KubeletConfig) -> dict[str, object]:
     """Return the new value of each field that differs, of those that make up the totals."""
-    old, new = (
-        {
-            "systemReserved": dict(config.system_reserved),
-            "kubeReserved": dict(config.kube_reserved),
-            "evictionHard": dict(config.eviction_hard or {}),
-            "reservedMemory": [item.document() for item in config.reserved_memory],
-        }
-        for config in (before, after)
-    )
+    old, new = _reservation_fields(before), _reservation_fields(after)
+    changed = {name: value for name, value in new.items() if value != old[name]}
+    # kubelet rejects 1.5Gi but accepts 1536Mi. The comparison misses that edit, because both
+    # sides are in canonical form.
     if _has_fraction(before) and not _has_fraction(after):
-        del old["reservedMemory"]  # kubelet rejects 1.5Gi, whose document has 1536Mi.
-    return {name: value for name, value in new.items() if value != old.get(name)}
+        changed["reservedMemory"] = new["reservedMemory"]
+    return changed
+
+
+def _reservation_fields(config: KubeletConfig) -> dict[str, object]:
+    return {
+        "systemReserved": dict(config.system_reserved),
+        "kubeReserved": dict(config.kube_reserved),
+        "evictionHard": dict(config.eviction_hard or {}),
+        "reservedMemory": [item.document() for item in config.reserved_memory],
+    }
 
 
 def _has_fraction(config: KubeletConfig) -> bool:

@@ -1,6 +1,8 @@
-"""Validate and repair ``systemReserved``, ``kubeReserved`` and the reserved totals.
+"""Add up the memory and hugepages that kubelet withholds from pods.
 
-Source: parseResourceList in kubelet's server.go.
+The *total* is the sum of ``systemReserved``, ``kubeReserved`` and the hard eviction threshold.
+kubelet exits if it exceeds the node's capacity. With the Memory Manager's Static policy, it must
+also equal the sum of ``reservedMemory``, which divides it among the NUMA nodes.
 """
 
 from __future__ import annotations
@@ -27,6 +29,51 @@ TALOS_RESERVED: Final = {"cpu": "50m", "ephemeral-storage": "256Mi", "pid": "100
 TALOS_MEMORY: Final = {"controlplane": "512Mi", "worker": "384Mi"}
 
 
+def allocatable_reservation(
+    config: KubeletConfig, capacity_bytes: int, hugepages: Collection[str] | None
+) -> Mapping[str, Quantity]:
+    """Add up ``systemReserved``, ``kubeReserved`` and the hard eviction threshold.
+
+    The result covers memory and hugepages, and is keyed by resource name.
+
+    `hugepages` has the node's hugepage resource names, or is None if they are unknown.
+
+    Raises:
+        InputError: A reservation is not a quantity.
+    """
+    memory = _total_memory(config, capacity_bytes)
+    reservation = {"memory": memory} if memory.nanos else {}
+    for resource, amount in reserved_hugepages(config).items():
+        if hugepages is None or resource in hugepages:  # kubelet skips sizes that the node lacks.
+            reservation[resource] = bytes_quantity(amount)
+    return reservation
+
+
+def _total_memory(config: KubeletConfig, capacity_bytes: int) -> Quantity:
+    """Return the exact sum, which can have a fraction of a byte, as 1.1Gi does."""
+    nanos = 0  # billionths of a byte
+    notation = QuantityFormat.BINARY  # The sum is printed like the last reservation, in Mi or M.
+    reservations = {"systemReserved": config.system_reserved, "kubeReserved": config.kube_reserved}
+    for name, amounts in reservations.items():
+        if "memory" in amounts:
+            quantity = _parse_setting(f"{name}.memory", amounts["memory"])
+            nanos += quantity.nanos
+            notation = quantity.format
+    threshold = config.memory_available or "0"
+    if threshold.endswith("%"):
+        nanos += bytes_quantity(eviction_threshold_bytes(threshold, capacity_bytes)).nanos
+    else:
+        nanos += parse_exact_quantity(threshold).nanos
+    return Quantity(nanos, notation)
+
+
+def _parse_setting(name: str, text: str) -> Quantity:
+    try:
+        return parse_exact_quantity(text)
+    except QuantityError as error:
+        raise QuantityError(f"{name}: {error.message}") from None
+
+
 def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
     """Return the total bytes of hugepages in ``systemReserved`` and ``kubeReserved``.
 
@@ -40,37 +87,6 @@ def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
         if is_hugepages(resource):
             totals[resource] = totals.get(resource, 0) + parse_exact_quantity(amount).value
     return {resource: total for resource, total in totals.items() if total}
-
-
-def allocatable_reservation(
-    config: KubeletConfig, capacity_bytes: int, hugepages: Collection[str] | None
-) -> Mapping[str, Quantity]:
-    """Add up ``systemReserved``, ``kubeReserved`` and the hard eviction threshold.
-
-    The result covers memory and hugepages, and is keyed by resource name.
-
-    `hugepages` has the node's hugepage resource names, or is None if they are unknown.
-
-    Raises:
-        InputError: A reservation is not a quantity.
-    """
-    nanos = 0
-    format_ = QuantityFormat.BINARY
-    for name, amounts in (("system", config.system_reserved), ("kube", config.kube_reserved)):
-        if "memory" in amounts:
-            quantity = _quantity(f"{name}Reserved.memory", amounts["memory"])
-            nanos += quantity.nanos
-            format_ = quantity.format
-    threshold = config.memory_available or "0"
-    if threshold.endswith("%"):
-        nanos += bytes_quantity(eviction_threshold_bytes(threshold, capacity_bytes)).nanos
-    else:
-        nanos += parse_exact_quantity(threshold).nanos
-    reservation = {"memory": Quantity(nanos, format_)} if nanos else {}
-    for resource, amount in reserved_hugepages(config).items():
-        if hugepages is None or resource in hugepages:  # kubelet skips sizes that the node lacks.
-            reservation[resource] = bytes_quantity(amount)
-    return reservation
 
 
 def unknown_total(config: KubeletConfig) -> MissingInputError | None:
@@ -108,10 +124,3 @@ def capacity_errors(
             f"but the node has {format_bytes(capacity_bytes)}."
         )
     return problems
-
-
-def _quantity(name: str, text: str) -> Quantity:
-    try:
-        return parse_exact_quantity(text)
-    except QuantityError as error:
-        raise QuantityError(f"{name}: {error.message}") from None
