@@ -46,6 +46,7 @@ _KIND = "KubeletConfiguration"
 _MAX_INT32 = 2**31 - 1
 _DEFAULT_EVICTION_HARD = "100Mi"
 MEMORY_AVAILABLE = "memory.available"
+#: The number before a percent sign, such as 5, 7.5 or 1e1.
 _PERCENT = r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?"
 _MAX_PERCENT = 1e9  # out of range, but does not overflow a float32
 
@@ -417,9 +418,10 @@ def unknown_reservations(config: KubeletConfig) -> tuple[str, ...]:
         "kubeReserved": config.kube_reserved.get("memory"),
         "evictionHard": None if config.eviction_hard is None else config.memory_available,
     }
+    may_come_from_elsewhere = amounts if source.lacks_main_file else source.added_reservations
     return tuple(
         name
-        for name in (amounts if source.lacks_main_file else source.added_reservations)
+        for name in may_come_from_elsewhere
         if amounts[name] is None and name not in source.flag_fields  # a flag replaces the map
     )
 
@@ -466,7 +468,7 @@ def parse_kubelet_config(
 def _read_settings(config: Mapping[str, object]) -> dict[str, Any]:
     """Read the attributes that a document sets. Null and an empty string leave the default."""
     values = {}
-    # The order decides which of several errors is reported.
+    # Only the first invalid field is reported. These two go first, and none is read twice.
     for name in dict.fromkeys(("cgroupDriver", "featureGates", *_ATTRIBUTES)):
         if config.get(name) is not None:
             attribute = _ATTRIBUTES[name]

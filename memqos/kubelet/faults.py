@@ -42,7 +42,7 @@ class DecodeFault:
 
     def is_uncertain(self, minor_version: int) -> bool:
         """Return whether a kubelet is too old for memqos to know whether it objects."""
-        return minor_version < self.first_minor == OLDEST_DECODER
+        return self.first_minor == OLDEST_DECODER and minor_version < OLDEST_DECODER
 
     def is_replaced_by(self, patch: object) -> bool:
         """Return whether the fields of a later drop-in replace the value before it is decoded."""
@@ -131,19 +131,22 @@ class EditedFlag:
 class NextStart:
     """What is wrong with the files that start kubelet, and how they compare with its process.
 
+    Each attribute that ends in ``_file`` names the file with one problem, or is empty.
+
     Attributes:
-        has_full_command: Whether they show the whole command. Otherwise, the running flags are
-            checked. It is true for a stopped kubelet, unless it `computes_flags`.
+        has_full_command: Whether the checks use the flags in the files. For a running kubelet,
+            the files must show its whole command, or else the flags of the process are checked.
+            A stopped kubelet has only its files, which are used unless it `computes_flags`.
         may_need_reload: Whether that command differs, so that systemd may not have loaded it.
         edits: The flags that are known to differ.
-        missing_file: A required environment file that does not exist, or an empty string.
-        unread_file: A file that could not be read, or an empty string.
-        rejected_file: A file with a second ``ExecStart``, or an empty string.
-        masking_file: The file that masks the unit, or an empty string.
-        clearing_file: The file that leaves the unit without a command, or an empty string.
-        malformed_file: A file with a syntax error, or an empty string.
-        replacing_file: A drop-in that takes ``--config`` from a stopped kubelet, the unit
-            itself if kubeadm's drop-in is gone, or an empty string.
+        missing_file: A required environment file that does not exist.
+        unread_file: A file that could not be read.
+        rejected_file: A file with a second ``ExecStart``, for which systemd refuses the unit.
+        masking_file: The file that masks the unit.
+        clearing_file: The file that leaves the unit without a command.
+        malformed_file: A file with a syntax error.
+        replacing_file: A drop-in that takes ``--config`` from a stopped kubelet, or the unit
+            itself if kubeadm's drop-in is gone.
         computes_flags: Whether a shell's command substitution can give a stopped kubelet any flag.
     """
 
@@ -161,7 +164,10 @@ class NextStart:
 
     @property
     def is_uncertain(self) -> bool:
-        """Whether the next start has a visible change that is not checked."""
+        """Whether the next start has a visible change that is not checked.
+
+        An `unread_file` shows no change, so it only leads to a skipped check and a note.
+        """
         refused = (self.rejected_file, self.masking_file, self.clearing_file)
         files = (*refused, self.missing_file, self.malformed_file, self.replacing_file)
         return any(files) or (bool(self.edits) and not self.has_full_command)

@@ -24,6 +24,11 @@ _PROGRAMS = ("kubelet", "kubelite", "k3s-server", "k3s-agent")
 _FLAGS_WITHOUT_KUBELET = frozenset(
     {"--version", "--version=raw", "--help", "-h", "--disable-agent", "--disable-agent=true"}
 )
+#: The cgroup of a pod in /proc/PID/cgroup. In the order of the alternatives:
+#:     0::/kubepods/besteffort/pod5f0c9a1e-…
+#:     0::/../../pod5f0c9a1e-…
+#:     0::/k8s.io/0a0a
+#:     0::/system.slice/crio-0a0a0a0a0a0a….scope
 _POD_CGROUP = re.compile(
     r"""
     [/-]kubepods\b                           # either driver, under any cgroupRoot

@@ -1,29 +1,45 @@
-"""Group the arguments of a command line by flag."""
+"""Group the arguments of a command by flag, and look up the flags that set no field.
+
+The command is kubelet, or a *launcher* such as k3s that passes flags on to it. A value can be a
+word of its own, as in ``--max-pods 9``, so the grouping depends on which flags take one. A
+*switch* is a boolean flag, which never does. An *operand* is neither a flag nor a value.
+Names lose their leading dashes, and ``_`` becomes ``-``, as in kubelet.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from memqos.errors import InputError
 from memqos.formats.fields import is_template, require_literal
-from memqos.kubelet.sources.flags import FLAGS, has_flag
+from memqos.kubelet.sources.flags import FLAGS, is_kubelet_flag
 from memqos.kubelet.sources.shell_words import split_words
 
 
-#: Flags that never take the next word as their value.
-_BOOLEAN_FLAG: Final = (
+#: kubelet's switches, such as fail-swap-on and rotate-certificates.
+_SWITCH: Final = (
     r"(?:enable|fail|rotate)-.*|anonymous-auth|authentication-token-webhook|cgroups-per-qos"
     r"|contention-profiling|cpu-cfs-quota|exit-on-lock-contention|kernel-memcg-notification"
     r"|experimental-allocatable-ignore-eviction|local-storage-capacity-isolation|runonce"
     r"|make-iptables-util-chains|protect-kernel-defaults|register-node|register-schedulable"
     r"|seccomp-default|serialize-image-pulls|(?:also)?logtostderr"
 )
+#: A launcher's flags whose value is kubelet's flags, and so can start with a dash.
+_FLAGS_OF_FLAGS: Final = ("kubelet-arg", "kubelet-extra-args")
+#: Flags of k3s and RKE2 that are known to take a value.
+_LAUNCHER_VALUE_FLAGS: Final = ("token", "server", "node-name")
+#: Syntax that makes it unclear which flags kubelet gets.
+_CONTROL_SYNTAX: Final = (
+    r"\{%|%\{"  # a statement of a template, such as {% if big %}
+    r"|&&|\|\||;$"  # the end of a shell's command
+    r"|^--$"  # the end of the flags
+)
 
 
 def split_flags(text: str) -> dict[str, list[str]]:
-    """Return the flag values of a process, keyed by flag name without the leading dashes.
+    """Return the values of each flag on a command line.
 
     The flags inside ``--kubelet-extra-args`` are included. Other arguments are skipped.
 
@@ -39,38 +55,49 @@ def split_flags(text: str) -> dict[str, list[str]]:
 
 
 def group_flags(words: Sequence[str]) -> tuple[dict[str, list[str]], dict[str, str]]:
-    """Return the values of each flag, and for each remaining word, the flag that it follows."""
+    """Return the values of each flag, and for each operand, the flag that it follows.
+
+    >>> group_flags(["kubelet", "--max-pods", "9", "--fail-swap-on", "false"])
+    ({'max-pods': ['9'], 'fail-swap-on': ['true']}, {'kubelet': '', 'false': 'fail-swap-on'})
+    """
     flags: dict[str, list[str]] = {}
     operands = {}
-    name = ""
-    pending = ""  # the flag that the next word can be the value of
+    name = ""  # the latest flag
+    awaits_value = False
     for word in words:
-        if word.startswith("-") and pending not in ("kubelet-arg", "kubelet-extra-args"):
+        is_nested_flag = awaits_value and name in _FLAGS_OF_FLAGS
+        if word.startswith("-") and not is_nested_flag:
             name, equals, value = word.lstrip("-").partition("=")
             name = name.replace("_", "-")
-            is_switch = not equals and has_flag({name: ""}) and re.fullmatch(_BOOLEAN_FLAG, name)
+            is_switch = not equals and is_kubelet_flag(name) and re.fullmatch(_SWITCH, name)
             flags.setdefault(name, []).append("true" if is_switch else value)
-            pending = "" if equals or is_switch else name
-            continue
-        # An unknown flag could be a switch, followed by a variable that holds more flags.
-        takes_value = has_flag({pending: ""}) or pending in ("token", "server", "node-name")
-        if takes_value or (pending and not is_template(word)):
-            flags[pending][-1] = word
+            awaits_value = bool(name) and not equals and not is_switch
+        elif awaits_value and _is_value_of(name, word):
+            flags[name][-1] = word
+            awaits_value = False
         else:
             operands[word] = name
-        pending = ""
+            awaits_value = False
     return flags, operands
 
 
+def _is_value_of(name: str, word: str) -> bool:
+    """Return whether the word after a flag without ``=`` is its value."""
+    if is_kubelet_flag(name) or name in _LAUNCHER_VALUE_FLAGS:
+        return True
+    # An unknown flag could be a switch, followed by a variable that holds more flags.
+    return not is_template(word)
+
+
 def group_literal_flags(words: Sequence[str]) -> dict[str, list[str]]:
-    """Return the values of each flag, keyed by flag name without the leading dashes.
+    """Return the values of each flag, for words that must be nothing but flags and values.
 
     Raises:
         InputError: A word, such as a shell variable, is neither a flag nor a flag's value.
     """
     flags, operands = group_flags(words)
     require_literal([*operands, *flags])
-    if any(operands) or any(re.search(r"\{%|%\{|&&|\|\||;$|^--$", word) for word in words):
+    if any(operands) or any(re.search(_CONTROL_SYNTAX, word) for word in words):
         raise InputError("the arguments must be only flags, without shell or template syntax")
     return flags
 
@@ -82,30 +109,36 @@ def list_flags(value: object) -> dict[str, list[str]]:
         value: A mapping of names to values, a ``NAME=VALUE`` string, or a list. Each list item is
             either a ``NAME=VALUE`` string or an object with ``name`` and ``value``.
     """
-    if isinstance(value, dict):
-        value = [
-            {"name": name, "value": text}
-            for name, values in value.items()
-            for text in (values if isinstance(values, list) else [values])
-        ]
-    elif not isinstance(value, list):
-        value = [value] if value else []
     flags: dict[str, list[str]] = {}
-    for item in value:
-        if isinstance(item, dict):
-            name, text = str(item.get("name")), str(item.get("value"))
-        else:
-            name, equals, text = str(item).partition("=")
-            if not equals and re.fullmatch(_BOOLEAN_FLAG, name.removeprefix("--")):
-                text = "true"
+    for name, text in _names_and_values(value):
         flags.setdefault(name.removeprefix("--").replace("_", "-"), []).append(text)
     return flags
 
 
+def _names_and_values(arguments: object) -> Iterator[tuple[str, str]]:
+    if isinstance(arguments, dict):
+        for name, value in arguments.items():
+            repeats = value if isinstance(value, list) else [value]
+            yield from ((str(name), str(text)) for text in repeats)
+    elif isinstance(arguments, list):
+        yield from map(_name_and_value, arguments)
+    elif arguments:
+        yield _name_and_value(arguments)
+
+
+def _name_and_value(item: object) -> tuple[str, str]:
+    if isinstance(item, dict):
+        return str(item.get("name")), str(item.get("value"))
+    name, equals, text = str(item).partition("=")
+    if not equals and re.fullmatch(_SWITCH, name.removeprefix("--")):
+        return name, "true"
+    return name, text
+
+
 def config_paths(flags: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
     """Return the paths in ``--config`` and ``--config-dir``."""
-    paths = (path for name in ("config", "config-dir") for path in flags.get(name, ())[-1:])
-    return tuple(filter(None, paths))
+    paths = [flags[name][-1] for name in ("config", "config-dir") if flags.get(name)]
+    return tuple(path for path in paths if path)
 
 
 def root_dir_flag(flags: Mapping[str, Sequence[str]]) -> str | None:
@@ -119,7 +152,7 @@ def node_name(flags: Mapping[str, list[str]], hostname: str) -> str | None:
     >>> node_name({"kubeconfig": ["/etc/kubernetes/kubelet.conf"]}, "Worker-1")
     'worker-1'
     """
-    # A wrapper such as k3s, or an in-tree cloud provider, chooses the name itself.
+    # A launcher such as k3s, or an in-tree cloud provider, chooses the name itself.
     if "kubeconfig" not in flags or flags.get("cloud-provider", [""])[-1] not in ("", "external"):
         return None
     name = flags.get("hostname-override", [""])[-1] or hostname

@@ -59,7 +59,7 @@ _VERSION_FIELDS: Final = {
     "ClusterConfiguration": ("kubernetesVersion",),
     "ClusterConfig": ("metadata", "version"),
     "KubeletConfig": ("image",),  # Talos
-    "None": ("machine", "kubelet", "image"),  # Talos
+    "None": ("machine", "kubelet", "image"),  # Talos' machine configuration, which has no kind
 }
 
 

@@ -1,14 +1,16 @@
-"""Find the errors in a node's kubelet flags, on which kubelet exits before it reads any file.
+"""Find the flags on which a node's kubelet exits, and keep the others usable.
 
-Source: ``NewKubeletCommand`` in cmd/kubelet/app/server.go. A flag that memqos does not know is
-accepted, because vendors add their own.
+One bad flag must not stop the other checks, so each mistake becomes a *fault* instead of an
+exception. A fault also says whether correcting it could change what the Memory Manager expects
+in its checkpoint. A flag that memqos does not know is no fault, because vendors add their own.
+
+Source: ``NewKubeletCommand`` in cmd/kubelet/app/server.go.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import partial
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -27,8 +29,8 @@ from memqos.kubelet.sources.flags import (
     PATH_FLAGS,
     FlagError,
     Flags,
-    has_flag,
     has_joined_flags,
+    is_kubelet_flag,
     may_be_vendor_flag,
     mistaken_field,
     parse_flag,
@@ -37,19 +39,25 @@ from memqos.kubelet.sources.flags import (
 from memqos.kubelet.sources.systemd import Unit
 
 
+#: The flags whose values memqos reads.
 READ_FLAGS: Final = (*PATH_FLAGS, *FLAGS)
 #: The flags that memqos reads, or knows to be removed. Any other word can be a secret.
 KNOWN_FLAGS: Final = (*READ_FLAGS, *REMOVED_FLAGS)
-#: The flags that a checkpoint depends on, and a pattern for the items of each that matter.
-_CHECKPOINT_ITEMS: Final = {
-    "config": "/",
-    "config-dir": "/",
-    "root-dir": "/",
-    "memory-manager-policy": "",
-    "reserved-memory": "",
-    "merge-default-eviction-settings": "",
-    "system-reserved": "mem|huge|^[0-9]",
-    "kube-reserved": "mem|huge|^[0-9]",
+_ANY_TEXT: Final = ""
+_PATH: Final = "/"
+#: An item about memory or hugepages, or one without its resource, as in --kube-reserved=1Gi.
+_MEMORY_ITEM: Final = "mem|huge|^[0-9]"
+#: The flags that a checkpoint depends on. A mistake in one matters to the checkpoint only if the
+#: rejected text contains the pattern, so one in --kube-reserved=cpu=… does not.
+_CHECKPOINT_FLAGS: Final = {
+    "config": _PATH,
+    "config-dir": _PATH,
+    "root-dir": _PATH,
+    "memory-manager-policy": _ANY_TEXT,
+    "reserved-memory": _ANY_TEXT,
+    "merge-default-eviction-settings": _ANY_TEXT,  # a field without a flag
+    "system-reserved": _MEMORY_ITEM,
+    "kube-reserved": _MEMORY_ITEM,
     "eviction-hard": "mem|^[0-9]",
     "feature-gates": "PodLevelResourceManagers|MemoryManagerDriftTolerance|AllAlpha|AllBeta",
 }
@@ -74,55 +82,93 @@ class CommandLine(NamedTuple):
 
     def can_expand(self, name: str) -> bool:
         """Return whether the value of a flag has no unknown variable."""
-        unit = self.unit
-        return unit is None or unit.can_expand(group_flags(unit.words)[0].get(name, ()))
+        if self.unit is None:
+            return True
+        unexpanded_flags, _ = group_flags(self.unit.words)
+        return self.unit.can_expand(unexpanded_flags.get(name, ()))
+
+
+class _CheckedFlag(NamedTuple):
+    usable_values: list[str] | None = None  # None leaves the flag out.
+    fault: FlagFault | None = None
 
 
 def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagFault, ...]]:
-    """Return the flags without a vendor's and what kubelet rejects, and the reasons why it does.
+    """Return the flags to read the settings from, and the faults on which kubelet exits.
 
-    A removed flag is a fault whatever the version is; see `for_version`. A misspelled flag
-    raises FlagError, because it could also be a vendor's.
+    A flag that any release has removed is a fault here. `for_version` later applies the version.
+
+    Raises:
+        FlagError: A flag seems misspelled. That is no certain fault, as it could be a vendor's.
     """
     passed_to_kubelet = kubelet_flags(command)
     removed = (name for name in passed_to_kubelet if name in REMOVED_FLAGS)
-    faults = [_fault(FlagProblem.REMOVED, name, "", command) for name in removed]
-    usable = dict(command.flags)
-    for name, values in command.flags.items():
-        if name in command.running and not has_flag({name: ""}):
-            del usable[name]  # Even a flag that looks like a mistake is then a vendor's.
-        elif values == command.running.get(name):
-            continue
-        elif name in passed_to_kubelet and mistaken_field(name):
-            del usable[name]
-            faults.append(_fault(FlagProblem.CONFIG_ONLY, name, "", command))
-        elif command.unit is None and (flag := _unrelated_flag_before_space(name)):
-            del usable[name]
-            faults.append(_fault(FlagProblem.STRAY_WORD, flag, name, command))
-        elif name in READ_FLAGS and any(map(has_joined_flags, values)):
-            del usable[name]
-            text = next(filter(has_joined_flags, values))
-            faults.append(_fault(FlagProblem.JOINED, name, text, command))
-        elif may_be_vendor_flag(name):
-            del usable[name]
-        elif name not in FLAGS and re.fullmatch(r"[\w-]+", name) and (meant := similar_flag(name)):
-            file, line = locate_flag(name, "", command.texts)
-            problem = f"kubelet has no flag --{name}, so its next start will probably fail"
-            raise FlagError(f"{problem}. Did you mean --{meant}?", source=file or None, line=line)
-        elif (
-            name in FLAGS
-            and command.can_expand(name)
-            and not all(is_valid(name, text) for text in values)
-        ):
-            # The valid items still show the settings that a repair of the checkpoint needs.
-            items = values if name == "reserved-memory" else ",".join(values).split(",")
-            # A map replaces the one in the file, even if none of its items is left.
-            usable[name] = [item for item in ("", *items) if is_valid(name, item)]
-            invalid = [item for item in items if not is_valid(name, item)] or values
-            worst = max(invalid, key=partial(_affects_checkpoint, name))
-            faults.append(_fault(FlagProblem.VALUE, name, worst, command))
-    faults += _word_faults(command)
+    faults = [_locate_fault(FlagProblem.REMOVED, name, "", command) for name in removed]
+    usable = {}
+    for name in command.flags:
+        if is_kubelet_flag(name):
+            values, fault = _check_known_flag(name, command)
+        else:
+            values, fault = _check_unknown_flag(name, command, passed_to_kubelet)
+        if values is not None:
+            usable[name] = values
+        if fault is not None:
+            faults.append(fault)
+    faults += _syntax_faults(command)
     return usable, tuple(dict.fromkeys(faults))
+
+
+def _check_known_flag(name: str, command: CommandLine) -> _CheckedFlag:
+    """Check the values of a flag that kubelet has."""
+    values = command.flags[name]
+    is_accepted_now = values == command.running.get(name)
+    if is_accepted_now or name not in READ_FLAGS:
+        return _CheckedFlag(values)
+    for text in values:
+        if has_joined_flags(text):
+            return _CheckedFlag(fault=_locate_fault(FlagProblem.JOINED, name, text, command))
+    can_validate = name in FLAGS and command.can_expand(name)
+    if can_validate and not all(is_valid(name, text) for text in values):
+        return _keep_valid_items(name, command)
+    return _CheckedFlag(values)
+
+
+def _keep_valid_items(name: str, command: CommandLine) -> _CheckedFlag:
+    """Split a rejected value. Its valid items show the settings that a checkpoint repair needs."""
+    values = command.flags[name]
+    # In 0:memory=1Gi,hugepages-1Gi=2Gi, the text after the comma cannot stand alone.
+    items = values if name == "reserved-memory" else ",".join(values).split(",")
+    # The empty item makes a map replace the one in the file, even if no other item is left.
+    valid = [item for item in ("", *items) if is_valid(name, item)]
+    # If every item is valid by itself, the mistake was to join them.
+    invalid = [item for item in items if not is_valid(name, item)] or values
+    reported = next((item for item in invalid if _affects_checkpoint(name, item)), invalid[0])
+    return _CheckedFlag(valid, _locate_fault(FlagProblem.VALUE, name, reported, command))
+
+
+def _check_unknown_flag(name: str, command: CommandLine, passed_to_kubelet: Flags) -> _CheckedFlag:
+    """Tell a vendor's flag from a mistake, trying the strongest evidence first."""
+    if name in command.running:  # Even a flag that looks like a mistake is then a vendor's.
+        return _CheckedFlag()
+    if name in passed_to_kubelet and mistaken_field(name):
+        return _CheckedFlag(fault=_locate_fault(FlagProblem.CONFIG_ONLY, name, "", command))
+    # Without a unit, the flags are items of a list such as kubelet-arg, which nothing splits.
+    if command.unit is None and (flag := _unrelated_flag_before_space(name)):
+        return _CheckedFlag(fault=_locate_fault(FlagProblem.STRAY_WORD, flag, name, command))
+    if may_be_vendor_flag(name):
+        return _CheckedFlag()
+    if re.fullmatch(r"[\w-]+", name) and (meant := similar_flag(name)):
+        file, line = locate_flag(name, "", command.texts)
+        problem = f"kubelet has no flag --{name}, so its next start will probably fail"
+        raise FlagError(f"{problem}. Did you mean --{meant}?", source=file or None, line=line)
+    return _CheckedFlag(command.flags[name])  # `parse_flags` refuses a malformed name later.
+
+
+def _unrelated_flag_before_space(name: str) -> str | None:
+    """Return the flag in a list item such as ``max-pods 250``, unless a checkpoint needs it."""
+    flag, *rest = name.split(" ")
+    is_unrelated = is_kubelet_flag(flag) and flag not in _CHECKPOINT_FLAGS
+    return flag if is_unrelated and len(rest) == 1 else None
 
 
 def kubelet_flags(command: CommandLine) -> Flags:
@@ -130,15 +176,9 @@ def kubelet_flags(command: CommandLine) -> Flags:
     words = command.unit.arguments if command.unit else ()
     for index, word in enumerate(words):
         if word.endswith("bin/kubelet"):
-            return group_flags(words[index:])[0]
+            flags, _ = group_flags(words[index:])
+            return flags
     return command.flags
-
-
-def _unrelated_flag_before_space(name: str) -> str | None:
-    """Return the flag in a list item such as ``max-pods 250``, unless a checkpoint needs it."""
-    flag, *rest = name.split(" ")
-    is_unrelated = has_flag({flag: ""}) and flag not in _CHECKPOINT_ITEMS
-    return flag if is_unrelated and len(rest) == 1 else None
 
 
 def is_valid(name: str, text: str) -> bool:
@@ -152,35 +192,51 @@ def is_valid(name: str, text: str) -> bool:
     return True
 
 
-def _word_faults(command: CommandLine) -> Iterator[FlagFault]:
-    """Yield the stray words and a missing last value, if kubelet's exact arguments are known."""
+def _syntax_faults(command: CommandLine) -> Iterator[FlagFault]:
+    """Yield a unit's broken line continuation, or else its stray words and missing last value."""
     unit = command.unit
-    if unit and unit.broken_line_end:
-        yield _fault(FlagProblem.BACKSLASH, "", unit.broken_line_end, command)
+    if unit is None:
         return
-    if unit is None or not unit.is_direct or not unit.can_expand(unit.words):
+    if unit.broken_line_end:
+        yield _locate_fault(FlagProblem.BACKSLASH, "", unit.broken_line_end, command)
         return
-    # After the prefix @, the second word is the name of the process.
-    words = unit.arguments[2 if unit.arguments[0].startswith("@") else 1 :]
-    flags, strays = group_flags(words)
-    _, accepted = group_flags(command.running_words)
-    for word, previous in strays.items():
-        if word in accepted:
-            continue
-        if fields.is_template(word) or word.startswith("%"):  # % starts a specifier of systemd
-            continue
-        if not word:  # It comes from an empty ${NAME}, not from the previous flag.
-            yield _fault(FlagProblem.STRAY_WORD, "", "${", command)
-            continue
-        spelled = re.sub(r"^\W+", "", word).partition("=")[0]  # It may lack the right dashes.
-        known = (name for name in (spelled, previous) if has_flag({name: ""}))
-        yield _fault(FlagProblem.STRAY_WORD, next(known, ""), word, command)
-    last = unit.arguments[-1].removeprefix("--")
-    if last in FLAGS and flags.get(last, [None])[-1] == "":
-        yield _fault(FlagProblem.VALUE, last, "", command)
+    shows_exact_arguments = unit.is_direct and unit.can_expand(unit.words)
+    if not shows_exact_arguments:
+        return
+    program, *words = unit.arguments
+    if program.startswith("@"):  # systemd then takes the next word as the name of the process.
+        words = words[1:]
+    flags, operands = group_flags(words)
+    yield from _stray_word_faults(operands, command)
+    last_word = unit.arguments[-1].removeprefix("--")
+    if last_word in FLAGS and last_word in flags and flags[last_word][-1] == "":
+        yield _locate_fault(FlagProblem.VALUE, last_word, "", command)
 
 
-def _fault(problem: FlagProblem, name: str, text: str, command: CommandLine) -> FlagFault:
+def _stray_word_faults(operands: Mapping[str, str], command: CommandLine) -> Iterator[FlagFault]:
+    """Yield a fault for each word that is neither a flag nor a value, since kubelet takes none."""
+    _, accepted_now = group_flags(command.running_words)
+    for word, previous_flag in operands.items():
+        is_systemd_specifier = word.startswith("%")
+        if word in accepted_now or fields.is_template(word) or is_systemd_specifier:
+            continue
+        if word:
+            flag = _flag_of_stray_word(word, previous_flag)
+            yield _locate_fault(FlagProblem.STRAY_WORD, flag, word, command)
+        else:  # An empty word comes from an empty ${NAME}, so point to a line that has one.
+            yield _locate_fault(FlagProblem.STRAY_WORD, "", "${", command)
+
+
+def _flag_of_stray_word(word: str, previous_flag: str) -> str:
+    """Return the flag that a word spells without the right dashes, the one before it, or ""."""
+    spelled, _, _ = re.sub(r"^\W+", "", word).partition("=")
+    if is_kubelet_flag(spelled):
+        return spelled
+    return previous_flag if is_kubelet_flag(previous_flag) else ""
+
+
+def _locate_fault(problem: FlagProblem, name: str, text: str, command: CommandLine) -> FlagFault:
+    """Build the fault for the flag `name` and the rejected `text`. Either can be empty."""
     file, line = locate_flag(name, text, command.texts)
     return FlagFault(
         problem=problem,
@@ -196,17 +252,18 @@ def _fault(problem: FlagProblem, name: str, text: str, command: CommandLine) -> 
 def flag_setting(name: str) -> str:
     """Return the field that a flag is meant to set, or "" if memqos does not use it."""
     if name in FLAGS:
-        return FLAGS[name][0]
+        return FLAGS[name].field
     field = (mistaken_field(name) or "").partition(".")[0]
     return field if field in FIELDS else ""
 
 
 def _affects_checkpoint(name: str, item: str) -> bool:
+    """Return whether correcting a rejected item of a flag could change the checkpoint."""
     if mistaken_field(name):
-        return flag_spelling(flag_setting(name)) in _CHECKPOINT_ITEMS
+        return flag_spelling(flag_setting(name)) in _CHECKPOINT_FLAGS
     if has_joined_flags(item):
-        return any(flag == name or f"--{flag}" in item for flag in _CHECKPOINT_ITEMS)
-    pattern = _CHECKPOINT_ITEMS.get(name)
+        return any(flag == name or f"--{flag}" in item for flag in _CHECKPOINT_FLAGS)
+    pattern = _CHECKPOINT_FLAGS.get(name)
     return pattern is not None and re.search(pattern, item, re.IGNORECASE) is not None
 
 
@@ -223,9 +280,13 @@ def for_version(
     for fault in faults:
         if fault.problem is not FlagProblem.REMOVED:
             yield fault
-        elif not fault.is_running:
+        elif not fault.is_running:  # Only the version can tell whether kubelet has the flag.
             yield evolve(fault, needs_version=version is None)
-        elif installed_version is not None and installed_version < REMOVED_FLAGS[fault.flag]:
+        elif installed_version is None:
+            continue  # kubelet runs with the flag, and nothing shows an upgrade.
+        elif installed_version < REMOVED_FLAGS[fault.flag]:
+            # The installed version still has the flag, but an upgrade can remove it.
             yield evolve(fault, needs_executable=False)
-        elif installed_version is not None and fault.needs_executable:
+        elif fault.needs_executable:
+            # The process may be older than the installed program, and then proves nothing.
             yield fault

@@ -51,25 +51,33 @@ _K0S_NOTE: Final = (
     "for fields that the worker profile does not set, this result assumes the kubeReservedCgroup "
     "that k0s presets, and otherwise kubelet's defaults"
 )
-#: Files and units that can replace the configuration of kubelet.
+#: Files and units that can replace the configuration of kubelet, such as kubelet.service,
+#: /etc/kubernetes/kubelet.conf and /etc/node-sizing.env.
 _KUBELET_PATH: Final = r"kubelet|kubeadm[\w-]{0,20}\.ya?ml|node-sizing"
-#: Files that only seem to: kernel parameters, and the credentials for image registries.
+#: Files that can have "kubelet" in their path without configuring it: kernel parameters in
+#: /etc/sysctl.d, and the credentials for image registries in /var/lib/kubelet/config.json.
 _UNRELATED_PATH: Final = r"/etc/sysctl\.d/[\w.-]*|/var/lib/kubelet/config\.json"
 #: A line of user data that brings in content that memqos cannot see, or may replace that
 #: configuration. An edit in place shows which settings it changes.
 _OPAQUE_USER_DATA: Final = r"""(?mx)
+    # Remote or encoded content, such as [settings.bootstrap-containers.a] of Bottlerocket
     \#include | bootstrap-containers | Content-Transfer-Encoding:\ *base64
+    # A file that cloud-init writes: {path: /etc/sysconfig/kubelet, encoding: b64, ...}
     | path:\ *\S{0,200}kubelet
+    # Any use of a file such as kubelet/config.json, except in a comment or an edit in place
     | ^(?![ ]*\#|.*\b(?:jq|yq|sed)\b) .* kubelet(?:[/-]config\.(?:json|ya?ml)|\.conf\.d)
+    # aws s3 cp s3://bucket/flags /etc/default/kubelet
     | ^[ -]*(?:sudo\ )?(?:aws\ s3\ cp|cp|mv|curl|wget)\ .*
       (?:(?:default|sysconfig)/kubelet | kubelet\.service\.d/(?!10-kubeadm))
 """
 #: The ``GROUP/KIND`` of objects that configure kubelet, and so cannot be skipped as unrelated.
+#: An example is kops.k8s.io/InstanceGroup.
 _UNSUPPORTED_KINDS: Final = (
     r"(?:kops|kops\.k8s\.io|provisioning\.cattle\.io)/Cluster|k0sctl\.k0sproject\.io/.*"
     r"|[^/]*/(?:InstanceGroup|(?:RKE2|KThrees|EKS)(?:Config|ControlPlane)(?:Template)?)"
 )
 #: The objects of kind and Cluster API, which often share a file with a supported document.
+#: An example is kind.x-k8s.io/Cluster.
 _FOREIGN_KINDS: Final = r"kind\.x-k8s\.io/.*|[^/]*/Kubeadm(?:Config|ControlPlane)(?:Template)?"
 #: The top-level keys of MicroShift and RKE.
 _FOREIGN_KEYS: Final = ("kubelet", "services")
@@ -141,6 +149,8 @@ def extract(documents: Sequence[Field]) -> Iterator[tuple[Field, ConfigFragment]
     Raises:
         InputError: The settings are invalid, differ between node pools, or may be overridden.
     """
+    # Talos' KubeletConfig is not in the tables, because it needs a second document: the machine
+    # configuration, whose type decides the default reservation.
     machine = None
     if any(map(_is_talos_kubelet_config, documents)):
         machine = next(filter(_is_talos_machine_config, documents), None)
@@ -542,7 +552,7 @@ def _talos_size(field: Field) -> str:
 def _talos_resource(document: Field) -> ConfigFragment | None:
     """Extract kubelet settings from ``talosctl get kubeletspec``."""
     if isinstance(document.get("metadata").value, str):
-        return None
+        return None  # This is an unrelated document, since the metadata of a resource is a map.
     spec = document.get("spec")
     if isinstance(spec.value, dict) and spec.get("config", "kind").value == KIND:
         config = _config(spec.get("config"), flags=_flags(spec.get("args")).flags)

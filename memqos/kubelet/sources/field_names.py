@@ -47,6 +47,7 @@ _IRREGULAR_FLAGS: Final = {
     "staticPodURL": "manifest-url",
     "staticPodURLHeader": "manifest-url-header",
 }
+#: A dot, or a place such as those marked in single|Process|OOM|Kill.
 _WORD_BOUNDARY: Final = r"\.|(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])"
 
 

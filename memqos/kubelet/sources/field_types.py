@@ -27,6 +27,7 @@ LIST: Final = "[]"
 MAP: Final = "map[string]"
 #: The value that Go gives to a null item of a list or a map.
 _ZERO: Final = {"string": "", "bool": False, "Quantity": 0}
+#: A time such as 2026-01-31T12:00:00Z.
 _RFC_3339: Final = r"\d{4}-\d\d-\d\dT\d?\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[-+]\d\d:\d\d)"
 _JSON_TYPES: Final[Mapping[type, str]] = {
     type(None): "null",
@@ -164,8 +165,10 @@ class _Walker:
             value = value if float in form.json_types else int(value)
         if type(value) not in form.json_types or not form.accepts(value):
             self.faults.append(self._fault(value, form, keys, minor))
-            # An older kubelet ignores this fault, so the enclosing map is still parsed.
-            return value if minor > OLDEST_DECODER and len(keys) > 1 else None
+            # A null lets the other settings be parsed. But an older kubelet that lacks the field
+            # ignores this fault, and the enclosing map is then parsed as it was written.
+            is_inside_newer_field = minor > OLDEST_DECODER and len(keys) > 1
+            return value if is_inside_newer_field else None
         if go_type in KUBELET_TYPES:
             return {key: self._field(value[key], go_type, (*keys, key), minor) for key in value}
         if isinstance(value, dict):
@@ -188,7 +191,8 @@ class _Walker:
     def _item(self, value: object, owner: str, keys: tuple[object, ...], minor: int) -> object:
         is_map = owner.startswith(MAP)
         go_type = owner.removeprefix(MAP if is_map else LIST)
-        if value is None and self.decoding.is_on_node and not (is_map and self.decoding.is_patch):
+        null_removes_key = is_map and self.decoding.is_patch
+        if value is None and self.decoding.is_on_node and not null_removes_key:
             return _ZERO.get(go_type)
         return self.walk(value, go_type, keys, minor)
 

@@ -1,4 +1,9 @@
-"""Combine the kubelet settings in a file's objects."""
+"""Find the one kubelet configuration among the objects of a YAML or JSON file.
+
+A file often has many objects. For example, kubeadm keeps kubelet's fields and its flags in
+separate documents. Each relevant object yields a fragment, which either describes kubelet's
+configuration file or has only flags. At most one of each sort may remain, and the two are merged.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +39,7 @@ _KUBELET_KEYS: Final = (
 )
 #: ConfigMap keys that HyperShift uses for kubelet, but other programs use too.
 _GENERIC_KEYS: Final = ("config", "config.yaml")
-#: Node pools whose kubelet settings can be in an object of another kind.
+#: Karpenter's kinds. kubelet's settings can be in either one, and the other then has none.
 _INHERITING_KINDS: Final = ("EC2NodeClass", "NodePool")
 #: Top-level keys of unsupported formats that are valid YAML.
 _UNSUPPORTED_KEYS: Final = {
@@ -51,39 +56,41 @@ _UNSUPPORTED_KEYS: Final = {
 def extract_settings(
     documents: Sequence[Document], *, follows_talos: bool = False
 ) -> ConfigFragment | None:
-    """Combine the settings in the documents of one file; None if there are none."""
+    """Return the kubelet settings in the documents of one file, or None if it is about none.
+
+    If the file `follows_talos`, it can be any patch for that earlier Talos configuration.
+
+    Raises:
+        InputError: An object is invalid or unsupported, or several configurations compete.
+    """
     objects: list[Field] = []
     for document in documents:
         if isinstance(document.data, str):  # a prompt or a script above a document separator
             return None
         try:
-            objects += _objects(document)
+            objects += _objects_in(document)
         except InputError as error:
             raise error.locate(line=document.locate(error.path or "$")) from None
-    by_kind: dict[str, list[ConfigFragment]] = {}
-    for item, pool in extract(objects):
-        by_kind.setdefault(str(item.value.get("kind")), []).append(pool)
-    configs = []
-    for kind, pools in by_kind.items():
-        if kind not in _INHERITING_KINDS or any(pool.fields for pool in pools):
-            configs += pools
-    if any(map(_is_kubeadm_input, documents)):
+
+    configs = _extract_typed_objects(objects)
+    if any(map(_is_kubeadm_input, documents)):  # kubeadm decodes it, and writes a new file.
         configs = [reserialize(config) for config in configs]
-    config_maps = [item for item in objects if item.value.get("kind") == "ConfigMap"]
-    config = _select(configs, config_maps) or tool_defaults(objects)
+    configs = _with_config_maps(configs, objects)
+    configs = _without_empty_pools(configs)
+    config = _combine(configs) if configs else tool_defaults(objects)
     if config is None and follows_talos:
         config = unrelated_talos_patch(objects)
-    elif config and config.is_talos and config.fields is None:
-        # A WorkloadResourceConfig without a kubelet section is still a patch.
-        patch = unrelated_talos_patch(objects)
-        config = apply_overlay(patch, config) if patch else config
-    tag = next(filter(None, (installer_tag(item.value) for item in objects)), "")
-    return config and evolve(
-        config, minor_version=stated_version(objects), talos_version=match_talos_version(tag)
-    )
+    if config is None:
+        return None
+
+    # A WorkloadResourceConfig without a kubelet section must still merge like a Talos patch.
+    lacks_kubelet_section = config.is_talos and not config.describes_file
+    if lacks_kubelet_section and (empty_patch := unrelated_talos_patch(objects)):
+        config = apply_overlay(empty_patch, config)
+    return _with_versions(config, objects)
 
 
-def _objects(document: Document) -> list[Field]:
+def _objects_in(document: Document) -> list[Field]:
     """Return the object in a document, or the items of a ``kubectl get`` list."""
     if not isinstance(document.data, dict):
         return []
@@ -102,22 +109,39 @@ def _is_kubeadm_input(document: Document) -> bool:
     return isinstance(data, dict) and str(data.get("apiVersion")).startswith("kubeadm.k8s.io/")
 
 
-def _select(configs: list[ConfigFragment], config_maps: Sequence[Field]) -> ConfigFragment | None:
-    """Combine a file's configurations, using its ConfigMaps only if no other object has fields."""
-    # A ConfigMap can hold any text, so it never competes with a typed object.
-    if all(config.fields is None for config in configs):
+def _extract_typed_objects(objects: Sequence[Field]) -> list[ConfigFragment]:
+    """Return the settings of the objects whose format has a fixed place for them."""
+    by_kind: dict[str, list[ConfigFragment]] = {}
+    for item, config in extract(objects):
+        by_kind.setdefault(str(item.value.get("kind")), []).append(config)
+    configs = []
+    for kind, pools in by_kind.items():
+        inherits_settings = kind in _INHERITING_KINDS and not any(pool.fields for pool in pools)
+        if not inherits_settings:
+            configs += pools
+    return configs
+
+
+def _with_config_maps(
+    configs: list[ConfigFragment], objects: Sequence[Field]
+) -> list[ConfigFragment]:
+    """Add the settings in ConfigMaps, unless another object describes kubelet's file.
+
+    A ConfigMap can hold any text, so it never competes with a typed object. Its generic keys are
+    read only as a last resort.
+    """
+    config_maps = [item for item in objects if item.value.get("kind") == "ConfigMap"]
+    if not any(config.describes_file for config in configs):
         keys = _KUBELET_KEYS if configs else _KUBELET_KEYS + _GENERIC_KEYS
-        configs += [config for item in config_maps for config in _extract_config_map(item, keys)]
-    elif any(item.get("data", "kubelet").value for item in config_maps):
+        embedded = [config for item in config_maps for config in _extract_config_map(item, keys)]
+        return configs + embedded
+    if any(item.get("data", "kubelet").value for item in config_maps):
         note = (
             "a ConfigMap with a kubelet key was ignored, "
             "because the file contains another kubelet configuration"
         )
-        configs = [evolve(config, notes=(*config.notes, note)) for config in configs]
-    if all(config.is_partial and not config.fields and not config.flags for config in configs):
-        # Node pools without settings say nothing about kubelet.
-        configs = [config for config in configs if config.fields is None or config.defaults]
-    return _combine(configs) if configs else None
+        return [evolve(config, notes=(*config.notes, note)) for config in configs]
+    return configs
 
 
 def _extract_config_map(config_map: Field, keys: Sequence[str]) -> Iterator[ConfigFragment]:
@@ -136,13 +160,31 @@ def _extract_config_map(config_map: Field, keys: Sequence[str]) -> Iterator[Conf
             yield reserialize(config) if is_rewritten else config
 
 
+def _without_empty_pools(configs: list[ConfigFragment]) -> list[ConfigFragment]:
+    """Drop the node pools if nothing in the file has a setting, so that `tool_defaults` applies.
+
+    Otherwise an empty pool stays, because it differs from the others. So does one that brings its
+    distribution's defaults, as a Talos patch does.
+    """
+    if any(config.fields or config.flags or not config.is_partial for config in configs):
+        return configs
+    return [config for config in configs if not config.describes_file or config.defaults]
+
+
 def _combine(configs: Sequence[ConfigFragment]) -> ConfigFragment:
     """Merge a file's KubeletConfiguration with any kubelet flags in the same file."""
-    parts = [config for config in configs if config.fields is not None]
+    parts = [config for config in configs if config.describes_file]
     if len(parts) > 1:
         raise InputError(
             f"the file has {len(parts)} KubeletConfigurations or node pools. Pass only one"
         )
-    if flag_sets := [config for config in configs if config.fields is None]:
+    if flag_sets := [config for config in configs if not config.describes_file]:
         parts.append(require_one_pool(flag_sets))
     return reduce(apply_overlay, parts)
+
+
+def _with_versions(config: ConfigFragment, objects: Sequence[Field]) -> ConfigFragment:
+    """Add the versions of kubelet and Talos, which any object of the file can state."""
+    tags = (installer_tag(item.value) for item in objects)
+    talos_version = match_talos_version(next((tag for tag in tags if tag), ""))
+    return evolve(config, minor_version=stated_version(objects), talos_version=talos_version)

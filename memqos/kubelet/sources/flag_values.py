@@ -1,4 +1,8 @@
-"""Parse the values of kubelet's flags."""
+"""Parse the value of a kubelet flag into the form that its KubeletConfiguration field has.
+
+Each parser takes the text after ``--NAME=``, and raises InputError if kubelet rejects it.
+Quantities are checked, but remain strings, as they are in a configuration file.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,7 @@ from memqos.errors import InputError
 from memqos.kubelet.config import eviction_threshold_bytes
 
 
+#: Source: Go's ``strconv.ParseBool``.
 _BOOLEANS: Final = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
     **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
@@ -33,7 +38,7 @@ def parse_list(text: str) -> list[str]:
 
 def parse_options(text: str) -> dict[str, str]:
     """Parse a map such as ``memory.available=1m,nodefs.available=2m``."""
-    return _pairs(text, "OPTION=VALUE")
+    return _parse_pairs(text, "OPTION=VALUE")
 
 
 def parse_single_option(text: str) -> dict[str, str]:
@@ -45,7 +50,7 @@ def parse_single_option(text: str) -> dict[str, str]:
 
 def parse_resources(text: str) -> dict[str, str]:
     """Parse quantities such as ``cpu=500m,memory=1Gi``."""
-    amounts = _pairs(text, "RESOURCE=QUANTITY")
+    amounts = _parse_pairs(text, "RESOURCE=QUANTITY")
     for amount in amounts.values():
         parse_exact_quantity(amount)
     return amounts
@@ -53,14 +58,15 @@ def parse_resources(text: str) -> dict[str, str]:
 
 def parse_thresholds(text: str) -> dict[str, str]:
     """Parse eviction thresholds such as ``memory.available<100Mi,nodefs.available<10%``."""
-    thresholds = _pairs(text, "SIGNAL<THRESHOLD", "<")
-    eviction_threshold_bytes(thresholds.get("memory.available"), 0)
+    thresholds = _parse_pairs(text, "SIGNAL<THRESHOLD", "<")
+    # Only the validity of the threshold matters here, so any capacity will do.
+    eviction_threshold_bytes(thresholds.get("memory.available"), capacity_bytes=0)
     return thresholds
 
 
 def parse_gates(text: str) -> dict[str, bool]:
     """Parse feature gates such as ``MemoryQoS=true,NodeSwap=false``."""
-    gates = _pairs(text, "GATE=true|false")
+    gates = _parse_pairs(text, "GATE=true|false")
     for name, value in gates.items():
         if value not in _BOOLEANS:
             raise InputError(f"{name} must be true or false")
@@ -68,33 +74,31 @@ def parse_gates(text: str) -> dict[str, bool]:
 
 
 def parse_reserved_memory(text: str) -> list[dict[str, Any]]:
-    """Parse the value of kubelet's ``--reserved-memory`` flag.
-
-    An entry looks like ``0:memory=1Gi,hugepages-1Gi=2Gi``. Semicolons separate the entries of
-    different NUMA nodes.
-    """
-    reservations = []
-    for part in text.split(";") if text else ():
-        node, colon, limits = part.partition(":")
-        form = "NODE:RESOURCE=QUANTITY[,…]"
-        if not colon or not re.fullmatch("[0-9]{1,10}", node) or parse_int(node) > _MAX_INT32:
-            raise InputError(f"an item is not of the form {form}")
-        if re.search(r",[0-9]+:", limits):
-            raise InputError(
-                "kubelet rejects ',' between NUMA nodes. Repeat the flag for each one, or use ';'"
-            )
-        amounts: dict[str, str] = {}
-        for limit in limits.split(","):
-            name, equals, amount = limit.partition("=")
-            if not equals or not name:
-                raise InputError(f"an item is not of the form {form}")
-            parse_exact_quantity(amount)
-            amounts[name] = amount
-        reservations.append({"numaNode": parse_int(node), "limits": amounts})
-    return reservations
+    """Parse reservations by NUMA node, such as ``0:memory=1Gi,hugepages-1Gi=2Gi;1:memory=1Gi``."""
+    return [_parse_numa_reservation(entry) for entry in text.split(";")] if text else []
 
 
-def _pairs(text: str, form: str, separator: str = "=") -> dict[str, str]:
+def _parse_numa_reservation(entry: str) -> dict[str, Any]:
+    malformed = "an item is not of the form NODE:RESOURCE=QUANTITY[,…]"
+    node, colon, limits = entry.partition(":")
+    if not colon or not re.fullmatch("[0-9]{1,10}", node) or parse_int(node) > _MAX_INT32:
+        raise InputError(malformed)
+    if re.search(r",[0-9]+:", limits):  # as in 0:memory=1Gi,1:memory=1Gi
+        raise InputError(
+            "kubelet rejects ',' between NUMA nodes. Repeat the flag for each one, or use ';'"
+        )
+    amounts: dict[str, str] = {}
+    for limit in limits.split(","):
+        resource, equals, amount = limit.partition("=")
+        if not equals or not resource:
+            raise InputError(malformed)
+        parse_exact_quantity(amount)
+        amounts[resource] = amount
+    return {"numaNode": parse_int(node), "limits": amounts}
+
+
+def _parse_pairs(text: str, form: str, separator: str = "=") -> dict[str, str]:
+    """Split ``a=1,b=2`` into a map. `form` describes one item, for the error message."""
     pairs: dict[str, str] = {}
     for item in filter(None, text.split(",")):  # kubelet skips empty items
         name, has_separator, value = item.partition(separator)
@@ -104,6 +108,7 @@ def _pairs(text: str, form: str, separator: str = "=") -> dict[str, str]:
     return pairs
 
 
+#: How to write the value for each parser, for advice.
 VALUE_FORMS: Final[Mapping[Callable[[str], Any], str]] = {
     parse_boolean: "true|false",
     parse_gates: "GATE=true,GATE=false",

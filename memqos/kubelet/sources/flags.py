@@ -1,4 +1,8 @@
-"""Parse kubelet's command line, and convert its flags to KubeletConfiguration fields.
+"""Convert kubelet's flags to KubeletConfiguration fields, and back.
+
+kubelet exits on a flag that it does not have. memqos parses only the flags in `FLAGS`, but knows
+the names of the others, so that it can tell a mistake from a flag that is unrelated to memory.
+The name of a flag never includes the leading dashes.
 
 Source: ``kubelet --help`` and AddKubeletConfigFlags in cmd/kubelet/app/options/options.go.
 """
@@ -7,7 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.base.wording import nearest
@@ -29,10 +33,11 @@ from memqos.kubelet.sources.flag_values import (
 )
 
 
-#: The values of each flag, by its name without the dashes.
+#: The values of each flag by its name, with one value for each time that it is given.
 Flags = Mapping[str, list[str]]
 
 DEFAULT_ROOT_DIR: Final = "/var/lib/kubelet"
+#: The flags that say where kubelet's configuration and state are.
 PATH_FLAGS: Final = ("config", "config-dir", "root-dir")
 
 
@@ -40,32 +45,39 @@ class FlagError(InputError):
     """kubelet has no such flag, or rejects its value."""
 
 
-#: The field that each flag sets, and the parser for its value.
-FLAGS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
-    "cgroup-driver": ("cgroupDriver", str),
-    "cgroup-root": ("cgroupRoot", str),
-    "cgroups-per-qos": ("cgroupsPerQOS", parse_boolean),
-    "cpu-manager-policy": ("cpuManagerPolicy", str),
-    "cpu-manager-policy-options": ("cpuManagerPolicyOptions", parse_single_option),
-    "enforce-node-allocatable": ("enforceNodeAllocatable", parse_list),
-    "eviction-hard": ("evictionHard", parse_thresholds),
-    "eviction-minimum-reclaim": ("evictionMinimumReclaim", parse_options),
-    "eviction-soft": ("evictionSoft", parse_thresholds),
-    "eviction-soft-grace-period": ("evictionSoftGracePeriod", parse_options),
-    "fail-cgroupv1": ("failCgroupV1", parse_boolean),
-    "fail-swap-on": ("failSwapOn", parse_boolean),
-    "feature-gates": ("featureGates", parse_gates),
-    "kube-reserved": ("kubeReserved", parse_resources),
-    "kube-reserved-cgroup": ("kubeReservedCgroup", str),
-    "memory-manager-policy": ("memoryManagerPolicy", str),
-    "qos-reserved": ("qosReserved", parse_options),
-    "reserved-cpus": ("reservedSystemCPUs", str),
-    "reserved-memory": ("reservedMemory", parse_reserved_memory),
-    "system-reserved": ("systemReserved", parse_resources),
-    "system-reserved-cgroup": ("systemReservedCgroup", str),
-    "topology-manager-policy": ("topologyManagerPolicy", str),
-    "topology-manager-policy-options": ("topologyManagerPolicyOptions", parse_options),
-    "topology-manager-scope": ("topologyManagerScope", str),
+class FlagSpec(NamedTuple):
+    """The KubeletConfiguration field that a flag sets, and the parser for its value."""
+
+    field: str
+    parse: Callable[[str], Any]
+
+
+#: The flags that set a field that memqos uses.
+FLAGS: Final[Mapping[str, FlagSpec]] = {
+    "cgroup-driver": FlagSpec("cgroupDriver", str),
+    "cgroup-root": FlagSpec("cgroupRoot", str),
+    "cgroups-per-qos": FlagSpec("cgroupsPerQOS", parse_boolean),
+    "cpu-manager-policy": FlagSpec("cpuManagerPolicy", str),
+    "cpu-manager-policy-options": FlagSpec("cpuManagerPolicyOptions", parse_single_option),
+    "enforce-node-allocatable": FlagSpec("enforceNodeAllocatable", parse_list),
+    "eviction-hard": FlagSpec("evictionHard", parse_thresholds),
+    "eviction-minimum-reclaim": FlagSpec("evictionMinimumReclaim", parse_options),
+    "eviction-soft": FlagSpec("evictionSoft", parse_thresholds),
+    "eviction-soft-grace-period": FlagSpec("evictionSoftGracePeriod", parse_options),
+    "fail-cgroupv1": FlagSpec("failCgroupV1", parse_boolean),
+    "fail-swap-on": FlagSpec("failSwapOn", parse_boolean),
+    "feature-gates": FlagSpec("featureGates", parse_gates),
+    "kube-reserved": FlagSpec("kubeReserved", parse_resources),
+    "kube-reserved-cgroup": FlagSpec("kubeReservedCgroup", str),
+    "memory-manager-policy": FlagSpec("memoryManagerPolicy", str),
+    "qos-reserved": FlagSpec("qosReserved", parse_options),
+    "reserved-cpus": FlagSpec("reservedSystemCPUs", str),
+    "reserved-memory": FlagSpec("reservedMemory", parse_reserved_memory),
+    "system-reserved": FlagSpec("systemReserved", parse_resources),
+    "system-reserved-cgroup": FlagSpec("systemReservedCgroup", str),
+    "topology-manager-policy": FlagSpec("topologyManagerPolicy", str),
+    "topology-manager-policy-options": FlagSpec("topologyManagerPolicyOptions", parse_options),
+    "topology-manager-scope": FlagSpec("topologyManagerScope", str),
 }
 
 
@@ -88,30 +100,36 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
     """
     fields: dict[str, Any] = {}
     for name, values in flags.items():
-        require_literal(name)
-        if name and not is_field_name(name):
-            start = re.split(r"[^\w-]", name.strip(" -"))[0]  # The rest can be a secret.
-            problem = (
-                f"--{start} is malformed"
-                if has_flag({start: ""})
-                else "a flag has an invalid name"
-            )
-            raise FlagError(f"{problem}. Write each flag as NAME=VALUE")
-        if path := mistaken_field(name):
-            raise FlagError(f"kubelet has no flag --{name}. {how_to_set(path)}")
+        _require_plausible_name(name, flags)
         if name not in FLAGS:
-            similar = similar_flag(name)
-            if similar or not has_flag(flags):
-                hint = f". Did you mean --{similar}?" if similar else ""
-                raise FlagError(f"kubelet has no flag --{name}{hint}")
             continue
         try:
             fields |= parse_flag(name, values)
-        except UnrenderedError as error:
+        except UnrenderedError as error:  # The value may be valid once its template is rendered.
             raise InputError(f"--{name}: {error.message}") from None
         except InputError as error:
             raise FlagError(f"--{name}: {error.message}") from None
     return fields
+
+
+def _require_plausible_name(name: str, flags: Mapping[str, object]) -> None:
+    """Raise InputError if the name of one of `flags` is evidently a mistake."""
+    require_literal(name)
+    if name and not is_field_name(name):
+        # Of "max-pods 250", print only "max-pods". The rest can be a secret.
+        first_word = re.split(r"[^\w-]", name.strip(" -"))[0]
+        if is_kubelet_flag(first_word):
+            raise FlagError(f"--{first_word} is malformed. Write each flag as NAME=VALUE")
+        raise FlagError("a flag has an invalid name. Write each flag as NAME=VALUE")
+    if name in FLAGS:
+        return
+    if path := mistaken_field(name):
+        raise FlagError(f"kubelet has no flag --{name}. {how_to_set(path)}")
+    if similar := similar_flag(name):
+        raise FlagError(f"kubelet has no flag --{name}. Did you mean --{similar}?")
+    # An unknown name passes as a vendor's flag, but only beside a flag that kubelet has.
+    if not has_flag(flags):
+        raise FlagError(f"kubelet has no flag --{name}")
 
 
 def parse_flag(name: str, values: Iterable[str]) -> dict[str, Any]:
@@ -120,35 +138,47 @@ def parse_flag(name: str, values: Iterable[str]) -> dict[str, Any]:
     Raises:
         InputError: A value is invalid.
     """
-    target, parse = FLAGS[name]
+    field, parse = FLAGS[name]
     fields: dict[str, Any] = {}
     for text in values:
         require_literal(text)
         if has_joined_flags(text):  # They can hold a token, which no snapshot may record.
             raise InputError("the value contains another flag. Pass each as a separate argument")
         value = parse(text)
-        previous = fields.get(target)
+        previous = fields.get(field)
         if isinstance(value, dict) and previous:
             value = {**previous, **value}
         elif isinstance(value, list) and previous:
             value = [*previous, *value]
-        fields[target] = value
+        fields[field] = value
     return fields
 
 
 def has_joined_flags(text: str) -> bool:
     """Return whether an argument holds further flags, as systemd's unsplit ``${NAME}`` can."""
-    return re.search(r"\s--\w", text) is not None
+    return re.search(r"\s--\w", text) is not None  # as in "Static --kube-reserved=memory=1Gi"
+
+
+# Recognizing names
+
+
+def is_kubelet_flag(name: str) -> bool:
+    """Return whether any version of kubelet has a flag."""
+    return name in _ALL_FLAGS
 
 
 def has_flag(flags: Mapping[str, object]) -> bool:
-    """Return whether any key is the name of a kubelet flag, without the dashes."""
+    """Return whether any key is the name of a kubelet flag."""
     return not _ALL_FLAGS.isdisjoint(flags)
 
 
 def mistaken_field(name: str) -> str | None:
-    """Return the path of the field that a name spells, unless kubelet has such a flag."""
-    return None if has_flag({name: ""}) else spelled_field(name)
+    """Return the path of the field that a name spells, unless kubelet has such a flag.
+
+    >>> mistaken_field("memory-throttling-factor"), mistaken_field("max-pods")
+    ('memoryThrottlingFactor', None)
+    """
+    return None if is_kubelet_flag(name) else spelled_field(name)
 
 
 def similar_flag(name: str) -> str | None:
@@ -159,35 +189,39 @@ def similar_flag(name: str) -> str | None:
 def may_be_vendor_flag(name: str) -> bool:
     """Return whether a name is written like a flag, but is neither known nor a misspelling."""
     is_well_formed = is_field_name(name) and name.islower() and not is_template(name)
-    return is_well_formed and not has_flag({name: ""}) and not similar_flag(name)
+    return is_well_formed and not is_kubelet_flag(name) and not similar_flag(name)
+
+
+# Writing flags, for advice
 
 
 def flag_name(field: str) -> str | None:
     """Return the flag that sets a KubeletConfiguration field, or None if there is none."""
-    return next((flag for flag, (name, _) in FLAGS.items() if name == field), None)
+    return next((name for name, spec in FLAGS.items() if spec.field == field), None)
 
 
 def accepts_empty_value(field: str) -> bool:
     """Return whether an empty flag resets a field. Otherwise, the flag must be removed."""
-    return (field, parse_single_option) not in FLAGS.values()
+    name = flag_name(field)
+    return name is None or FLAGS[name].parse is not parse_single_option
 
 
 def flag_form(name: str) -> str:
     """Return an example of how to write a flag and its value."""
-    form = VALUE_FORMS.get(FLAGS[name][1]) if name in FLAGS else None
+    form = VALUE_FORMS.get(FLAGS[name].parse) if name in FLAGS else None
     return f"--{name}={form or 'VALUE'}"
 
 
 def how_to_set(path: str) -> str:
     """Say in a sentence, without its period, how to set a field that was mistaken for a flag."""
     flag = flag_spelling(path)
-    if has_flag({flag: ""}) and flag not in REMOVED_FLAGS:
+    if is_kubelet_flag(flag) and flag not in REMOVED_FLAGS:
         return f"To set {path}, use the flag --{flag} instead"
     return f"Remove the flag, and set {path} in kubelet's configuration file instead"
 
 
 def format_flag(field: str, value: Any) -> str:
-    """Format a KubeletConfiguration field as a kubelet flag. None becomes an empty value."""
+    """Format a KubeletConfiguration field as ``NAME=VALUE``. None becomes an empty value."""
     if value is None:
         text = ""
     elif field == "reservedMemory":
@@ -199,12 +233,13 @@ def format_flag(field: str, value: Any) -> str:
         sign = "<" if field in ("evictionHard", "evictionSoft") else "="
         text = _format_pairs(value.items(), sign)
     else:
-        text = str(value).lower() if isinstance(value, bool) else value
+        text = _format_scalar(value)
     return f"{flag_name(field)}={text}"
 
 
 def _format_pairs(items: Iterable[tuple[str, object]], sign: str) -> str:
-    return ",".join(
-        f"{key}{sign}{str(value).lower() if isinstance(value, bool) else value}"
-        for key, value in items
-    )
+    return ",".join(f"{key}{sign}{_format_scalar(value)}" for key, value in items)
+
+
+def _format_scalar(value: object) -> str:
+    return str(value).lower() if isinstance(value, bool) else str(value)

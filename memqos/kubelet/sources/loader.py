@@ -1,9 +1,9 @@
-"""Load a kubelet configuration from any supported format.
+"""Load the kubelet configuration that a user passes, in any supported format.
 
-The input is first parsed as YAML or JSON, and `distribution_formats` extracts the kubelet
-settings. If that finds no settings, the `text_formats` module tries formats such as command lines
-and systemd units. Input that neither module recognizes is an error. The `unread` module
-then finds the settings that the input names in any other place.
+Nothing says which format a file has, so the loader first tries YAML or JSON objects, and then text
+such as a command line or a systemd unit. The result is a *fragment*, which can still be merged
+with those of other files. It lists as *unread* the settings that the file names in a place that
+memqos does not interpret, so that they are refused instead of silently ignored.
 """
 
 from __future__ import annotations
@@ -17,14 +17,12 @@ from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.api_fields import UnknownFieldError
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.sources.field_types import Decoding, check_types
 from memqos.kubelet.sources.file_objects import extract_settings
-from memqos.kubelet.sources.flags import FlagError
 from memqos.kubelet.sources.fragment import CONFIGZ_HINT, KIND, ConfigFragment
-from memqos.kubelet.sources.refusals import describe_unsupported, what_to_pass
+from memqos.kubelet.sources.refusals import describe_unsupported, message_with_remedy
 from memqos.kubelet.sources.repeated_keys import merge_members, repeated_key_notes
 from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.kubelet.sources.talosctl_output import unwrap_talosctl
@@ -65,7 +63,8 @@ def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
     fragment = extract_settings(documents)
     if fragment is None and "kind" in config:
         raise InputError(f"{describe_unsupported([document])}. {CONFIGZ_HINT}")
-    fragment = fragment or ConfigFragment(fields=document.data)
+    if fragment is None:  # The mapping holds the fields themselves.
+        fragment = ConfigFragment(fields=document.data)
     return _parse_checked(_with_unread(fragment, documents), "mapping")
 
 
@@ -77,9 +76,10 @@ def _parse_checked(config: ConfigFragment, source: str) -> KubeletConfig:
 def check_passed_types(
     config: ConfigFragment, source: str, *, is_drop_in: bool = False
 ) -> ConfigFragment:
-    """Apply `check_types` to the result of `parse_fragment`.
+    """Record a fault for each value in a user's file whose type kubelet cannot decode.
 
     The settings count as a patch unless they are a file of their own that has an ``apiVersion``.
+    In a patch, a null removes a field, and a later file can still replace a faulty value.
     """
     is_whole_file = "apiVersion" in (config.fields or ()) and not config.fields_setting
     return check_types(config, source, Decoding(is_patch=is_drop_in or not is_whole_file))
@@ -101,42 +101,56 @@ def parse_fragment(
             file has node pools with different settings.
     """
     try:
-        config = _parse(data, source, is_drop_in=is_drop_in, follows_talos=follows_talos)
+        config = _parse_any_format(
+            data, source, is_drop_in=is_drop_in, follows_talos=follows_talos
+        )
     except RecursionError:
         raise InputError("the file is nested too deeply", source=source) from None
     except InputError as error:
-        says_what_to_do = isinstance(error, (FlagError, UnknownFieldError, TalosPatchError))
-        if not says_what_to_do:
-            separator = " " if error.message.endswith("?") else ". "
-            error.message += f"{separator}{what_to_pass(error, data)}"
+        error.message = message_with_remedy(error, data)
         raise error.locate(source=source) from None
     config = evolve(config, unread=tuple(place._replace(source=source) for place in config.unread))
-    if config.fields is None and not (config.notes or config.referenced_files or config.is_talos):
+    # A note, a named file or Talos' defaults would already account for the other settings.
+    explains_other_settings = config.notes or config.referenced_files or config.is_talos
+    if not config.describes_file and not explains_other_settings:
         return evolve(config, notes=(_FLAGS_ONLY_NOTE,))
     return config
 
 
-def _parse(data: bytes, source: str, *, is_drop_in: bool, follows_talos: bool) -> ConfigFragment:
+def _parse_any_format(
+    data: bytes, source: str, *, is_drop_in: bool, follows_talos: bool
+) -> ConfigFragment:
     try:
         documents = unwrap_talosctl(parse_documents(data, source))
     except InputError as error:
-        failure = error
-        if (config := _parse_leniently(data, source)) is not None:
-            if not is_drop_in:
-                return config
-            failure.message += " in a drop-in, or kubelet refuses to start"
-    else:
-        if (config := extract_settings(documents, follows_talos=follows_talos)) is not None:
-            return _with_unread(config, documents)
-        if follows_talos and any(map(_is_json_patch, documents)):
-            raise TalosPatchError("is a list of JSON Patch operations")
-        failure = InputError(describe_unsupported(documents))
+        return _parse_invalid_yaml(data, source, error, is_drop_in=is_drop_in)
+    if config := extract_settings(documents, follows_talos=follows_talos):
+        return _with_unread(config, documents)
+    if follows_talos and any(map(_is_json_patch, documents)):
+        raise TalosPatchError("is a list of JSON Patch operations")
+    if config := _parse_text(data):  # A command line is also a valid YAML string.
+        return config
+    raise InputError(describe_unsupported(documents))
+
+
+def _parse_invalid_yaml(
+    data: bytes, source: str, yaml_error: InputError, *, is_drop_in: bool
+) -> ConfigFragment:
+    """Read a file that only repeats a key, or is in a text format. Else raise `yaml_error`."""
+    with_repeated_keys = _parse_with_repeated_keys(data, source)
+    if with_repeated_keys and not is_drop_in:
+        return with_repeated_keys
+    if config := _parse_text(data):
+        return config
+    if with_repeated_keys:  # The message says that a key must not be repeated.
+        yaml_error.message += " in a drop-in, or kubelet refuses to start"
+    raise yaml_error
+
+
+def _parse_text(data: bytes) -> ConfigFragment | None:
     from memqos.kubelet.sources.text_formats import parse_text  # noqa: PLC0415 - slow to import
 
-    config = parse_text(data.decode("utf-8-sig", "replace"))
-    if config is None:
-        raise failure
-    return config
+    return parse_text(data.decode("utf-8-sig", "replace"))
 
 
 def _is_json_patch(document: Document) -> bool:
@@ -144,7 +158,7 @@ def _is_json_patch(document: Document) -> bool:
     return isinstance(data, list) and any(fields.lookup(item, "op") for item in data)
 
 
-def _parse_leniently(data: bytes, source: str) -> ConfigFragment | None:
+def _parse_with_repeated_keys(data: bytes, source: str) -> ConfigFragment | None:
     """Read a KubeletConfiguration that repeats a key; None if the data is anything else.
 
     Source: ``DecodeKubeletConfiguration`` falls back to lenient decoding. Drop-ins do not.
@@ -153,16 +167,19 @@ def _parse_leniently(data: bytes, source: str) -> ConfigFragment | None:
         (document,) = parse_documents(data, source, allow_repeated_keys=True)
         if fields.lookup(document.data, "kind") != KIND:
             return None
-        if data.lstrip().startswith(b"{"):
+        if data.lstrip().startswith(b"{"):  # JSON merges a repeated object, unlike YAML.
             document = evolve(document, data=json.loads(data, object_pairs_hook=merge_members))
     except (InputError, ValueError):
         return None
     config = extract_settings([document])
+    if config is None:
+        return None
     notes = repeated_key_notes(document, source)
-    return config and _with_unread(evolve(config, notes=(*config.notes, *notes)), [document])
+    return _with_unread(evolve(config, notes=(*config.notes, *notes)), [document])
 
 
 def _with_unread(config: ConfigFragment, documents: Sequence[Document]) -> ConfigFragment:
+    """Record the settings that the documents name, but that `config` lacks."""
     stated = config.stated_settings
     places = (settings_in_data(item.data, item.locate, skip=stated) for item in documents)
     return evolve(config, unread=tuple(chain.from_iterable(places)))

@@ -33,6 +33,8 @@ from memqos.kubelet.sources.repeated_keys import merge_members, repeated_key_not
 
 
 _HEADER: Final = {"apiVersion": API_VERSION, "kind": KIND}
+#: The errors on which kubelet exits. Any other InputError means only that memqos cannot read on.
+_KUBELET_REJECTIONS: Final = (DuplicateKeyError, JSONSyntaxError, YAMLKeyError, YAMLSyntaxError)
 
 
 def parse_node_file(
@@ -53,7 +55,7 @@ def parse_node_file(
     is_json = data.lstrip().startswith(b"{")  # kubelet does not try YAML for such a file.
     try:
         document = (_parse_json if is_json else _parse_yaml)(data, is_drop_in=is_drop_in)
-    except (DuplicateKeyError, JSONSyntaxError, YAMLKeyError, YAMLSyntaxError) as error:
+    except _KUBELET_REJECTIONS as error:
         return ConfigFragment(fields={}, faults=(_syntax_fault(error, file),))
     except InputError as error:
         raise error.locate(source=file) from None
@@ -121,6 +123,10 @@ def mentions_header(data: bytes) -> bool:
 
 
 def _parse_json(data: bytes, *, is_drop_in: bool) -> Document:
+    """Parse JSON twice: with `json` to merge repeated keys as Go does, and again for the lines.
+
+    Raise one of `_KUBELET_REJECTIONS` only if kubelet rejects the file too.
+    """
     try:
         content = json.loads(data.decode("utf-8", "replace"), object_pairs_hook=merge_members)
     except json.JSONDecodeError as error:
@@ -138,6 +144,7 @@ def _parse_json(data: bytes, *, is_drop_in: bool) -> Document:
 
 
 def _parse_yaml(data: bytes, *, is_drop_in: bool) -> Document:
+    """Parse the first document, which is all that kubelet reads. Raise as `_parse_json` does."""
     from memqos.formats import goyaml  # noqa: PLC0415 - slow to import
 
     try:
@@ -174,6 +181,7 @@ def _syntax_fault(error: InputError, file: str) -> DecodeFault:
         fix = "Replace the template with its value."
     else:
         # Without libyaml, PyYAML quotes the text that it found, which can be part of a secret.
+        # "found unknown escape character 'q'" becomes "found unknown escape character".
         reason = re.sub(r"(character|handle) '.*'|, but found .*", r"\1", error.message)
         problem = f"the text is not valid YAML ({reason})"
         hint = SYNTAX_HINTS.get(reason, "check the indentation, quotes and brackets")

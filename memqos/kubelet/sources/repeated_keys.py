@@ -1,4 +1,8 @@
-"""Read a file that repeats a key."""
+"""Handle a key that appears twice in kubelet's main configuration file.
+
+kubelet accepts such a file, so memqos must arrive at the same values. In YAML, the later value
+replaces the earlier one. In JSON, Go decodes both into the same field, which merges two objects.
+"""
 
 from __future__ import annotations
 
@@ -11,15 +15,23 @@ from memqos.formats.documents import Document
 
 def repeated_key_notes(document: Document, source: str) -> tuple[str, ...]:
     """Return a note if a document of the file `source` repeats a key."""
-    keys = dict.fromkeys(
-        str(key) for _, key in document.repeated_keys if fields.is_field_name(key)
-    )
-    note = f"{source} repeats a key ({', '.join(keys)}). Later values override earlier ones"
-    return (note,) if document.repeated_keys else ()
+    if not document.repeated_keys:
+        return ()
+    # A key that does not look like a name can be a secret.
+    printable = (str(key) for _, key in document.repeated_keys if fields.is_field_name(key))
+    keys = ", ".join(dict.fromkeys(printable))
+    return (f"{source} repeats a key ({keys}). Later values override earlier ones",)
 
 
 def merge_members(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
-    """Build a JSON object as Go does: a repeated object is merged, whereas YAML replaces it."""
+    """Build a JSON object as Go does. This is an ``object_pairs_hook`` for `json.loads`.
+
+    >>> merge_members([("kubeReserved", {"cpu": "1"}), ("kubeReserved", {"memory": "1Gi"})])
+    {'kubeReserved': {'cpu': '1', 'memory': '1Gi'}}
+
+    Raises:
+        ValueError: Go's result cannot be told from the JSON alone.
+    """
     members: dict[str, Any] = {}
     for key, value in pairs:
         earlier = members.get(key)

@@ -1,4 +1,9 @@
-"""Split a command line into words, as a shell does."""
+"""Split a command line into words as a shell does, but expand nothing.
+
+Unlike `shlex`, this keeps a substitution such as ``$(hostname -f)`` in one word, so that a caller
+can see which flag has an unknown value. A *token* is a word that still has its quotes, a line
+break, a line continuation or a comment.
+"""
 
 from __future__ import annotations
 
@@ -11,11 +16,19 @@ from memqos.errors import InputError
 
 #: The Linux limit for one argument. Real kubelet command lines have a few kilobytes.
 MAX_COMMAND_LENGTH: Final = 128 * 1024
-#: A piece of a word. Substitutions stay in one piece, even if they contain spaces.
+_LINE_BREAK: Final = "\n"
+_CONTINUATION: Final = "\\\n"
+#: A word consists of one or more of these pieces.
 _PIECE: Final = r"""(?x:
-    '(?P<single>[^']*)' | "(?P<double>(?:[^"\\]|\\[\s\S])*)" | \\(?P<escaped>[\s\S])
-    | \{\{[^{}\n]*\}\} | \$\([^()\n]*\) | [^\s'"\\]
+    '(?P<single>[^']*)'                      # 'a: b'
+    | "(?P<double>(?:[^"\\]|\\[\s\S])*)"     # "--v=2 --max-pods=9"
+    | \\(?P<escaped>[\s\S])                  # a backslash and the next character
+    | \{\{[^{}\n]*\}\}                       # {{ more }}
+    | \$\([^()\n]*\)                         # $(hostname -f)
+    | [^\s'"\\]                              # an ordinary character
 )"""
+#: Inside double quotes, a backslash only continues the line or escapes one of four characters.
+_ESCAPE_IN_DOUBLE_QUOTES: Final = r'\\(?:\n|(["\\$`]))'
 
 
 def split_words(text: str) -> list[str]:
@@ -24,7 +37,9 @@ def split_words(text: str) -> list[str]:
     Raises:
         InputError: The text is too long for a command line, or a quote is not closed.
     """
-    return [_unquote(token) for token in _tokens(text) if token not in ("\n", "\\\n")]
+    return [
+        _unquote(token) for token in _tokens(text) if token not in (_LINE_BREAK, _CONTINUATION)
+    ]
 
 
 def split_command(text: str) -> list[str]:
@@ -39,12 +54,14 @@ def split_command(text: str) -> list[str]:
     previous = ""
     for token in _tokens(text, comments=True):
         if token.startswith("#"):
-            if previous == "\\\n":
+            if previous == _CONTINUATION:
                 raise InputError("a comment interrupts the command line")
-        elif token not in ("\n", "\\\n"):
+        elif token not in (_LINE_BREAK, _CONTINUATION):
             word = _unquote(token)
-            starts_command = bool(words) and previous == "\n" and not word.startswith("-")
-            if starts_command or _has_shell_operator(token):
+            starts_next_command = (
+                bool(words) and previous == _LINE_BREAK and not word.startswith("-")
+            )
+            if starts_next_command or _has_shell_operator(token):
                 raise InputError(
                     "the file has several commands, but shell scripts are not supported"
                 )
@@ -56,30 +73,36 @@ def split_command(text: str) -> list[str]:
 def _has_shell_operator(token: str) -> bool:
     """Return whether a word contains an unquoted ``|``, ``&`` or ``;``.
 
-    The ``;`` that separates NUMA nodes in --reserved-memory does not count.
+    ``--v=2;kubelet`` does. The ``;`` between NUMA nodes, as in ``0:memory=1Gi;1:memory=1Gi``,
+    does not count.
     """
     operator = re.compile(r"[|&]|;(?![0-9]+:)")
+    # A quoted or escaped character is never the first of its piece.
     return any(operator.match(token, piece.start()) for piece in re.finditer(_PIECE, token))
 
 
 def _tokens(text: str, *, comments: bool = False) -> Iterator[str]:
-    """Split shell text into words, line breaks, continuations and comments. Keep quotes."""
+    """Yield the tokens of a text. Without `comments`, ``#`` is an ordinary character."""
     text = text.strip()
     if len(text) > MAX_COMMAND_LENGTH:
         raise InputError(f"the command line exceeds {MAX_COMMAND_LENGTH} characters")
     comment = "#.*|" if comments else ""
+    # A token, or else a quote that starts no piece because it is never closed.
     for match in re.finditer(rf"{comment}\\?\n|{_PIECE}+|['\"]", text):
         if match[0] in ("'", '"'):
             raise InputError("a quoted value has no closing quotation mark")
         yield match[0]
 
 
-def _unquote(word: str) -> str:
-    def content(piece: re.Match[str]) -> str:
-        if piece["single"] is not None:
-            return piece["single"]
-        if piece["double"] is not None:
-            return re.sub(r'\\(?:\n|(["\\$`]))', r"\1", piece["double"])
-        return piece["escaped"].strip("\n") if piece["escaped"] else piece[0]
+def _unquote(token: str) -> str:
+    return re.sub(_PIECE, _unquote_piece, token)
 
-    return re.sub(_PIECE, content, word)
+
+def _unquote_piece(piece: re.Match[str]) -> str:
+    if piece["single"] is not None:
+        return piece["single"]
+    if piece["double"] is not None:
+        return re.sub(_ESCAPE_IN_DOUBLE_QUOTES, r"\1", piece["double"])
+    if piece[0] == _CONTINUATION:
+        return ""
+    return piece["escaped"] or piece[0]

@@ -26,10 +26,15 @@ from memqos.kubelet.sources.unread import settings_in_text
 
 #: Programs that run the rest of their command line unchanged.
 _WRAPPERS: Final = ("sudo", "exec", "env", "hyperkube", "kubenswrapper")
+#: A variable that can hold kubelet's flags, such as KUBELET_EXTRA_ARGS or DAEMON_ARGS.
 _KUBELET_VARIABLE: Final = r"\w*KUBELET\w*|(?:DAEMON_|EXTRA_)?(?:ARGS|OPTS|OPTIONS)"
-#: The start of a row of ps or pgrep: an optional user, then the PID.
+#: How much of a name is matched against that pattern, which can backtrack.
+_MAX_VARIABLE_LENGTH: Final = 100
+#: The start of a row of ps or pgrep: an optional user, then the PID, as in "root 8" or "UID PID".
 _PROCESS_ROW: Final = r"(?:[\w+.-]+\s+)?(?:\d+|PID)\s"
+#: The command in such a row, as in "root 8 /usr/bin/kubelet --kube-reserved=memory=1Gi".
 _PROCESS_COMMAND: Final = r"[\s/]((?:kubelet +-|(?:k3s|rke2) (?:server|agent) +-).*)"
+#: I1110 10:00:00.1  1042 flags.go:64] FLAG: --memory-manager-policy="Static"
 _LOGGED_FLAG: Final = r'(?m)^(?:[^"\n]{0,200}? flags\.go:\d+\] )?FLAG: --([\w-]+)="(.*)"$'
 _NO_KUBELET_FLAGS: Final = "memqos found no kubelet flags"
 
@@ -91,8 +96,9 @@ def _parse_arguments(arguments: Sequence[str]) -> ConfigFragment:
 def _parse_kubelet_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
     if "kubelet-arg" in flags:
         return _parse_rancher_flags(flags)
-    is_mistaken = any(mistaken_field(name) or similar_flag(name) for name in flags)
-    if not has_flag(flags) and not is_mistaken:
+    # For a mistyped flag, `parse_flags` has a more helpful error.
+    has_mistyped_flag = any(mistaken_field(name) or similar_flag(name) for name in flags)
+    if not has_flag(flags) and not has_mistyped_flag:
         raise InputError(_NO_KUBELET_FLAGS)
     return ConfigFragment(
         flags=parse_flags(flags),
@@ -130,6 +136,7 @@ def _parse_unit(text: str) -> ConfigFragment:
     if unit.invalid_lines:
         message = "this is not valid systemd unit syntax. If it is a template, render it first"
         raise InputError(message, line=unit.invalid_lines[0])
+    # A path with a specifier of systemd, such as /etc/default/%N, names no file to ask for.
     files = tuple(path for path in unit.environment_files if "%" not in path)
     if not unit.arguments:
         config = _parse_variables(unit.variables)
@@ -162,7 +169,7 @@ def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
     notes = []
     memory_variables = set()
     for name, value in variables.items():
-        if not re.fullmatch(_KUBELET_VARIABLE, name[:100]):
+        if not re.fullmatch(_KUBELET_VARIABLE, name[:_MAX_VARIABLE_LENGTH]):
             continue
         if value.lstrip().startswith("-") or name.endswith(("ARGS", "OPTS", "FLAGS")):
             for flag, values in group_literal_flags(split_words(value)).items():
@@ -181,6 +188,7 @@ def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
         )
     config = _parse_kubelet_flags(flags)
     # The Static policy needs the exact total, so a note about assumed defaults is not enough.
+    # With `extends_file`, a reservation that these flags do not set counts as unknown.
     is_static = config.flags.get("memoryManagerPolicy") == "Static"
     return evolve(config, notes=(*config.notes, *notes), extends_file=is_static)
 
@@ -199,6 +207,7 @@ def _parse_process_list(text: str) -> ConfigFragment:
 
 def _parse_service_status(text: str) -> ConfigFragment:
     """Parse the process tree that ``systemctl status`` prints."""
+    # Keep what follows a branch in Unicode or ASCII, as in "  └─7 kubelet --v=2".
     # The other lines become blank, which keeps the line numbers.
     rows = re.findall(r"(?m)^(?: +(?:[\u2514\u251c]\u2500|[`|]-)(.*)|.*)", text)
     return _parse_process_list("\n".join(rows).replace('"', ""))
@@ -231,11 +240,17 @@ _LAUNCHERS: Final[Mapping[str, Callable[[Mapping[str, list[str]]], ConfigFragmen
 
 #: A pattern for the first line of each format, and its parser. The first match wins.
 _FORMATS: Final[Sequence[tuple[str, Callable[[str], ConfigFragment]]]] = (
+    # A section such as [Service], or a setting copied from one
     (r"\[(?:Unit|Service|Install)\]|(?:ExecStart|Environment|EnvironmentFile)=", _parse_unit),
+    # A table of TOML such as [settings.kubernetes]
     (r"\[settings[.\]]|settings\.", _refuse_bottlerocket),
+    # export KUBELET_EXTRA_ARGS="--kube-reserved=memory=1Gi"
     (r"(?:export +)?\w+=", _parse_env_file),
+    # ● kubelet.service - kubelet: The Kubernetes Node Agent
     (r"[\u25cf\u25cb\u00d7*] \S+\.service", _parse_service_status),
+    # A logged flag, a header of journalctl, or a time such as "May 17 08:00" or "I1110 10:00"
     (r"FLAG: |-- \w|\w{3} +\d+ \d\d:|.{0,200}\b[IWE]\d{4} \d\d:", _parse_flag_log),
     (_PROCESS_ROW, _parse_process_list),
+    # A flag, a command such as "k3s server --kubelet-arg=max-pods=9", or only /usr/bin/kubelet
     (r"--?[a-z]|(?:[\w./-]+\s+){1,5}[-\\$]|[\w./-]*kubelet$", _parse_command_line),
 )

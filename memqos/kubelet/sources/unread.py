@@ -1,13 +1,14 @@
 """Find the kubelet settings that an input names, wherever they are.
 
-memqos cannot know every way to configure kubelet, but it can tell that an input names a setting
-that no extractor returned. Comments, labels and the arguments of other components do not count.
+memqos cannot know every way to configure kubelet. But if an input names a setting for which no
+parser returned a value, memqos can refuse it instead of checking the wrong configuration. Such a
+setting is *unread*. Comments, labels and the arguments of other components do not count.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from typing import Final, NamedTuple, Union
 
 from memqos.errors import InputError
@@ -23,13 +24,18 @@ from memqos.kubelet.sources.setting_names import (
 
 #: A key, kind, name or path segment whose object is not about kubelet.
 _UNRELATED_NAME: Final = rf"""(?ix)
+    # apiServer, kube-apiserver-arg, KubeProxyConfiguration, kube-apiserver.yaml
     (?:kube-?)? (?:cloud-)? (?:{OTHER_COMPONENT})
       (?:-?(?:extra-?)?args?\+?|config(?:uration)?|\.yaml)?
+    # Short names of components: api in k0s, kube-controller-arg in k3s
     | (?:kube-)?api | kube-(?:cloud-)?controller(?:-arg\+?)?
+    # labels and node-taint, which can hold cpu-manager-policy=static
     | (?:match|node-?)?(?:label|taint)s?\+? | nodeSelector | tags
+    # Prose, and the records of earlier changes to an object
     | description | managedFields | last-applied-configuration
 """
 
+#: The keys and list indexes that lead to a value.
 _Keys = tuple[Union[str, int], ...]
 
 
@@ -52,6 +58,14 @@ class NamedSetting(NamedTuple):
         return SETTINGS_BY_NAME[self.name]
 
 
+class _Text(NamedTuple):
+    """A key or a string value in plain data."""
+
+    content: str
+    keys: _Keys
+    is_key: bool
+
+
 def settings_in_text(text: str, active: str | None = None) -> list[NamedSetting]:
     """Return the last place where a command line, unit, script or TOML file names each setting.
 
@@ -60,8 +74,10 @@ def settings_in_text(text: str, active: str | None = None) -> list[NamedSetting]
         active: The part of it that is in effect, if some lines are overridden.
     """
     places = {name: NamedSetting(name, line) for name, line in find_setting_names(text)}
-    names = places if active is None else {name for name, _ in find_setting_names(active)}
-    return [place for name, place in places.items() if name in names]
+    if active is None:
+        return list(places.values())
+    active_names = {name for name, _ in find_setting_names(active)}
+    return [place for place in places.values() if place.name in active_names]
 
 
 def settings_in_data(
@@ -79,60 +95,101 @@ def settings_in_data(
         path: The JSON path of `value`.
         skip: The settings to leave out; see `NamedSetting.setting`.
     """
-    return _locate_first_mentions(_walk(value, (), skip, parses_strings=True), locate, path)
+    return _first_mentions(value, locate, path, skip, scan_string=_scan_yaml_or_text)
 
 
 def first_setting(data: bytes) -> NamedSetting | None:
     """Return the first setting that a file in any format names, or None."""
     # Terraform and RKE write the names of flags with underscores.
     text = data.decode("utf-8-sig", "replace").replace("_", "-")
-    places = _scan_string(text, (), parses=True)
-    return NamedSetting(*places[0]) if places else None
+    places = _scan_yaml_or_text(text, skip=())
+    return places[0] if places else None
 
 
-def _locate_first_mentions(
-    places: Iterator[tuple[str, _Keys]], locate: Callable[[str], int | None], root: str
+def _first_mentions(
+    value: object,
+    locate: Callable[[str], int | None],
+    root: str,
+    skip: Container[str],
+    *,
+    scan_string: Callable[[str, Container[str]], list[NamedSetting]],
 ) -> list[NamedSetting]:
+    """Scan the keys of plain data as text, and its string values with `scan_string`."""
     found: dict[str, NamedSetting] = {}
-    for name, keys in places:
-        if name not in found:
-            path = root
-            for key in keys:
-                path = f"{path}[{key}]" if isinstance(key, int) else member(path, key)
-            found[name] = NamedSetting(name, locate(path))
+    for content, keys, is_key in _relevant_texts(value, ()):
+        # A key sets its value, so it is scanned as an assignment.
+        mentions = _scan_text(f"{content}=", skip) if is_key else scan_string(content, skip)
+        for mention in mentions:
+            if mention.name in found:
+                continue
+            path = _json_path(root, keys)
+            if not is_key:  # For `locate`, an index into a string selects one of its lines.
+                path += f"[{mention.line}]"
+            found[mention.name] = NamedSetting(mention.name, locate(path))
     return list(found.values())
 
 
-def _walk(
-    value: object, keys: _Keys, skip: Container[str], *, parses_strings: bool
-) -> Iterator[tuple[str, _Keys]]:
-    """Yield each name with the keys that lead to it. In a string, the last key is its line."""
-    children: Iterable[tuple[str | int, object]] = ()
+def _json_path(root: str, keys: _Keys) -> str:
+    path = root
+    for key in keys:
+        path = f"{path}[{key}]" if isinstance(key, int) else member(path, key)
+    return path
+
+
+def _scan_text(text: str, skip: Container[str]) -> list[NamedSetting]:
+    return [
+        NamedSetting(name, line)
+        for name, line in find_setting_names(text)
+        if SETTINGS_BY_NAME[name] not in skip
+    ]
+
+
+def _scan_yaml_or_text(text: str, skip: Container[str]) -> list[NamedSetting]:
+    """Scan a string that may hold YAML, whose structure shows which names are unrelated.
+
+    For example, kind embeds patches for kubeadm, which can set the scheduler's feature gates.
+    Strings inside that YAML are not parsed again.
+    """
+    mentions = _scan_text(text, skip)
+    if not mentions:
+        return []
+    try:
+        documents = parse_documents(text.encode("utf-8", "replace"), "")
+    except InputError:
+        return mentions
+    if not all(isinstance(document.data, (dict, list)) for document in documents):
+        return mentions
+    relevant = []
+    for document in documents:
+        relevant += _first_mentions(
+            document.data, document.locate, "$", skip, scan_string=_scan_text
+        )
+    return [NamedSetting(mention.name, mention.line or 1) for mention in relevant]
+
+
+# Which parts of plain data can be about kubelet
+
+
+def _relevant_texts(value: object, keys: _Keys) -> Iterator[_Text]:
+    """Yield the keys and strings in the value at `keys`, and skip the unrelated parts."""
     if isinstance(value, str):
-        for name, line in _scan_string(value, skip, parses=parses_strings):
-            yield name, (*keys, line)
+        yield _Text(value, keys, is_key=False)
     elif isinstance(value, list) and not _is_other_command(value):
-        children = enumerate(value)
+        for index, item in enumerate(value):
+            yield from _relevant_texts(item, (*keys, index))
     elif isinstance(value, dict) and not _is_unrelated_object(value):
-        if "value" in value and "name" in value:  # an argument of kubeadm, or a variable
+        if "name" in value and "value" in value:
+            # {name: reserved-cpus, value: "0"} is an assignment, as in kubeadm's arguments.
             value = {**value, "name": f"{value['name']}="}
-        children = [
-            (str(key), child)
-            for key, child in value.items()
-            if child is not None and not _is_unrelated(key)
-        ]
-    for key, child in children:
-        if isinstance(key, str):
-            names = (
-                name
-                for name, _ in find_setting_names(f"{key}=")
-                if SETTINGS_BY_NAME[name] not in skip
-            )
-            yield from ((name, (*keys, key)) for name in names)
-        yield from _walk(child, (*keys, key), skip, parses_strings=parses_strings)
+        for key, child in value.items():
+            if child is not None and not _has_unrelated_name(key):
+                child_keys = (*keys, str(key))
+                yield _Text(str(key), child_keys, is_key=True)
+                yield from _relevant_texts(child, child_keys)
 
 
 def _is_other_command(words: list[object]) -> bool:
+    """Return whether a list is a command such as ``[kube-controller-manager, --v=2]``."""
     program = words[0] if words and isinstance(words[0], str) else ""
     return bool(re.fullmatch(rf"[\w/]*{OTHER_PROGRAM}", program))
 
@@ -141,34 +198,10 @@ def _is_unrelated_object(value: Mapping[str, object]) -> bool:
     """Return whether an object's kind, path or name shows that it does not configure kubelet."""
     # The name of a container or a variable says what it is for. A node pool can have any name.
     name = None if value.keys().isdisjoint(("args", "command", "value")) else value.get("name")
-    return _is_unrelated(value.get("kind"), value.get("path"), name)
+    return _has_unrelated_name(value.get("kind"), value.get("path"), name)
 
 
-def _is_unrelated(*names: object) -> bool:
+def _has_unrelated_name(*names: object) -> bool:
     """Return whether a name, or a segment of a path, is about something other than kubelet."""
     segments = (part for name in names if isinstance(name, str) for part in name.split("/"))
     return any(re.fullmatch(_UNRELATED_NAME, segment) for segment in segments)
-
-
-def _scan_string(text: str, skip: Container[str], *, parses: bool) -> list[tuple[str, int]]:
-    """Find the names in a string. If it holds YAML, its structure shows which are unrelated."""
-    places = [
-        (name, line)
-        for name, line in find_setting_names(text)
-        if SETTINGS_BY_NAME[name] not in skip
-    ]
-    if not places or not parses:
-        return places
-    try:
-        documents = parse_documents(text.encode("utf-8", "replace"), "")
-    except InputError:
-        return places
-    if not all(isinstance(document.data, (dict, list)) for document in documents):
-        return places
-    return [
-        (place.name, place.line or 1)
-        for document in documents
-        for place in _locate_first_mentions(
-            _walk(document.data, (), skip, parses_strings=False), document.locate, "$"
-        )
-    ]
