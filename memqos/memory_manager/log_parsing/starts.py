@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from memqos.errors import InputError
 from memqos.memory_manager.log_parsing.patterns import LAUNCHERS
@@ -19,45 +20,63 @@ _STARTED = "Starting Kubelet Plugin Manager"
 # With KEP-6232, this follows a logged difference that does not stop the Memory Manager.
 DRIFT_TOLERATED = "Tolerating a small NUMA node memory drift"
 
+# The time and the PID in klog's header: `E0303 10:30:00.000001 990 run.go:72] `
 _TIME = re.compile(r"(?<=[IWEF])\d{4} \d\d:\d\d:\d\d\.\d+(?= )")
 _PID = re.compile(r"\d\.\d+ +(\d+) \w+\.go:\d+\] ")
+# kubelet logs this as it starts: "Kubelet version" kubeletVersion="v1.34.3"
 _VERSION = re.compile(r'kubeletVersion="?v1\.\d')
+# `w7 kubelet[9]: `, where the group is the node's name.
 # OpenShift's kubelet is started by kubenswrapper or hyperkube; old syslogs have no PID.
-_HOST = re.compile(
+_JOURNAL_PREFIX = re.compile(
     r"(?<!\S)(\S+) (?:[\w.-]{0,20}kubel\w+|kubenswrapper|hyperkube|k3s|rke2"
     rf"|{'|'.join(LAUNCHERS)})"
     r"(?:\[\d*\]: |: (?=[IWEF]\d{4} ))"
 )
-FATAL_ERROR = re.compile(
+# The error with which kubelet exits. Each alternative has one group, for the error's text.
+_FATAL_ERROR = re.compile(
+    # "command failed" err="no runtime"
     r'(?:command failed|ailed to run kubelet|start ContainerManager)" err="(.{1,2000})"\s*$'
-    # k3s and RKE2; kubelet before 1.20
+    # k3s, RKE2, and kubelet before 1.20: level=fatal msg="kubelet exited: no swap"
     r"|(?:kubelet exited:|failed to run Kubelet:|parse kubelet flag:|start ContainerManager) "
     r'(.{1,2000}?)"*$'
 )
 
 
-def last_failures(
-    lines: Sequence[tuple[int, str]], skipped_steps: int
-) -> tuple[list[str], str | None]:
-    """Return the messages since the last successful start, and the node name.
+class FatalError(NamedTuple):
+    """The error with which kubelet exited, and the whole line that has it."""
 
-    Raises:
-        InputError: The log covers several nodes.
+    message: str
+    line: str
+
+
+def oldest_first(messages: Sequence[str], order_votes: int) -> Sequence[str]:
+    """Reverse a log whose times mostly go backward, as they do with ``journalctl -r``.
+
+    `order_votes` is the number of forward steps, less the backward ones, among the lines that
+    `skip_unrelated` has removed.
     """
-    messages = [line for _, line in lines]
     times = [time[0] for line in messages if (time := _TIME.search(line))]
-    if forward_steps(times) + skipped_steps < 0:  # the newest first, as with journalctl -r
-        messages.reverse()
-    hosts = sorted({host[1] for line in messages if (host := _HOST.search(line))})
-    if len(hosts) > 1:
+    is_reversed = forward_steps(times) + order_votes < 0
+    return messages[::-1] if is_reversed else messages
+
+
+def find_node_name(messages: Sequence[str]) -> str | None:
+    """Return the node that a journal names. Raise `InputError` if it names several."""
+    names = sorted({prefix[1] for line in messages if (prefix := _JOURNAL_PREFIX.search(line))})
+    if len(names) > 1:
         raise InputError(
-            f"the file contains logs from {len(hosts)} kubelets ({', '.join(hosts[:4])}); pass "
+            f"the file contains logs from {len(names)} kubelets ({', '.join(names[:4])}); pass "
             "the log of only one"
         )
-    started = max(
-        (number for number, line in enumerate(messages, 1) if is_success(line)), default=0
-    )
-    return messages[started:], hosts[0] if hosts else None
+    return names[0] if names else None
+
+
+def lines_since_last_success(messages: Sequence[str]) -> Sequence[str]:
+    """Return the lines after the last one that `is_success`, or all lines if there is none."""
+    for index in reversed(range(len(messages))):
+        if is_success(messages[index]):
+            return messages[index + 1 :]
+    return messages
 
 
 def is_success(line: str) -> bool:
@@ -66,23 +85,40 @@ def is_success(line: str) -> bool:
 
 
 def lines_of_last_start(messages: Sequence[str]) -> Sequence[str]:
-    """Return the lines of the last kubelet process."""
-    first = 0
+    """Return the lines of the last kubelet process.
+
+    Not every log shows PIDs, so the version line or a second fatal error also begins a start.
+    """
+    first_index = 0
     last_pid = None
     has_exited = False
     for index, line in enumerate(messages):
         pid = _PID.search(line)
-        is_fatal = FATAL_ERROR.search(line) is not None
-        is_new_process = pid is not None and last_pid not in (None, pid[1])
-        if is_new_process or _VERSION.search(line) or (is_fatal and has_exited):
-            first = index
+        is_fatal = _FATAL_ERROR.search(line) is not None
+        has_new_pid = pid is not None and last_pid not in (None, pid[1])
+        if has_new_pid or _VERSION.search(line) or (is_fatal and has_exited):
+            first_index = index
             has_exited = False
-        has_exited = has_exited or is_fatal
-        last_pid = pid[1] if pid else last_pid
-    return messages[first:]
+        if is_fatal:
+            has_exited = True
+        if pid:
+            last_pid = pid[1]
+    return messages[first_index:]
+
+
+def last_fatal_error(messages: Sequence[str]) -> FatalError | None:
+    """Return the last error with which kubelet exited, if there is one."""
+    match = last_match(_FATAL_ERROR, messages)
+    if match is None:
+        return None
+    return FatalError(message=match[1] or match[2], line=match.string)
 
 
 def last_match(pattern: re.Pattern[str], messages: Sequence[str]) -> re.Match[str] | None:
-    """Search kubelet's lines from the end. A journal has the lines of other programs, too."""
-    kubelet_lines = [*filter(_HOST.search, messages)] or messages
-    return next(filter(None, map(pattern.search, reversed(kubelet_lines))), None)
+    """Search kubelet's lines from the end."""
+    # A journal also has the lines of other programs. A log without prefixes is all kubelet's.
+    kubelet_lines = list(filter(_JOURNAL_PREFIX.search, messages)) or messages
+    for line in reversed(kubelet_lines):
+        if match := pattern.search(line):
+            return match
+    return None

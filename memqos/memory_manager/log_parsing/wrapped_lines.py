@@ -6,6 +6,7 @@ Those wrap long lines and escape quotes, so that kubelet's messages no longer ma
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from html import unescape
 
 from memqos.formats.log_fragments import is_in_json_string
@@ -15,9 +16,12 @@ from memqos.memory_manager.log_parsing.patterns import BOOT_MARKERS
 from memqos.memory_manager.log_parsing.plain_lines import has_json, is_cloud_logging_yaml
 
 
+# A sign that a line begins a log record, instead of continuing one.
 RECORD_HEADER = re.compile(
-    r"[IWEF]\d{4} \d\d:\d\d:\d\d\.\d+ |\b\w+\.go:\d+\] |\bkubelet\[\d+\]: "
-    r"|\"MESSAGE\"\s*:|\"msg\":"
+    r"[IWEF]\d{4} \d\d:\d\d:\d\d\.\d+ "  # klog's time: E0303 10:30:00.000001
+    r"|\b\w+\.go:\d+\] "  # klog's source line: run.go:72]
+    r"|\bkubelet\[\d+\]: "  # the journal's prefix: kubelet[990]:
+    r"|\"MESSAGE\"\s*:|\"msg\":"  # the JSON formats of the journal and of kubelet
 )
 # Messages that print the recorded and the expected memory table.
 TABLE_MESSAGES = (
@@ -28,28 +32,47 @@ _MAX_EMAIL_WIDTH = 78  # columns; RFC 5322
 
 
 def unwrap_lines(text: str) -> str:
-    """Rejoin wrapped lines, and undo HTML and CSV escaping."""
+    """Rejoin wrapped lines, and undo HTML and CSV escaping.
+
+    A structured log is only stripped. Its values can hold a pod's text, which joining or
+    unescaping could turn into a message of its own.
+    """
     lines = [line.removesuffix("\r") for _, line in numbered_lines(blank_quoted_objects(text))]
-    # Joining or unescaping these lines could turn a pod's text into a message of its own.
-    is_structured = is_in_json_string(text, 0) or is_cloud_logging_yaml(text)
-    if is_structured or any(line.endswith("=<") or has_json(line) for line in lines):
+    if _is_structured(text, lines):
         return text.strip()
-    lines = [unescape(line).replace("\n", " ").replace('""', '"') for line in lines]
-    widest = max(map(len, lines), default=0)
+    return _join_records([_unescape_line(line) for line in lines])
+
+
+def _is_structured(text: str, lines: Sequence[str]) -> bool:
+    """Return whether a log has JSON, YAML, or a multi-line value, which klog opens with ``=<``."""
+    if is_in_json_string(text, 0) or is_cloud_logging_yaml(text):
+        return True
+    return any(line.endswith("=<") or has_json(line) for line in lines)
+
+
+def _unescape_line(line: str) -> str:
+    without_html = unescape(line).replace("\n", " ")  # "&#10;" must not begin a new line.
+    return without_html.replace('""', '"')  # CSV doubles each quote.
+
+
+def _join_records(lines: Sequence[str]) -> str:
+    # A terminal fills each line and breaks it within a word. An email client breaks at a space.
+    width = max(map(len, lines), default=0)
+    is_terminal = width > _MAX_EMAIL_WIDTH
     pieces = []
-    previous_length = 0
+    continues_word = False
     for line in lines:
-        starts_record = (
-            RECORD_HEADER.search(line)
-            or line.startswith(BOOT_MARKERS)
-            or any(phrase in line for phrase in TABLE_MESSAGES)  # never join two memory tables
-        )
-        # Terminals wrap in the middle of a word; email clients wrap at spaces.
-        in_word = previous_length == widest > _MAX_EMAIL_WIDTH
-        if starts_record:
+        if _starts_record(line):
             pieces.append("\n")
-        elif not in_word:
+        elif not continues_word:
             pieces.append(" ")
         pieces.append(line)
-        previous_length = len(line)
+        continues_word = is_terminal and len(line) == width
     return "".join(pieces).strip()
+
+
+def _starts_record(line: str) -> bool:
+    if RECORD_HEADER.search(line) or line.startswith(BOOT_MARKERS):
+        return True
+    # Two of these messages have the same keys, so joining them would mix their values.
+    return any(phrase in line for phrase in TABLE_MESSAGES)

@@ -8,7 +8,7 @@ message (`ConfigRejection`). *Drift* is the change in a NUMA node's size since t
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from attrs import frozen
@@ -19,10 +19,11 @@ from memqos.core.iomem import KernelImage
 from memqos.errors import InputError, redact_urls
 from memqos.memory_manager.log_parsing.patterns import BOOT_MARKERS, log_distribution
 from memqos.memory_manager.log_parsing.starts import (
-    FATAL_ERROR,
-    last_failures,
-    last_match,
+    find_node_name,
+    last_fatal_error,
     lines_of_last_start,
+    lines_since_last_success,
+    oldest_first,
 )
 from memqos.memory_manager.log_parsing.startup_lines import startup_lines
 from memqos.memory_manager.log_parsing.unrelated_lines import skip_unrelated
@@ -35,30 +36,34 @@ from memqos.memory_manager.policy.result import NodeDrift, ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.remediation.remedy import Action, Remedy
-from memqos.memory_manager.reports.log_advice import UPDATE_SIZES, Recommendation, recommend
+from memqos.memory_manager.reports.log_advice import (
+    recommend,
+)
 from memqos.memory_manager.reports.log_differences import (
-    drift_without_node,
     is_truncated,
     node_drift,
     parse_difference,
 )
-from memqos.memory_manager.reports.log_errors import CHECKED_SETTING, parse_error
+from memqos.memory_manager.reports.log_errors import parse_error
+from memqos.memory_manager.reports.log_settings import is_about_checked_setting
 from memqos.memory_manager.reports.log_without_cause import (
     FORMAT_FALLBACK,
     MISMATCH_MESSAGES,
     NOTICE_WORDS,
     POD_REJECTION_REASON,
-    describe_log_without_cause,
+    missing_cause_error,
+    reports_mismatch,
 )
-from memqos.memory_manager.startup.drift_cause import explain_drift, is_crash_kernel_loss
 from memqos.reporting.advice import MissingInput, SkippedCheck
 
 
-# A fast filter for large logs: every relevant line contains one of these strings.
-_RELEVANT = re.compile(
+# A fast filter for large logs. It must pass boot markers ("-- "), and each line that
+# `parse_difference` or `parse_error` knows. "emory" and "onfig" match with either initial.
+_MAY_BE_RELEVANT = re.compile(
     "emory|onfig|gate|policy|reservation|checkpoint|Node |Nodes|numa-|cpu m|Quantity|v1[.]|-- "
     "|Cgroup Limits"
 )
+# kubelet logs these as errors, but they reject the checkpoint's contents and not a setting.
 _ASSIGNMENT_ERRORS = (
     Reason.ASSIGNMENT_NUMA_MISSING,
     Reason.ASSIGNMENT_RESOURCE_MISSING,
@@ -86,12 +91,12 @@ class LogDiagnosis:
 
 
 class _LoggedFailure(NamedTuple):
-    cause: Difference | ConfigRejection | None
-    drifts: Mapping[int, NodeDrift]
-    host: str | None
-    messages: Sequence[str]
-    earlier_cause: Difference | ConfigRejection | None = None
-    line: int | None = None
+    cause: Difference | ConfigRejection | None  # None if the last start shows no known cause
+    node_name: str | None
+    messages: Sequence[str]  # the lines that may still explain a start without a `cause`
+    line_number: int | None = None  # of `cause`
+    drifts: tuple[NodeDrift, ...] = ()
+    earlier_cause: Difference | ConfigRejection | None = None  # of a start before the last one
 
 
 def explain_startup_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
@@ -110,39 +115,31 @@ def explain_startup_log(text: str, image: KernelImage | None = None) -> LogDiagn
         InputError: The last start has no known error, or the log covers several nodes.
     """
     require_type(text, str, "text")
-    text, skipped_steps = skip_unrelated(text, NOTICE_WORDS)
-    failure = _find_failure(text, skipped_steps)
-    if (failure.cause is None or is_truncated(failure.cause)) and (
-        unwrapped := unwrap_lines(text)
-    ) != text.strip():
-        retry = _find_failure(unwrapped, skipped_steps)
-        failure = retry._replace(line=failure.line) if retry.cause else failure
-    cause, drifts, host, messages, earlier_cause, line = failure
+    text, order_votes = skip_unrelated(text, NOTICE_WORDS)
+    failure = _find_failure(text, order_votes)
+    if failure.cause is None or is_truncated(failure.cause):
+        failure = _retry_with_unwrapped_lines(failure, text, order_votes)
+    if failure.cause is None:
+        failure = _with_rejected_setting(failure, text)
+
+    cause = failure.cause
     if cause is None:
-        cause, line = _find_rejected_setting(text, messages)
-    if cause is None:
-        problem = f"the kubelet log {describe_log_without_cause(text, messages)}"
-        if earlier_cause is not None:
-            problem += f". In this log, only an earlier start failed [{earlier_cause.reason}]"
-        raise InputError(problem)
-    is_config_error = isinstance(cause, ConfigRejection) and cause.reason not in _ASSIGNMENT_ERRORS
+        raise missing_cause_error(text, failure.messages, failure.earlier_cause)
+    is_error = isinstance(cause, ConfigRejection) and cause.reason not in _ASSIGNMENT_ERRORS
     decision = ValidationResult(
-        verdict=Verdict.ERROR if is_config_error else Verdict.REJECTED,
+        verdict=Verdict.ERROR if is_error else Verdict.REJECTED,
         reason=cause.reason,
         cause=cause,
-        log_line=line,
-        drifts=tuple(drifts[node] for node in sorted(drifts)),
+        log_line=failure.line_number,
+        drifts=failure.drifts,
         skipped=(SkippedCheck("node-state", MissingInput.NUMA_TOPOLOGY),),
     )
-    drift_bytes = decision.largest_drift_bytes or drift_without_node(cause)
-    node = host or "the affected node"
-    advice = recommend(cause, drift_bytes, image, node)
-    if is_crash_kernel_loss(decision.drifts, image):
-        advice = Recommendation(explain_drift(decision.drifts, image), UPDATE_SIZES)
+    node = failure.node_name or "the affected node"
+    recommendation = recommend(cause, decision, image, node)
     return LogDiagnosis(
         decision=decision,
-        advice=Remedy(action=Action.INVESTIGATE, explanation=advice.cause),
-        instruction=advice.instruction,
+        advice=Remedy(action=Action.INVESTIGATE, explanation=recommendation.explanation),
+        instruction=recommendation.instruction,
         node=node,
         distribution=log_distribution(text),
     )
@@ -166,59 +163,96 @@ def is_kubelet_log(data: bytes) -> bool:
         return False
     if any(
         pattern.search(text) for pattern in (RECORD_HEADER, POD_REJECTION_REASON, FORMAT_FALLBACK)
-    ) or any(
-        phrase in text
-        for phrase in (*TABLE_MESSAGES, *MISMATCH_MESSAGES, "[memorymanager]", "kubelet exited: ")
     ):
+        return True
+    # A message may have been pasted without its header.
+    phrases = (*TABLE_MESSAGES, *MISMATCH_MESSAGES, "[memorymanager]", "kubelet exited: ")
+    if any(phrase in text for phrase in phrases):
         return True
     return parse_error(text) is not None
 
 
-def _find_failure(text: str, skipped_steps: int) -> _LoggedFailure:
-    """Find the cause of the last start that failed."""
-    cause: Difference | ConfigRejection | None = None
+def _find_failure(text: str, order_votes: int) -> _LoggedFailure:
+    """Find why the last start failed. `order_votes` helps `oldest_first` spot a reversed log."""
+    numbered_lines = list(startup_lines(text))
+    all_messages = oldest_first([line for _, line in numbered_lines], order_votes)
+    node_name = find_node_name(all_messages)
+    failed_starts = lines_since_last_success(all_messages)
+    last_start = lines_of_last_start(failed_starts)
+
+    shows_own_cause = _last_cause(last_start) is not None
+    if not shows_own_cause and not reports_mismatch(last_start):
+        earlier_cause = _last_cause(failed_starts)
+        return _LoggedFailure(None, node_name, last_start, earlier_cause=earlier_cause)
+
+    # If the last start only says that the checkpoint differs, an earlier one can say how.
+    cause, cause_line, drifts = _scan_failed_starts(failed_starts)
+    if isinstance(cause, ConfigRejection) and not shows_own_cause:
+        cause = None  # The last start compared the checkpoint, so it got past this error.
+    line_number = _last_line_number(numbered_lines, cause_line)
+    return _LoggedFailure(cause, node_name, failed_starts, line_number, drifts)
+
+
+def _scan_failed_starts(
+    messages: Sequence[str],
+) -> tuple[Difference | ConfigRejection | None, str | None, tuple[NodeDrift, ...]]:
+    """Return the last cause, its line, and the drifts of this boot if that cause is a drift.
+
+    Each start names only one NUMA node, at random, so it takes several to see every drift.
+    """
+    last_cause = None
+    cause_line = None
     drifts: dict[int, NodeDrift] = {}
-    cause_text = None
-    lines = list(startup_lines(text))
-    messages, host = last_failures(lines, skipped_steps)
-    last_start = lines_of_last_start(messages)
-    if not any(map(_is_memory_failure, last_start)):
-        return _LoggedFailure(None, {}, host, last_start, _last_cause(messages))
-    # Each attempt names one random NUMA node, so earlier attempts of this boot add to the drifts.
-    for line in filter(_RELEVANT.search, messages):
+    for line in filter(_MAY_BE_RELEVANT.search, messages):
         if line.startswith(BOOT_MARKERS):
             drifts = {}
-        line_cause = parse_difference(line) or parse_error(line)
-        if line_cause:
-            cause = line_cause
-            cause_text = line
-        if isinstance(line_cause, Difference) and (drift := node_drift(line_cause)):
+        if cause := _parse_cause(line):
+            last_cause, cause_line = cause, line
+        if isinstance(cause, Difference) and (drift := node_drift(cause)):
             drifts[drift.numa_node] = drift
-    if cause is None or cause.reason is not Reason.TOTAL_DIFFERS:
-        drifts = {}
-    if isinstance(cause, ConfigRejection) and _last_cause(last_start) is None:
-        cause = None  # the last start got further than the one that logged it
-    number = max((number for number, line in lines if line == cause_text), default=None)
-    return _LoggedFailure(cause, drifts, host, messages, line=number)
+    if last_cause is None or last_cause.reason is not Reason.TOTAL_DIFFERS:
+        return last_cause, cause_line, ()
+    return last_cause, cause_line, tuple(drifts[node] for node in sorted(drifts))
 
 
-def _is_memory_failure(line: str) -> bool:
-    return any(phrase in line for phrase in MISMATCH_MESSAGES) or _last_cause([line]) is not None
+def _retry_with_unwrapped_lines(
+    failure: _LoggedFailure, text: str, order_votes: int
+) -> _LoggedFailure:
+    """Search again in case a terminal or an email broke the message. Keep `failure` otherwise."""
+    unwrapped = unwrap_lines(text)
+    if unwrapped == text.strip():
+        return failure
+    retry = _find_failure(unwrapped, order_votes)
+    if retry.cause is None:
+        return failure
+    # The line numbers of the joined text are not those of the user's file.
+    return retry._replace(line_number=failure.line_number)
+
+
+def _with_rejected_setting(failure: _LoggedFailure, text: str) -> _LoggedFailure:
+    """Take an unknown fatal error as the cause, if it is about a setting that memqos checks."""
+    fatal = last_fatal_error(lines_of_last_start(failure.messages))
+    if fatal is None:
+        return failure
+    message = redact_urls(fatal.message)
+    if not is_about_checked_setting(message):
+        return failure
+    return failure._replace(
+        cause=ConfigRejection(Reason.CONFIG_INVALID, message),
+        line_number=_last_line_number(startup_lines(text), fatal.line),
+    )
 
 
 def _last_cause(messages: Sequence[str]) -> Difference | ConfigRejection | None:
-    for line in filter(_RELEVANT.search, reversed(messages)):
-        if cause := parse_difference(line) or parse_error(line):
+    for line in filter(_MAY_BE_RELEVANT.search, reversed(messages)):
+        if cause := _parse_cause(line):
             return cause
     return None
 
 
-def _find_rejected_setting(
-    text: str, messages: Sequence[str]
-) -> tuple[ConfigRejection | None, int | None]:
-    """Return the last start's fatal error and its line, if it is about a checked setting."""
-    fatal = last_match(FATAL_ERROR, lines_of_last_start(messages))
-    if not fatal or not re.search(CHECKED_SETTING, error := redact_urls(fatal[1] or fatal[2])):
-        return None, None
-    numbers = (number for number, line in startup_lines(text) if line == fatal.string)
-    return ConfigRejection(Reason.CONFIG_INVALID, error), max(numbers)
+def _parse_cause(line: str) -> Difference | ConfigRejection | None:
+    return parse_difference(line) or parse_error(line)
+
+
+def _last_line_number(numbered_lines: Iterable[tuple[int, str]], wanted: str | None) -> int | None:
+    return max((number for number, line in numbered_lines if line == wanted), default=None)

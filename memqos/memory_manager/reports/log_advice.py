@@ -13,29 +13,43 @@ from memqos.base._util import parse_int
 from memqos.base.quantity import format_bytes, format_change
 from memqos.base.versions import Feature, first_kubelet
 from memqos.core.iomem import KernelImage
+from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.mismatch import explain_large_drift
-from memqos.memory_manager.reports.log_differences import is_truncated
+from memqos.memory_manager.reports.log_differences import drift_without_node, is_truncated
 from memqos.memory_manager.reports.log_errors import (
     EXCESS_RESERVATION_ERROR,
     FRACTION_ERROR,
     NUMA_LIMIT_ERROR,
     RESERVED_CGROUP_ERROR,
-    UNNAMED_VALUE_ERROR,
 )
-from memqos.memory_manager.startup.drift_cause import BOOT_NOISE_BYTES
+from memqos.memory_manager.reports.log_settings import UNNAMED_VALUE_ERROR
+from memqos.memory_manager.startup.drift_cause import (
+    BOOT_NOISE_BYTES,
+    explain_drift,
+    is_crash_kernel_loss,
+)
 from memqos.memory_manager.state import MEMORY
 
 
 class Recommendation(NamedTuple):
-    """The cause of a logged failure as a clause, if the error needs one, and what to do."""
+    """Why kubelet failed, and what to do."""
 
-    cause: str
-    instruction: str
+    explanation: str  # a clause; empty if kubelet's own error says it all
+    instruction: str  # complete sentences
 
 
-_CAUSES = {
+# configured policy "Static" differs from state checkpoint policy "None"
+_CHANGED_POLICY = r'policy "(\w+)" differs from .* policy "(\w+)"'
+# cannot set feature gate MemoryManager to false, feature is locked to true
+_REJECTED_GATE = r"(?:unrecognized|cannot set) feature gate:? (\w+)"
+# the total amount "1Gi" of type "memory" is not equal to the value "306Mi"
+_WRONG_TOTAL = r'of type "([^"]*)" is not equal to the value "([^"]*)"'
+
+
+# The advice that needs no value from the error, by a pattern for the start of that error.
+_FIXED_ADVICE = {
     "start cpu manager": Recommendation(
         "the CPU Manager rejects cpu_manager_state",
         "You probably need to restore the earlier CPU settings, or to replace that checkpoint.",
@@ -57,94 +71,128 @@ _NO_CAUSE = Recommendation(
     "the log does not show the cause",
     "You probably need to undo a recent change, or else to update or replace the checkpoint.",
 )
-UPDATE_SIZES = "You probably need to update the sizes in the checkpoint."
+_UPDATE_SIZES = "You probably need to update the sizes in the checkpoint."
 
 
 def recommend(
     cause: Difference | ConfigRejection,
-    drift_bytes: int | None,
+    decision: ValidationResult,
     image: KernelImage | None,
     node: str,
 ) -> Recommendation:
-    """Recommend a fix for the startup failure that kubelet logged.
+    """Explain the cause of a failed start on the node with the name `node`.
 
-    `drift_bytes` is the largest change in the memory of any NUMA node, or None if it is unknown.
+    `decision` has the *drift*, or change in size, of each NUMA node that the log names.
     """
-    if cause.reason is Reason.MEMORY_MANAGER_FAILED:
-        return Recommendation(
-            "memqos does not know this error", "Correct the problem that kubelet reports."
-        )
-    if isinstance(cause, ConfigRejection):
-        for pattern, recommendation in _CAUSES.items():
-            if re.match(pattern, cause.message):
-                return recommendation
-        if enforced := re.match(RESERVED_CGROUP_ERROR, cause.message):
-            return _reserved_cgroup_advice(enforced)
-        return _config_advice(cause, node)
-    if is_truncated(cause):
+    if is_crash_kernel_loss(decision.drifts, image):
+        return Recommendation(explain_drift(decision.drifts, image), _UPDATE_SIZES)
+    if isinstance(cause, Difference):
+        return _advice_for_difference(cause, decision.largest_drift_bytes, image)
+    return _advice_for_error(cause, node)
+
+
+def _advice_for_difference(
+    difference: Difference, largest_drift_bytes: int, image: KernelImage | None
+) -> Recommendation:
+    if is_truncated(difference):
         return Recommendation(
             "the log line is truncated, so it does not show the cause",
             "Save the log again with 'journalctl -u kubelet -n 5000 --no-pager'.",
         )
-    if cause.reason is not Reason.TOTAL_DIFFERS or drift_bytes is None:
+    drift_bytes = largest_drift_bytes or drift_without_node(difference)
+    if difference.reason is not Reason.TOTAL_DIFFERS or drift_bytes is None:
         return _NO_CAUSE
     if too_large := explain_large_drift(drift_bytes, image):
         problem, checks = too_large
         return Recommendation(problem, f"{checks}.")
-    tolerance = image.tolerance_bytes if image else None
+    return Recommendation(_explain_small_drift(drift_bytes, image), _UPDATE_SIZES)
+
+
+def _explain_small_drift(drift_bytes: int, image: KernelImage | None) -> str:
     change = f"the change of {format_change(drift_bytes)}"
-    text = f"the kernel loads at a random address on each boot (KASLR), which may explain {change}"
     if abs(drift_bytes) <= BOOT_NOISE_BYTES:
-        text = f"{change} is normal variation between boots"
-    elif tolerance and abs(drift_bytes) > tolerance - KernelImage.GRACE_BYTES + BOOT_NOISE_BYTES:
-        text = f"{change} exceeds the size of the kernel image, and its cause is unknown"
-    return Recommendation(text, UPDATE_SIZES)
+        return f"{change} is normal variation between boots"
+    if image and image.tolerance_bytes:
+        # The tolerance adds a margin to the kernel's size, but only the kernel itself moves.
+        kernel_bytes = image.tolerance_bytes - KernelImage.GRACE_BYTES
+        if abs(drift_bytes) > kernel_bytes + BOOT_NOISE_BYTES:
+            return f"{change} exceeds the size of the kernel image, and its cause is unknown"
+    return f"the kernel loads at a random address on each boot (KASLR), which may explain {change}"
 
 
-def _config_advice(cause: ConfigRejection, node: str) -> Recommendation:
-    if cause.reason is Reason.UNKNOWN_POLICY:
-        names = [
-            name for name in ("Static", "None") if f'"{name.lower()}"' in cause.message.lower()
-        ]
-        if names:
-            return Recommendation(
-                "the policy name is case-sensitive",
-                f"You probably need to set memoryManagerPolicy to {names[0]}.",
-            )
-    excess = re.match(EXCESS_RESERVATION_ERROR, cause.message)
-    if excess and excess[1] == MEMORY:
-        reserved, capacity = (format_bytes(parse_int(excess[n])) for n in (2, 3))
+def _advice_for_error(error: ConfigRejection, node: str) -> Recommendation:
+    if error.reason is Reason.MEMORY_MANAGER_FAILED:
         return Recommendation(
-            f"systemReserved, kubeReserved and evictionHard reserve {reserved}, but {node} "
-            f"has {capacity}",
-            "You probably need to reserve less memory.",
+            "memqos does not know this error", "Correct the problem that kubelet reports."
         )
-    if policies := re.search(r'policy "(\w+)" differs from .* policy "(\w+)"', cause.message):
-        return Recommendation(
-            f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}",
-            "You probably need to restore the old policy, which will keep the pinned memory.",
-        )
-    if "no such file or directory" in cause.message and "merge kubelet" not in cause.message:
-        return Recommendation(
-            f"there is no kubelet configuration on {node}",
-            "kubelet will keep restarting until 'kubeadm init' or 'kubeadm join' creates it.",
-        )
-    if gate := re.match(r"(?:unrecognized|cannot set) feature gate:? (\w+)", cause.message):
-        return Recommendation(
-            "this kubelet version does not accept the setting",
-            f"You probably need to remove {gate[1]} from featureGates and --feature-gates.",
-        )
-    if cause.reason is Reason.CONFIG_INVALID:
+    if specific := _advice_for_message(error, node):
+        return specific
+    if error.reason is Reason.CONFIG_INVALID:
         return Recommendation("", "You probably need to correct what the error describes.")
-    if cause.reason in (Reason.NO_SYSTEM_RESERVED_MEMORY, Reason.RESERVED_MEMORY_UNKNOWN_NODE):
+    if error.reason in (Reason.NO_SYSTEM_RESERVED_MEMORY, Reason.RESERVED_MEMORY_UNKNOWN_NODE):
         return Recommendation(
             "reservedMemory is missing or names the wrong NUMA nodes",
             "You probably need to reserve memory on the NUMA nodes that the machine has.",
         )
-    sums = re.search(r'of type "([^"]*)" is not equal to the value "([^"]*)"', cause.message)
-    if sums is None:
-        return _NO_CAUSE
-    resource, required = sums.groups()
+    if total := re.search(_WRONG_TOTAL, error.message):
+        return _wrong_total_advice(resource=total[1], required=total[2])
+    return _NO_CAUSE
+
+
+def _advice_for_message(error: ConfigRejection, node: str) -> Recommendation | None:
+    """Return the advice for an error whose text says more than its reason code."""
+    message = error.message
+    for pattern, recommendation in _FIXED_ADVICE.items():
+        if re.match(pattern, message):
+            return recommendation
+    if cgroup_error := re.match(RESERVED_CGROUP_ERROR, message):
+        return _reserved_cgroup_advice(cgroup_error)
+    if error.reason is Reason.UNKNOWN_POLICY and (policy := _intended_policy(message)):
+        return Recommendation(
+            "the policy name is case-sensitive",
+            f"You probably need to set memoryManagerPolicy to {policy}.",
+        )
+    if excess := re.match(EXCESS_RESERVATION_ERROR, message):
+        resource, reserved, capacity = excess.groups()
+        if resource == MEMORY:
+            return _excess_advice(parse_int(reserved), parse_int(capacity), node)
+    if policies := re.search(_CHANGED_POLICY, message):
+        new_policy, old_policy = policies.groups()
+        return Recommendation(
+            f"memoryManagerPolicy was changed from {old_policy} to {new_policy}",
+            "You probably need to restore the old policy, which will keep the pinned memory.",
+        )
+    is_about_drop_ins = "merge kubelet" in message
+    if "no such file or directory" in message and not is_about_drop_ins:
+        return Recommendation(
+            f"there is no kubelet configuration on {node}",
+            "kubelet will keep restarting until 'kubeadm init' or 'kubeadm join' creates it.",
+        )
+    if gate := re.match(_REJECTED_GATE, message):
+        return Recommendation(
+            "this kubelet version does not accept the setting",
+            f"You probably need to remove {gate[1]} from featureGates and --feature-gates.",
+        )
+    return None
+
+
+def _intended_policy(message: str) -> str | None:
+    """Return the policy that the error quotes in the wrong case, if it does."""
+    for policy in ("Static", "None"):
+        if f'"{policy.lower()}"' in message.lower():
+            return policy
+    return None
+
+
+def _excess_advice(reserved_bytes: int, capacity_bytes: int, node: str) -> Recommendation:
+    return Recommendation(
+        f"systemReserved, kubeReserved and evictionHard reserve {format_bytes(reserved_bytes)}, "
+        f"but {node} has {format_bytes(capacity_bytes)}",
+        "You probably need to reserve less memory.",
+    )
+
+
+def _wrong_total_advice(resource: str, required: str) -> Recommendation:
     if resource == MEMORY:
         # The log shows neither the NUMA nodes nor the checkpoint, and both decide the fix.
         return Recommendation(
@@ -162,8 +210,9 @@ def _config_advice(cause: ConfigRejection, node: str) -> Recommendation:
 
 def _reserved_cgroup_advice(error: re.Match[str]) -> Recommendation:
     """Source: ``enforceNodeAllocatableCgroups`` in kubelet's node_container_manager_linux.go."""
-    kind, cgroup = error[1].lower(), error[3]
-    key = f"{kind}-reserved{'-compressible' if error[2] else ''}"
+    kube_or_system, compressible, cgroup = error.groups()
+    kind = kube_or_system.lower()
+    key = f"{kind}-reserved-compressible" if compressible else f"{kind}-reserved"
     if "unable to set memory limit" in error.string:  # only with cgroup v1
         reason = f"That cgroup already uses more memory than {kind}Reserved"
         condition = f"{kind}Reserved is above the peak usage of {cgroup}"

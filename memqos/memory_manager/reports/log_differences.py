@@ -10,6 +10,7 @@ Source: ``policy_static.go`` of kubelet 1.21 to 1.37, whose wording varies betwe
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 
 from attrs import evolve
 
@@ -22,32 +23,46 @@ from memqos.memory_manager.state import MEMORY
 
 
 # Log lines are untrusted and can be long, so these patterns must avoid backtracking.
+# A key and its value: resource="memory", memoryState1={"total":1}, stateNode2=[0,1] or node=1
 _PAIR = re.compile(r'\b(\w+)=("(?:[^"\\]|\\.)*"|\{[^{}]*\}|\[[^][]*\]|[^\s,]+)')
-# The reason code and checkpoint field for each field name in the log.
-_FIELDS = {
+# One size in a memory table, such as "total":8589934592. A pager ends a cut line with ">".
+_TABLE_ENTRY = r'\b(\w+)"?:(\d{1,20})(?!\d|>)'
+
+# The reason code and the checkpoint's name for each field of kubelet's Go struct MemoryTable.
+_GO_FIELDS = {
     "TotalMemSize": (Reason.TOTAL_DIFFERS, "total"),
     "SystemReserved": (Reason.SYSTEM_RESERVED_DIFFERS, "systemReserved"),
     "Allocatable": (Reason.ALLOCATABLE_DIFFERS, "allocatable"),
     "Free": (Reason.GROUP_FREE_DIFFERS, "free"),
     "Reserved": (Reason.GROUP_RESERVED_DIFFERS, "reserved"),
-    "free": (Reason.GROUP_FREE_DIFFERS, "free"),
-    "reserved": (Reason.GROUP_RESERVED_DIFFERS, "reserved"),
 }
-_STRUCTURE = (
+_GO_NAMES = {field: go_name for go_name, (_, field) in _GO_FIELDS.items()}
+# Two fields are also logged in lower case: field="free" free1=1 free2=2
+_LOGGED_FIELDS = {**_GO_FIELDS, "free": _GO_FIELDS["Free"], "reserved": _GO_FIELDS["Reserved"]}
+
+# The differences outside memory tables. Each row has the message, its reason code, and the prefix
+# of the keys that hold the two values, or None if kubelet logs no such values.
+_STRUCTURE_MESSAGES = (
+    # "Node states are different" lengthNode1=1 lengthNode2=4
     (r"Node states (are|were) different", Reason.NODE_SET_DIFFERS, "lengthNode"),
-    (r"Node state (does not|didn't) have node ID", Reason.NODE_SET_DIFFERS, ""),
+    # "Node state didn't have node ID" nodeID=3
+    (r"Node state (does not|didn't) have node ID", Reason.NODE_SET_DIFFERS, None),
+    # "Node state had a different number of memory assignments." assignment1=2 assignment2=1
     (
         r"Node states? (number of assignments are different|had a different number of memory)",
         Reason.ASSIGNMENT_COUNT_DIFFERS,
         "assignment",
     ),
+    # "Node states groups are different" stateNode1=[0] stateNode2=[0,1]
     (r"Node states (groups are different|had different groups)", Reason.CELLS_DIFFER, "stateNode"),
+    # "Node states memory map have different lengths" lengthNode1=2 lengthNode2=3
     (
         r"Node states? (had )?memory maps? (of|have) different",
         Reason.RESOURCE_SET_DIFFERS,
         "length",
     ),
-    (r"Memory state (does not|didn't) have resource", Reason.RESOURCE_SET_DIFFERS, ""),
+    # "Memory state does not have resource" resource="hugepages-1Gi"
+    (r"Memory state (does not|didn't) have resource", Reason.RESOURCE_SET_DIFFERS, None),
 )
 _MIN_HUGEPAGE_BYTES = 64 * 1024  # on arm64
 
@@ -58,40 +73,74 @@ def parse_difference(line: str) -> Difference | None:
     node = _parse_integer(pairs.get("node", pairs.get("nodeID", "")))
     resource = pairs.get("resource")
     if any(phrase in line for phrase in TABLE_MESSAGES):
-        old, new = (_parse_table(pairs.get(f"memoryState{number}", "")) for number in (1, 2))
-        name = pairs.get("field") or next(
-            (name for name in _FIELDS if name in new and old.get(name) != new[name]), ""
-        )
-        reason, field = _FIELDS.get(name, (Reason.TOTAL_DIFFERS, None))
-        before = _parse_integer(pairs.get(f"{name}1", "")) or old.get(name)
-        now = _parse_integer(pairs.get(f"{name}2", "")) or new.get(name)
-        if reason is Reason.TOTAL_DIFFERS and ((before or 0) % 1024 or (now or 0) % 1024):
-            field = before = now = None  # MemTotal is in KiB, so the number is truncated
-        return Difference(
-            reason=reason,
-            field=field,
-            node=node,
-            resource=resource,
-            recorded=before,
-            expected=now,
-        )
-    for pattern, reason, name in _STRUCTURE:
+        return _table_difference(pairs, node, resource)
+    for pattern, reason, key_prefix in _STRUCTURE_MESSAGES:
         if re.search(pattern, line):
-            values = [value for key, value in pairs.items() if name and key.startswith(name)]
-            recorded, expected = ([*map(_parse_number_or_list, values), None, None])[:2]
+            recorded, expected = _compared_values(pairs, key_prefix)
             return Difference(
                 reason=reason, node=node, resource=resource, recorded=recorded, expected=expected
             )
     return None
 
 
+def _table_difference(
+    pairs: Mapping[str, str], node: int | None, resource: str | None
+) -> Difference:
+    """Read a difference between two memory tables, which a line shows in one or both of two ways.
+
+    By field: ``field="TotalMemSize" TotalMemSize1=8589934592 TotalMemSize2=8589930496``
+    In full: ``memoryState1={"total":8589934592} memoryState2={"total":8589930496}``
+
+    If the line was cut off, the result is a differing total without a field; see `is_truncated`.
+    """
+    recorded_table = _parse_table(pairs.get("memoryState1", ""))
+    expected_table = _parse_table(pairs.get("memoryState2", ""))
+    name = pairs.get("field") or _first_differing_field(recorded_table, expected_table)
+    reason, field = _LOGGED_FIELDS.get(name, (Reason.TOTAL_DIFFERS, None))
+    recorded = _parse_integer(pairs.get(f"{name}1", "")) or recorded_table.get(name)
+    expected = _parse_integer(pairs.get(f"{name}2", "")) or expected_table.get(name)
+    if reason is Reason.TOTAL_DIFFERS and (
+        _has_lost_digits(recorded) or _has_lost_digits(expected)
+    ):
+        return Difference(reason=reason, field=None, node=node, resource=resource)
+    return Difference(
+        reason=reason,
+        field=field,
+        node=node,
+        resource=resource,
+        recorded=recorded,
+        expected=expected,
+    )
+
+
+def _has_lost_digits(total_bytes: int | None) -> bool:
+    """Return whether a total was cut off. A whole one comes from MemTotal, which is in KiB."""
+    return total_bytes is not None and total_bytes % 1024 != 0
+
+
+def _first_differing_field(recorded: Mapping[str, int], expected: Mapping[str, int]) -> str:
+    for name in _GO_FIELDS:
+        if name in expected and recorded.get(name) != expected[name]:
+            return name
+    return ""
+
+
 def _parse_table(text: str) -> dict[str, int]:
-    """Parse a memory table that is printed as a Go struct or as JSON."""
-    json_names = {field: name for name, (_, field) in _FIELDS.items() if name[0].isupper()}
-    return {
-        json_names.get(name, name): parse_int(size)
-        for name, size in re.findall(r'\b(\w+)"?:(\d{1,20})(?!\d|>)', text)
-    }
+    """Return the sizes in a memory table by their Go names, even if it is printed as JSON."""
+    entries = re.findall(_TABLE_ENTRY, text)
+    return {_GO_NAMES.get(name, name): parse_int(size) for name, size in entries}
+
+
+def _compared_values(pairs: Mapping[str, str], key_prefix: str | None) -> tuple[object, object]:
+    """Return the recorded and the expected value, with None for one that the line lacks."""
+    if key_prefix is None:
+        return None, None
+    values = [
+        _parse_number_or_list(text) for key, text in pairs.items() if key.startswith(key_prefix)
+    ]
+    recorded = values[0] if values else None
+    expected = values[1] if len(values) > 1 else None
+    return recorded, expected
 
 
 def _parse_integer(text: str) -> int | None:
@@ -107,7 +156,9 @@ def _parse_number_or_list(text: str) -> object:
 
 def is_truncated(cause: Difference | ConfigRejection) -> bool:
     """Return whether a line about memory tables was cut off before it showed what differs."""
-    return cause.reason is Reason.TOTAL_DIFFERS and getattr(cause, "field", None) is None
+    if not isinstance(cause, Difference):
+        return False
+    return cause.reason is Reason.TOTAL_DIFFERS and cause.field is None
 
 
 def node_drift(difference: Difference) -> NodeDrift | None:
@@ -125,13 +176,12 @@ def node_drift(difference: Difference) -> NodeDrift | None:
     return NodeDrift(difference.node, current - recorded, recorded)
 
 
-def drift_without_node(cause: Difference | ConfigRejection) -> int | None:
-    """Parse the drift from a kubelet 1.37 message, which omits the NUMA node and resource.
-
-    Return None if the drift is a multiple of the hugepage size, because the cause could then be a
-    changed hugepage count.
-    """
-    if not isinstance(cause, Difference) or (cause.node, cause.resource) != (None, None):
+def drift_without_node(difference: Difference) -> int | None:
+    """Return the drift in bytes from a message of kubelet 1.37, which omits node and resource."""
+    if difference.node is not None or difference.resource is not None:
         return None
-    drift = node_drift(evolve(cause, node=0))
-    return drift.drift_bytes if drift and drift.drift_bytes % _MIN_HUGEPAGE_BYTES else None
+    drift = node_drift(evolve(difference, node=0))  # The size is the same for any node.
+    if drift is None:
+        return None
+    may_be_hugepages = drift.drift_bytes % _MIN_HUGEPAGE_BYTES == 0
+    return None if may_be_hugepages else drift.drift_bytes

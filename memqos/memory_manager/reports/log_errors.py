@@ -10,21 +10,20 @@ from __future__ import annotations
 
 import re
 
-from memqos.base.versions import REMOVED_FLAGS
 from memqos.errors import redact_urls
-from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 
 
-_QUANTITY = re.compile(
-    r"\{\{(\d{1,20}) 0\}[^{}]{0,9}(?:\{<nil>\}[^{}]{0,20})?\}"
-)  # as Go prints it
+# A quantity as Go prints its struct, such as {{9000 0}}. The group is the number.
+_QUANTITY = re.compile(r"\{\{(\d{1,20}) 0\}[^{}]{0,9}(?:\{<nil>\}[^{}]{0,20})?\}")
 _MANAGER_TAG = r"(?:\[memorymanager\] )?"  # often omitted from pasted messages
 NUMA_LIMIT_ERROR = r"unsupported on machines with more than \d+ NUMA Nodes"
-FRACTION_ERROR = "could not covert a variable of type Quantity to int64"
+FRACTION_ERROR = "could not covert a variable of type Quantity to int64"  # kubelet's typo
+# Resource "memory" has a reservation of 9000 but capacity of 8000
 EXCESS_RESERVATION_ERROR = (
     r'Resource "([\w-]+)" has a reservation of (\d{1,20}) but capacity of (\d{1,20})'
 )
+# Failed to enforce System Reserved Cgroup Limits on "/system.slice"
 RESERVED_CGROUP_ERROR = (
     r'Failed to enforce (Kube|System) Reserved (Compressible )?Cgroup Limits on "([^"]{0,200})"'
 )
@@ -32,41 +31,57 @@ _BAD_GATE = (
     r"unrecognized feature gate: \w+"
     r"|cannot set feature gate \w+ to \w+, feature is locked to \w+"
 )
-# Any other complete error, except the one that only refers to the logged difference.
+# Any complete error of the Memory Manager. The group is the text within the outer quotes.
+# "Failed to initialize memory manager" err="unknown policy: "static""
 _OTHER_ERROR = (
     r'(?:start memory manager error: |initialize memory manager" err="'
     r'|(?:state file|Policy start error)" err="(?=\[memorymanager\]))'
+    # This error is left out, because it only refers to a difference in an earlier line.
     r'(?!.{0,40}the expected machine state[\w ]*")'
     # Inner quotes come in pairs, so a line that is wrapped after one is not complete.
-    r'((?:[^"]{0,300}"[^"]{0,200}"){0,5}?[^"]{0,1000})(?<! )"(?: \w+=|\s*$)'
+    r'((?:[^"]{0,300}"[^"]{0,200}"){0,5}?[^"]{0,1000})'
+    # The closing quote comes before the next key or the end of the line.
+    r'(?<! )"(?: \w+=|\s*$)'
 )
-# No known error begins as those of KEP-6232 do, so they also count if truncated or pasted alone.
-_KEP_ERROR = r'(\[memorymanager\] (?:\(NUMA node|the machine state)[^"]{0,1000})'
+# The errors of a kubelet with a drift tolerance (KEP-6232). No other error begins like these, so
+# they also count if they are cut off or pasted alone.
+# [memorymanager] (NUMA node: 1) the memory drift of 17179869184 bytes exceeds the tolerated ...
+_DRIFT_ERROR = r'(\[memorymanager\] (?:\(NUMA node|the machine state)[^"]{0,1000})'
 
-# If a pattern has exactly one group, that group captures the message.
-_ERRORS = (
+# In these tables, a pattern with exactly one group quotes that group. Others quote their match.
+_SETTING_ERRORS = (
+    # start cpu manager error: default cpuset cannot be empty
     (r'(start cpu manager error: .{1,400}?)(?:, please drain|"?$)', Reason.CPU_MANAGER_FAILED),
     (NUMA_LIMIT_ERROR, Reason.CONFIG_INVALID),
     (r'the minimum value of "max-allowable-numa-nodes"[\w ]*', Reason.CONFIG_INVALID),
     (FRACTION_ERROR, Reason.RESERVED_MEMORY_MISMATCH),
     (r'initialize memory manager" err="(unknown policy: "[^"]*")', Reason.UNKNOWN_POLICY),
-    # The final error names no manager. The CPU Manager would accept these two policies.
+    # kubelet's last line names no manager: unknown policy: "static". It must mean the Memory
+    # Manager, because the CPU Manager accepts these two policies.
     (r'(?:^\W*|run [Kk]ubelet: )(unknown policy: "(?:static|none)")', Reason.UNKNOWN_POLICY),
     (EXCESS_RESERVATION_ERROR, Reason.CONFIG_INVALID),
+    # The reason can follow: ... "/system.slice": unable to set memory limit to 104857600
     (RESERVED_CGROUP_ERROR + r'(?:: .{0,400}[^"\s])?', Reason.CONFIG_INVALID),
     (
+        # panic: failed to merge global and in-flight KubeletConfiguration while setting defaults,
+        # error: cannot set feature gate MemoryManager to false, feature is locked to true
         rf"(?:panic: failed to merge|failed to set feature gates) .{{0,200}}?({_BAD_GATE})",
         Reason.CONFIG_INVALID,
     ),
     (
+        # The group is the text after "error: ", without the brackets of a list or the path.
         r"failed to validate kubelet configuration, error: \[?(.{1,400}?)(?:\]?, path: |\"*$)",
         Reason.CONFIG_INVALID,
     ),
     (
+        # failed to load kubelet config file, path: /k, error: failed to read kubelet config ...
+        # The lookahead skips an inner error that only repeats "failed to load".
         r"failed to load [Kk]ubelet config file.{0,300}?, error:? (?!failed to l)(.{1,400}?)\"*$",
         Reason.CONFIG_INVALID,
     ),
     (
+        # the total amount "1Gi" of type "memory" is not equal to the value "306Mi" determined by
+        # Node Allocatable feature
         r'the total amount "[^"]*" of type "[^"]*" is [^"]*"[^"]*"[^"]* Node Allocatable feature',
         Reason.RESERVED_MEMORY_MISMATCH,
     ),
@@ -78,8 +93,10 @@ _ERRORS = (
         _MANAGER_TAG + r"you should specify the system reserved memory",
         Reason.NO_SYSTEM_RESERVED_MEMORY,
     ),
+)
+_CHECKPOINT_CONTENT_ERRORS = (
     (
-        # the CPU Manager writes its policies in lower case
+        # The capital excludes the CPU Manager, whose policies are in lower case.
         _MANAGER_TAG + r'configured policy "[A-Z]\w*" differs from state checkpoint policy "\w*"',
         Reason.POLICY_MISMATCH,
     ),
@@ -88,6 +105,7 @@ _ERRORS = (
         Reason.MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS,
     ),
     (
+        # (pod: p0, container: a) the memory assignment uses the NUMA that does not exist
         _MANAGER_TAG + r"\(pod: [^()]*\)[^()]* NUMA that does not exist",
         Reason.ASSIGNMENT_NUMA_MISSING,
     ),
@@ -99,24 +117,43 @@ _ERRORS = (
         _MANAGER_TAG + r"\(pod: [^()]*\)[^()]* does not fit the machine state",
         Reason.ASSIGNMENT_DOES_NOT_FIT,
     ),
+)
+_POLICY_OPTION_ERRORS = (
     (
         r'memory manager policy option "[^"]*" requires the \w+ feature gate',
         Reason.OPTION_REQUIRES_GATE,
     ),
     (r'unknown Memory Manager Policy option: "[^"]*"', Reason.OPTION_UNKNOWN),
+    # bad value for option "memory-drift-tolerance": "-1Mi" is negative
     (r'bad value for option "memory-drift-tolerance": (?:"[^"]*")?[^"]*', Reason.OPTION_BAD_VALUE),
     (r'policy "None" does not support policy options[^"]*', Reason.OPTION_UNSUPPORTED_FOR_POLICY),
+)
+_CHECKPOINT_LOAD_ERRORS = (
     (
+        # could not restore state from checkpoint: checkpoint is corrupted, please drain this node
+        # and delete the memory manager checkpoint file
         r"checkpoint is corrupted, please drain .{0,80} memory manager checkpoint",
         Reason.CHECKPOINT_CORRUPT,
     ),
     (
+        # The same message with any other reason. This must follow the pattern above.
         r"could not restore state from checkpoint: .{0,400} memory manager checkpoint",
         Reason.CHECKPOINT_INVALID_JSON,
     ),
+)
+_UNKNOWN_ERRORS = (
     (_OTHER_ERROR, Reason.MEMORY_MANAGER_FAILED),
-    (f"{_KEP_ERROR}(?<=[>…])$", Reason.MEMORY_MANAGER_FAILED),
-    (f"^(?:start memory manager error: )?{_KEP_ERROR}$", Reason.MEMORY_MANAGER_FAILED),
+    (f"{_DRIFT_ERROR}(?<=[>…])$", Reason.MEMORY_MANAGER_FAILED),  # cut off by a pager
+    (f"^(?:start memory manager error: )?{_DRIFT_ERROR}$", Reason.MEMORY_MANAGER_FAILED),
+)
+# The first match wins. The catch-all patterns are last, because they also match known errors.
+# A new message must also pass the filter `_MAY_BE_RELEVANT` in kubelet_log.py.
+_ERRORS = (
+    *_SETTING_ERRORS,
+    *_CHECKPOINT_CONTENT_ERRORS,
+    *_POLICY_OPTION_ERRORS,
+    *_CHECKPOINT_LOAD_ERRORS,
+    *_UNKNOWN_ERRORS,
 )
 
 
@@ -127,23 +164,3 @@ def parse_error(line: str) -> ConfigRejection | None:
         if match := re.search(pattern, line):
             return ConfigRejection(reason, match[1] if match.re.groups == 1 else match[0])
     return None
-
-
-# kubelet passes on Go's errors about an eviction setting without its name.
-UNNAMED_VALUE_ERROR = (
-    r"(?:failed to \w+ [Kk]ubelet: )*"
-    r"(?:quantities must|unable to parse (?:quantity|numeric)|strconv\.ParseFloat|time: )"
-)
-# The subjects that memqos checks. No single word counts, because it could name a host or a file.
-CHECKED_SETTING = (
-    rf'(?i)^{UNNAMED_VALUE_ERROR}|(?<![^ "(])--(?:{"|".join((*FLAGS, *CONFIG_ONLY_FIELDS))})'
-    r'|(?:unknown flag: |flag syntax: |for "--|unknown command \W?)[\w.:-]{0,40}'
-    r"(?:reserv|evict|memory|cpu|hugepages|ephemeral|pid[=.]|fs\.|manager|enforce|swap|feature)"
-    rf"|unknown flag: --(?!network|cni|container-runtime)(?:{'|'.join(REMOVED_FLAGS)})$"
-    r"|eviction (?:signal|threshold|percentage|grace|minimum)|reserved (?:memory|cpu|cgroup)"
-    r'|(?:cannot reserve|quantity for) "|" resource: |numa topology|topologymanager option'
-    r"|(?:^|: |parse )reserved-cpus(?:: \d| list)|node allocatable"
-    r"|(?:cpu|topology) manager|\[cpumanager\]"
-    r"|unknown (?:policy|scope):|policy (?:error:|option)|value for option"
-    r"|feature gate|with swap on|(?:using|on) cgroup v1|merge kubelet configs"
-)
