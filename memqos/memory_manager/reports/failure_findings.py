@@ -6,7 +6,7 @@ Manager or of swap, each have their own.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from attrs import evolve
@@ -25,7 +25,7 @@ from memqos.memory_manager.remediation.changes import TOTAL, Changes
 from memqos.memory_manager.remediation.node_access import NodeAccess
 from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.remediation.steps import CORRECT_CONFIG
-from memqos.memory_manager.reports.failures import cover_unseen_checkpoints
+from memqos.memory_manager.reports.failures import MemoryFailure, cover_unseen_checkpoints
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.reporting.advice import edited_fields
@@ -34,29 +34,45 @@ from memqos.reporting.rules import memory_manager as rules
 from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING, FLAG_INVALID, GATE_INVALID
 
 
+# memqos words these errors itself, unless it has read them in kubelet's log.
+_PARAPHRASED_REASONS = (Reason.CONFIG_INVALID, Reason.OPTION_BAD_VALUE, Reason.OPTION_NEGATIVE)
+
+
+def failure_findings(
+    inputs: ValidationInput,
+    result: ValidationResult,
+    memory_failures: Sequence[MemoryFailure],
+    node: NodeContext,
+) -> list[Finding]:
+    """Return the findings for the Memory Manager's failures, and then the others in `result`."""
+    distinct = {}  # Successive starts of kubelet can fail with the same error.
+    for failure in memory_failures:
+        for finding in memory_findings(failure.result, failure.remedy, node):
+            key = (finding.code, finding.message, finding.location)
+            distinct[key] = _with_source_of_total(finding, failure.result, node.changes)
+    findings = [*distinct.values(), *_other_findings(inputs, result, node)]
+    return _with_gate_repair(findings, inputs, node.access)
+
+
 def memory_findings(
     result: ValidationResult, remedy: Remedy, node: NodeContext
 ) -> Iterator[Finding]:
-    """Yield the Memory Manager's findings. One remedy corrects all of them."""
+    """Yield the Memory Manager's findings for one start of kubelet, with the steps of `remedy`."""
     findings = result.memory_failures
-    if result.is_undecodable:  # Each of these has its own location and fix.
+    if result.is_undecodable:
+        # kubelet cannot parse its settings. Each such error already has its location and fix.
         yield from findings
         return
     if result.order_dependent and not findings:
+        # The check passes, but kubelet takes the pods in random order, and another order may fail.
         findings = (Finding(rule=rules.ORDER_DEPENDENT, message=result.detail),)
-    where = {key: str(value) for key, value in (result.where or {}).items()}
-    pod = where.get("pod")
     for finding in findings:
-        setting = finding.setting or next(iter(remedy.fields), None)
-        located = evolve(
+        described = evolve(
             finding,
             message=_full_message(finding.message, result),
-            pod=f"Pod/{node.pod_names[pod]}" if pod and pod in node.pod_names else pod,
-            container=where.get("container") or None,
-            setting=setting if result.rejects_config else None,
-            location=None if result.rejects_config else node.state_location(),
             evidence={"reason": result.reason},
         )
+        located = _locate_finding(described, result, remedy, node)
         if finding.rule is CONFIG_DIR_MISSING:  # no setting or state file corrects it
             yield located
             continue
@@ -64,34 +80,58 @@ def memory_findings(
         yield node.with_remedy(located, remedy, explains=result.excess is None)
 
 
+def _locate_finding(
+    finding: Finding, result: ValidationResult, remedy: Remedy, node: NodeContext
+) -> Finding:
+    """Point a finding at its container, if any, and at either a setting or the checkpoint."""
+    where = {key: str(value) for key, value in (result.where or {}).items()}
+    pod = where.get("pod")  # The checkpoint has only its UID.
+    if pod and pod in node.pod_names:
+        pod = f"Pod/{node.pod_names[pod]}"
+    finding = evolve(finding, pod=pod, container=where.get("container") or None)
+    if not result.rejects_config:
+        return evolve(finding, setting=None, location=node.state_location())
+    first_corrected_field = next(iter(remedy.fields), None)
+    return evolve(finding, setting=finding.setting or first_corrected_field, location=None)
+
+
 def _full_message(message: str, result: ValidationResult) -> str:
-    """Introduce kubelet's own error text, or make memqos's description a sentence."""
+    """Complete a message, which is a clause by memqos, a whole sentence, or kubelet's own text."""
     cause = result.cause
     if result.reason is Reason.TOTAL_DIFFERS:
         message += ", and kubelet with the Static policy starts only if the sizes match exactly"
-    if result.memory_checks_pass or isinstance(cause, (Difference, LoadFailure)):
+
+    describes_checkpoint = result.memory_checks_pass or isinstance(
+        cause, (Difference, LoadFailure)
+    )
+    if describes_checkpoint:
         return sentence(message)
-    if result.excess or (isinstance(cause, ConfigRejection) and cause.findings):
-        return message  # Every command shares the messages of configuration validation.
-    paraphrased = (Reason.CONFIG_INVALID, Reason.OPTION_BAD_VALUE, Reason.OPTION_NEGATIVE)
-    if result.reason in paraphrased and result.log_line is None:
+    is_from_config_validation = result.excess or (
+        isinstance(cause, ConfigRejection) and cause.findings
+    )
+    if is_from_config_validation:
+        return message  # Every command prints these in the same words.
+    if result.reason in _PARAPHRASED_REASONS and result.log_line is None:
         return sentence(message)
     return f"At startup, kubelet reports: {message}"
 
 
-def with_sources(finding: Finding, result: ValidationResult, changes: Changes) -> Finding:
-    """Say where a wrong total comes from."""
+def _with_source_of_total(finding: Finding, result: ValidationResult, changes: Changes) -> Finding:
+    """If ``reservedMemory`` does not add up to the reservations, name the flags that set them."""
     config = changes.config
     if config is None or result.reason not in WRONG_TOTAL:
         return finding
-    if changes.names == [TOTAL] and "reservedMemory" not in config.source.flag_fields:
+    only_reservations_changed = changes.names == [TOTAL]
+    if only_reservations_changed and "reservedMemory" not in config.source.flag_fields:
         # The file with reservedMemory still matches the checkpoint, so point at a flag instead.
-        lines = (at for at in total_flags(config).values() if at and at.line)
-        finding = evolve(finding, location=next(lines, None))
+        flag_lines = (
+            location for location in total_flags(config).values() if location and location.line
+        )
+        finding = evolve(finding, location=next(flag_lines, None))
     return evolve(finding, message=with_total_sources(finding.message, config))
 
 
-def other_findings(
+def _other_findings(
     inputs: ValidationInput, result: ValidationResult, node: NodeContext
 ) -> Iterator[Finding]:
     """Yield the `ValidationResult.other_failures`, each with the steps of its remedy."""
@@ -102,21 +142,24 @@ def other_findings(
             yield from failures
             continue
         remedy = cover_unseen_checkpoints(inputs, advise_failure(inputs, failures[0]))
+        # The only failure here that is not about a setting is a rejected CPU Manager checkpoint.
         location = None if failures[0].setting else node.state_location(CPU_CHECKPOINT)
         for failure in failures:
             finding = evolve(failure, message=sentence(failure.message), location=location)
-            yield node.with_remedy(finding, remedy, explains=False)  # it quotes the failure
+            # The remedy's explanation would only repeat the message.
+            yield node.with_remedy(finding, remedy, explains=False)
 
 
-def with_gate_repair(
-    findings: list[Finding], inputs: ValidationInput, node: NodeAccess
+def _with_gate_repair(
+    findings: list[Finding], inputs: ValidationInput, access: NodeAccess
 ) -> list[Finding]:
     """Name the entries to rename or remove in the fix of rejected feature gates.
 
     The edit shows only the gates that remain. Every finding that shares the edit gets the same
     words, so that a screen still prints their fix once.
     """
-    steps_name_gates = "featureGates" in node.distribution.other_places
+    # OpenShift keeps its gates in a FeatureGate object, and the steps for that already name them.
+    steps_name_gates = "featureGates" in access.distribution.other_places
     if steps_name_gates or not any(finding.rule is GATE_INVALID for finding in findings):
         return findings
     gates = effective_gates(inputs.resolved.config, inputs.minor_version)
@@ -126,9 +169,9 @@ def with_gate_repair(
         advice = finding.advice
         if finding.rule is not GATE_INVALID and "featureGates" not in edited_fields(advice):
             return finding
-        if advice.explanation == CORRECT_CONFIG:
+        if advice.explanation == CORRECT_CONFIG:  # This generic sentence adds nothing.
             explanation = repair
-        elif advice.undo:  # The choice between the undo and the steps stays first.
+        elif advice.undo:  # The advice opens with a choice: undo the change, or keep it.
             explanation = f"{advice.explanation} In either case, {clause(repair)}."
         else:
             explanation = f"{repair} {advice.explanation}"

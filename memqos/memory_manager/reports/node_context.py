@@ -12,11 +12,14 @@ from collections.abc import Mapping
 from attrs import evolve, field, frozen
 
 from memqos.base.wording import sentence
-from memqos.memory_manager.remediation.changes import Changes
+from memqos.memory_manager.remediation.changes import Changes, find_changes
 from memqos.memory_manager.remediation.node_access import InputNames, NodeAccess
 from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.remediation.steps import plan_steps
+from memqos.memory_manager.remediation.tolerances import kubelet_tolerance, repair_tolerance
 from memqos.memory_manager.remediation.undo import with_undo_first, without_reset
+from memqos.memory_manager.startup.validate import ValidationInput
+from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Finding, Location, Note
 
 
@@ -40,12 +43,30 @@ class NodeContext:
     names: InputNames | None = None
     changes: Changes = field(factory=Changes)
 
+    @property
+    def may_be_other_machine(self) -> bool:
+        """Whether the checkpoint may come from another machine than the one that was read."""
+        return any(note.needs is MissingInput.MATCHING_MACHINE for note in self.notes)
+
+    def with_repair_facts(self, inputs: ValidationInput) -> NodeContext:
+        """Add what the fixes need: the drift tolerances to advise, and the changed settings."""
+        service_tolerance = repair_tolerance(inputs)
+        access = evolve(
+            self.access,
+            repair_tolerance=service_tolerance,
+            # An installed memqos-rebaseline.service may still lack the tolerance that it needs.
+            needs_service=not inputs.coverage.is_rebaselined or bool(service_tolerance),
+            kubelet_tolerance=kubelet_tolerance(inputs),
+        )
+        return evolve(self, access=access, changes=find_changes(inputs))
+
     def with_remedy(self, finding: Finding, remedy: Remedy, *, explains: bool) -> Finding:
         """Give a finding the steps of its remedy.
 
         If `explains` is set, the remedy's explanation becomes the diagnosis in the evidence.
         """
         diagnosis = remedy.explanation if explains else finding.evidence.get("diagnosis")
+        # This changes the remedy only if kubelet's unit is broken, so that its flags are in doubt.
         remedy = without_reset(remedy, self.changes)
         advice = plan_steps(remedy, self.access)
         return evolve(

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from memqos.base.quantity import bytes_quantity, format_bytes
 from memqos.core.iomem import KernelImage
-from memqos.kubelet.config import MEMORY_AVAILABLE, eviction_threshold_bytes
-from memqos.memory_manager.policy.config import ToleranceSource
+from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
+from memqos.memory_manager.policy.config import Tolerance, ToleranceSource
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal
 from memqos.memory_manager.remediation.steps import reboot_advice
@@ -25,50 +25,74 @@ def find_drift_risk(
     inputs: ValidationInput, result: ValidationResult, node: NodeContext
 ) -> Finding | None:
     """Warn about a Static node on which nothing tolerates or repairs the drift of a reboot."""
+    tolerance = result.tolerance
     if inputs.resolved.settings.policy_name != "Static":
         return None
     if node.access.distribution.deletes_checkpoints_at_boot:
         return None
-    tolerance, image = result.tolerance, inputs.kernel_image
-    if tolerance is None:
+    if tolerance is None:  # kubelet fails before it works out a tolerance.
         return None
-    if tolerance.bytes and (inputs.drift_tolerance or not node.access.kubelet_tolerance):
+    # This is set if kubelet supports a tolerance, but has none or one that is too small.
+    should_set_tolerance = bool(node.access.kubelet_tolerance)
+    if _may_tolerate_drift(inputs, tolerance, should_set_tolerance=should_set_tolerance):
         return None
-    if tolerance.source is ToleranceSource.UNDERIVABLE and (not image or image.is_inconclusive):
-        return None  # kubelet can read /proc/iomem, although memqos could not.
-    refusal = unknown_field_refusal(inputs)
-    if refusal and not node.access.kubelet_tolerance:
-        return Finding(
-            rule=rules.STAYS_DOWN,
-            message="kubelet might fail to start after a reboot, and memqos-rebaseline.service "
-            f"cannot prevent that, because {refusal}.",
-            advice=fix("Upgrade memqos to a version that knows every field of this checkpoint."),
-            location=node.state_location(),
-        )
-    # By default, the service repairs no more than kubelet's own tolerance.
-    if inputs.coverage.is_rebaselined and not (refusal or tolerance.bytes):
+
+    # The service refuses to rewrite a checkpoint that has fields which memqos does not know.
+    service_refusal = unknown_field_refusal(inputs)
+    if service_refusal and not should_set_tolerance:
+        return _unrepairable_warning(service_refusal, node)
+    has_working_service = inputs.coverage.is_rebaselined and not service_refusal
+    # If kubelet has a small tolerance, the service by default repairs no more than that.
+    if has_working_service and not tolerance.bytes:
         return None
+    return _drift_warning(tolerance.bytes, inputs.kernel_image, node)
+
+
+def _may_tolerate_drift(
+    inputs: ValidationInput, tolerance: Tolerance, *, should_set_tolerance: bool
+) -> bool:
+    """Return whether kubelet has a tolerance that memqos has no reason to doubt."""
+    is_simulated = bool(inputs.drift_tolerance)  # The user asked to assume this tolerance.
+    if tolerance.bytes and (is_simulated or not should_set_tolerance):
+        return True
+    # The tolerance "auto" comes from /proc/iomem, which kubelet can read even if memqos cannot.
+    image = inputs.kernel_image
+    is_image_unknown = image is None or image.is_inconclusive
+    return tolerance.source is ToleranceSource.UNDERIVABLE and is_image_unknown
+
+
+def _unrepairable_warning(service_refusal: str, node: NodeContext) -> Finding:
     return Finding(
         rule=rules.STAYS_DOWN,
-        message="A reboot can change the size of a NUMA node, and kubelet will not start if a "
-        f"size differs from its Memory Manager checkpoint{_small_limit(tolerance.bytes, image)}. "
-        "This does not apply if the node deletes the checkpoint at boot.",
+        message="kubelet might fail to start after a reboot, and memqos-rebaseline.service "
+        f"cannot prevent that, because {service_refusal}.",
+        advice=fix("Upgrade memqos to a version that knows every field of this checkpoint."),
+        location=node.state_location(),
+    )
+
+
+def _drift_warning(tolerance_bytes: int, image: KernelImage | None, node: NodeContext) -> Finding:
+    risk = (
+        "A reboot can change the size of a NUMA node, and kubelet will not start if a size "
+        "differs from its Memory Manager checkpoint"
+    )
+    if tolerance_bytes:
+        risk += (
+            f" by more than the configured tolerance of {format_bytes(tolerance_bytes)}. The "
+            f"change can be as large as {_describe_largest_drift(image)}"
+        )
+    return Finding(
+        rule=rules.STAYS_DOWN,
+        message=f"{risk}. This does not apply if the node deletes the checkpoint at boot.",
         advice=reboot_advice(node.access),
         location=node.state_location(),
     )
 
 
-def _small_limit(tolerance_bytes: int, image: KernelImage | None) -> str:
-    """Return the clause that compares a configured tolerance with the largest possible drift."""
-    if not tolerance_bytes:
-        return ""
-    bound = f"the kernel's size plus {format_bytes(KernelImage.GRACE_BYTES)}"
+def _describe_largest_drift(image: KernelImage | None) -> str:
     if image and image.tolerance_bytes:
-        bound = format_bytes(image.tolerance_bytes)
-    return (
-        f" by more than the configured tolerance of {format_bytes(tolerance_bytes)}. The change "
-        f"can be as large as {bound}"
-    )
+        return format_bytes(image.tolerance_bytes)
+    return f"the kernel's size plus {format_bytes(KernelImage.GRACE_BYTES)}"
 
 
 def find_threshold_risk(
@@ -76,32 +100,20 @@ def find_threshold_risk(
 ) -> Finding | None:
     """Warn about a percentage in ``evictionHard``, which no drift tolerance or re-baseline covers.
 
-    The fix sets the amount that the percentage has now, so ``reservedMemory`` and the checkpoint
-    stay valid. It also includes the fix of `drift_risk`, because a safe reboot needs both.
+    If kubelet starts now, the warning includes `drift_risk`, because a safe reboot needs both.
     """
     config = inputs.config
     if not (config and config.has_relative_threshold and config.memory_manager_policy == "Static"):
         return None
-    is_deleted = config.source.distribution.deletes_checkpoints_at_boot
-    measure = "without a checkpoint" if is_deleted else "with memqos-rebaseline.service"
+    deletes_checkpoint = config.source.distribution.deletes_checkpoints_at_boot
+    protection = "without a checkpoint" if deletes_checkpoint else "with memqos-rebaseline.service"
     message = (
         f"memory.available in evictionHard is {config.memory_available} of the node's memory, "
         "which can change in a reboot. kubelet will then reject reservedMemory and fail to "
-        f"start, even {measure}."
+        f"start, even {protection}."
     )
-    explanation = (
-        "Before the next reboot, replace the percentage with the size that it equals now."
-    )
-    steps = []
-    if result.memory_checks_pass and inputs.coverage.machine_known:
-        size = eviction_threshold_bytes(config.memory_available, inputs.machine.capacity_bytes)
-        thresholds = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(bytes_quantity(size))}
-        steps.append(Step(edit=Edit(KUBELET_CONFIGURATION, {"evictionHard": thresholds})))
-    elif inputs.coverage.machine_known:
-        explanation += " To get that size, fix the errors and run this check again."
-    else:
-        explanation += " To get that size, run memqos validate-checkpoint on the node."
-    if drift_risk:
+    explanation, steps = _replace_percentage(config, inputs, result)
+    if drift_risk and result.starts:
         message += f" {drift_risk.message}"
         steps += drift_risk.advice.steps or [Step(drift_risk.advice.explanation)]
     return Finding(
@@ -111,3 +123,22 @@ def find_threshold_risk(
         setting="evictionHard",
         advice=fix(explanation, *steps),
     )
+
+
+def _replace_percentage(
+    config: KubeletConfig, inputs: ValidationInput, result: ValidationResult
+) -> tuple[str, list[Step]]:
+    """Return the instruction to use a fixed threshold, and its edit if the size is known.
+
+    With the size that the percentage has now, ``reservedMemory`` and the checkpoint stay valid.
+    """
+    instruction = (
+        "Before the next reboot, replace the percentage with the size that it equals now."
+    )
+    if not inputs.coverage.machine_known:
+        return f"{instruction} To get that size, run memqos validate-checkpoint on the node.", []
+    if not result.memory_checks_pass:
+        return f"{instruction} To get that size, fix the errors and run this check again.", []
+    size = eviction_threshold_bytes(config.memory_available, inputs.machine.capacity_bytes)
+    thresholds = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(bytes_quantity(size))}
+    return instruction, [Step(edit=Edit(KUBELET_CONFIGURATION, {"evictionHard": thresholds}))]

@@ -101,9 +101,9 @@ class CheckpointContents(NamedTuple):
 class Scope(Enum):
     """What a validation that passes has checked."""
 
-    CHECKPOINT = auto()
-    CONFIG = auto()
-    NODE = auto()
+    CHECKPOINT = auto()  # There was no configuration.
+    CONFIG = auto()  # The machine is unknown, so there is no resulting state.
+    NODE = auto()  # The configuration was checked against the machine.
 
 
 def scope_of(validation: CheckpointValidation) -> Scope:
@@ -128,8 +128,12 @@ def allocation_of(validation: CheckpointValidation) -> Allocation:
 def validation_fields(validation: CheckpointValidation) -> dict[str, Any]:
     """Return the JSON fields of a validation, besides those of its report."""
     result, inputs = validation.result, validation.inputs
-    tolerance, other = result.tolerance, result.other_order
-    difference = result.difference
+    tolerance, difference = result.tolerance, result.difference
+    other_order = None  # what happens if kubelet takes the pods in another order
+    if result.other_order is not None:
+        verdict, reason = result.other_order
+        other_order = {"verdict": verdict, "reason": reason}
+    # Checks that pass prove nothing if memqos could not read something that they depend on.
     is_unknown = result.starts and not validation.report.is_conclusive
     return {
         **pick(result, "verdict reason message"),
@@ -141,7 +145,7 @@ def validation_fields(validation: CheckpointValidation) -> dict[str, Any]:
         "where": result.where,
         "difference": difference and pick(difference, "field recorded expected"),
         "orderDependent": result.order_dependent,
-        "otherOrder": None if other is None else {"verdict": other[0], "reason": other[1]},
+        "otherOrder": other_order,
         "checkpoint": _checkpoint_fields(inputs.resolved.loaded if inputs else None),
         "fileRewritten": result.file_rewritten,
         "stateAfter": result.state_document,
@@ -152,9 +156,11 @@ def validation_fields(validation: CheckpointValidation) -> dict[str, Any]:
 
 
 def _checkpoint_fields(loaded: LoadedCheckpoint | LoadFailure | None) -> dict[str, Any]:
+    if loaded is None:
+        return {"format": "none", "checksum": "absent", "policyName": None, "assignments": None}
     return {
-        "format": loaded.format if loaded else "none",
-        "checksum": loaded.checksum_status if loaded else "absent",
-        "policyName": loaded.policy_name if loaded else None,
-        "assignments": loaded.assignments if loaded else None,
+        "format": loaded.format,
+        "checksum": loaded.checksum_status,
+        "policyName": loaded.policy_name,
+        "assignments": loaded.assignments,
     }

@@ -18,39 +18,29 @@ from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.next_start import explain_failures, new_value, report_next_start
 from memqos.kubelet.validation.rejections import state_caution
 from memqos.memory_manager.policy.result import ValidationResult
-from memqos.memory_manager.reasons import WRONG_TOTAL
-from memqos.memory_manager.remediation.advisor import advise, advise_with_excess
-from memqos.memory_manager.remediation.changes import find_changes
-from memqos.memory_manager.remediation.later_failures import later_failures
 from memqos.memory_manager.remediation.node_access import default_access
-from memqos.memory_manager.remediation.remedy import Action
+from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.steps import OPTION_FIELDS, check_node, flag_check
-from memqos.memory_manager.remediation.tolerances import kubelet_tolerance, repair_tolerance
 from memqos.memory_manager.reports.failure_findings import (
+    failure_findings,
     memory_findings,
-    other_findings,
-    with_gate_repair,
-    with_sources,
 )
-from memqos.memory_manager.reports.failures import cover_unseen_checkpoints
+from memqos.memory_manager.reports.failures import collect_failures
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.reports.reboot_risk import find_drift_risk, find_threshold_risk
 from memqos.memory_manager.reports.results import CheckpointValidation
 from memqos.memory_manager.startup.prediction import (
-    depends_on_machine,
-    hidden_excess,
     predict_startup,
     startup_uncertainty,
 )
 from memqos.memory_manager.startup.validate import (
-    RESERVATION_FITS,
     ValidationInput,
     seen_state_files,
 )
 from memqos.placement.site import Site, site_of
 from memqos.placement.steps import place, place_finding
-from memqos.reporting.advice import MissingInput, SkippedCheck, fix
-from memqos.reporting.findings import Location, Note, Report
+from memqos.reporting.advice import MissingInput, fix
+from memqos.reporting.findings import Finding, Location, Note, Report
 
 
 if TYPE_CHECKING:
@@ -110,89 +100,78 @@ def report_validation(
     Raises:
         MissingInputError: The advice depends on unknown configuration fields or node data.
     """
-    if node is None:
-        node = NodeContext(access=default_access(inputs))
-    access = evolve(
-        node.access,
-        repair_tolerance=repair_tolerance(inputs),
-        needs_service=not inputs.coverage.is_rebaselined or bool(repair_tolerance(inputs)),
-        kubelet_tolerance=kubelet_tolerance(inputs),
-    )
-    node = evolve(node, access=access, changes=find_changes(inputs))
-    skipped = result.skipped
-    hidden = hidden_excess(inputs, result)
-    is_other_machine = any(note.needs is MissingInput.MATCHING_MACHINE for note in node.notes)
-    if hidden and is_other_machine:
-        hidden = None  # The reservations may well fit the node that the checkpoint came from.
-        skipped += (SkippedCheck(RESERVATION_FITS, MissingInput.MATCHING_MACHINE),)
-    remedy = advise_with_excess(inputs) if hidden else advise(inputs, result)
-    remedy = cover_unseen_checkpoints(inputs, remedy)
-    risk = find_drift_risk(inputs, result, node)
-    failures = [(result, remedy), *([(hidden, remedy)] if hidden else [])]
-    failures += (
-        (later, explained)
-        for later, explained in later_failures(inputs, result, remedy)
-        if not (is_other_machine and depends_on_machine(later))
-    )
-    distinct = {
-        (finding.code, finding.message, finding.location): with_sources(
-            finding, failed, node.changes
-        )
-        for failed, explained in failures
-        for finding in memory_findings(failed, explained, node)
-    }
-    findings = [*distinct.values(), *other_findings(inputs, result, node)]
-    findings = with_gate_repair(findings, inputs, access)
-    if inputs.config is not None:
-        is_node = inputs.coverage.is_node or inputs.checkpoint is not None
-        findings += misspellings(inputs.config, inputs.minor_version, is_node=is_node)
-    findings += node.access.talos.flag_warnings(node.names.flags if node.names else ())
-    threshold_risk = find_threshold_risk(inputs, result, risk if result.starts else None)
-    # The cause of a wrong total already explains the percentage.
-    if threshold_risk and not any(failed.reason in WRONG_TOTAL for failed, _ in failures):
+    node = node or NodeContext(access=default_access(inputs))
+    node = node.with_repair_facts(inputs)
+    failures = collect_failures(inputs, result, may_be_other_machine=node.may_be_other_machine)
+    drift_risk = find_drift_risk(inputs, result, node)
+    findings = [
+        *failure_findings(inputs, result, failures.in_order, node),
+        *_setting_warnings(inputs, node),
+    ]
+
+    # A percentage in evictionHard can make the total of reservedMemory wrong after a reboot. If
+    # the total is wrong already, that failure's own finding explains the percentage.
+    threshold_risk = find_threshold_risk(inputs, result, drift_risk)
+    if threshold_risk and not failures.has_wrong_total:
         findings.append(threshold_risk)
-    notes = [*inputs.notes, *node.notes, *result.notes]
-    if remedy.action is Action.NONE:
-        notes += state_notes(inputs)
-    if result.assumption:
-        notes.append(result.assumption.note)
-    report = Report(
+
+    checks = Report(
         findings=findings,
-        skipped=skipped,
-        notes=notes,
-        unchecked=(*_unchecked(inputs), *result.unchecked),
+        skipped=(*result.skipped, *failures.skipped),
+        notes=_collect_notes(inputs, result, failures.remedy, node),
+        unchecked=(*_reasons_for_unknown(inputs), *result.unchecked),
     )
     return CheckpointValidation(
-        report=explain_failures(report, inputs.config) + _next_start_report(inputs, report, node),
+        report=explain_failures(checks, inputs.config) + _next_start_report(inputs, checks, node),
         result=result,
-        remedy=remedy,
+        remedy=failures.remedy,
         inputs=inputs,
         image=inputs.kernel_image,
         pod_names=node.pod_names,
-        reboot_risk=threshold_risk or risk,
+        reboot_risk=threshold_risk or drift_risk,
     )
 
 
 def place_validation(draft: CheckpointValidation, site: Site) -> CheckpointValidation:
-    """Apply `place` to the result of `report_validation`."""
+    """Say where on `site` each fix in a result of `report_validation` is made."""
+    report = place(draft.report, site)
     risk = draft.reboot_risk
-    return evolve(
-        draft,
-        report=place(draft.report, site),
-        reboot_risk=risk and evolve(risk, advice=place_finding(risk, site)),
-    )
+    if risk is not None:
+        risk = evolve(risk, advice=place_finding(risk, site))
+    return evolve(draft, report=report, reboot_risk=risk)
+
+
+def _setting_warnings(inputs: ValidationInput, node: NodeContext) -> Iterator[Finding]:
+    """Yield the warnings about misspelled fields, and about flags that were passed for Talos."""
+    if inputs.config is not None:
+        is_existing_node = inputs.coverage.is_node or inputs.checkpoint is not None
+        yield from misspellings(inputs.config, inputs.minor_version, is_node=is_existing_node)
+    yield from node.access.talos.flag_warnings(node.names.flags if node.names else ())
+
+
+def _collect_notes(
+    inputs: ValidationInput, result: ValidationResult, remedy: Remedy, node: NodeContext
+) -> list[Note]:
+    notes = [*inputs.notes, *node.notes, *result.notes]
+    if remedy.action is Action.NONE:  # A fix that needs this warning has it as a caution.
+        notes += state_notes(inputs)
+    if result.assumption:
+        notes.append(result.assumption.note)
+    return notes
 
 
 def state_notes(inputs: ValidationInput | None) -> list[Note]:
-    """Return the `state_caution` for a configuration that is checked off its node."""
+    """For a configuration without its node, warn that existing checkpoints may not match it."""
     if inputs is None or inputs.config is None or inputs.coverage.is_node:
         return []
     return list(map(Note, state_caution(inputs.config, seen_state_files(inputs))))
 
 
-def _unchecked(inputs: ValidationInput) -> Iterator[Note]:
+def _reasons_for_unknown(inputs: ValidationInput) -> Iterator[Note]:
+    """Yield the reasons why kubelet may exit even if every check passes."""
     if uncertainty := startup_uncertainty(inputs):
         yield uncertainty
+    # If a configuration was found but is unusable, the note above already says why.
     if inputs.coverage.is_node and inputs.config is None and not inputs.coverage.config_gap:
         yield Note(
             "the node's kubelet configuration was not found, so a changed policy or reservation "
@@ -202,17 +181,19 @@ def _unchecked(inputs: ValidationInput) -> Iterator[Note]:
 
 
 def _next_start_report(inputs: ValidationInput, checks: Report, node: NodeContext) -> Report:
-    """Run `report_next_start`, and advise the command that checks the edits if there is one."""
+    """Report mistakes in kubelet's systemd unit, and edited flags that `checks` did not cover."""
     start = inputs.config.source.next_start if inputs.config else None
     if start is None or not inputs.coverage.is_node or inputs.coverage.is_repair:
         return Report()
     report = report_next_start(start, checks)
-    values = {flag_setting(edit.flag): new_value(edit) for edit in start.edits}
-    # The flags depend on each other, so one command must check all of them.
-    if not (node.names and all(values.values()) and OPTION_FIELDS.issuperset(values)):
+
+    # The flags depend on each other, so advise another run only if it can check all of them.
+    new_values = {flag_setting(edit.flag): new_value(edit) for edit in start.edits}
+    can_pass_as_options = all(new_values.values()) and OPTION_FIELDS.issuperset(new_values)
+    if node.names is None or not can_pass_as_options:
         return report
-    advice = flag_check(values, node.names, node.access)
-    return report.with_advice(lambda finding: advice if finding.setting else finding.advice)
+    run_again = flag_check(new_values, node.names, node.access)
+    return report.with_advice(lambda finding: run_again if finding.setting else finding.advice)
 
 
 def report_log(
