@@ -17,6 +17,7 @@ _DIGEST_LENGTH = 12
 def list_backups(path: str) -> list[str]:
     """List a checkpoint's backups, oldest first. An unreadable directory counts as empty."""
     prefix = backup_prefix(os.path.basename(path))
+    # A backup's name is the prefix and a hexadecimal digest, with nothing after it.
     pattern = re.compile(f"{re.escape(prefix)}[0-9a-f]{{{_DIGEST_LENGTH}}}")
     directory = parent_directory(path)
     try:

@@ -38,37 +38,50 @@ def read_topology(host: Host, machine_info: str | None) -> tuple[Machine, tuple[
 
     data = read_input(machine_info)
     try:
-        if (logged := find_logged_machine(data.decode("utf-8", "replace"))) is not None:
-            return logged, ()
-        is_document = b"topology" in data or data.lstrip()[:1] in b"{["  # excludes lscpu output
-        documents = parse_documents(data, machine_info) if is_document else ()
-        return parse_machine_info(documents[0].data if documents else {}), ()
+        return _parse_topology(data, machine_info), ()
     except InputError as error:
         raise error.locate(source=machine_info) from None
 
 
-def describe_topology_source(host: Host, machine_info: str | None) -> str:
+def _parse_topology(data: bytes, name: str) -> Machine:
+    """Parse cAdvisor's MachineInfo, as a line in kubelet's log or as a JSON or YAML document."""
+    if (logged := find_logged_machine(data.decode("utf-8", "replace"))) is not None:
+        return logged
+    # Other text, such as lscpu's output, gets the error for a missing topology, not for bad YAML.
+    is_document = b"topology" in data or data.lstrip()[:1] in b"{["
+    documents = parse_documents(data, name) if is_document else ()
+    return parse_machine_info(documents[0].data if documents else {})
+
+
+def describe_topology_source(host: Host, file: str | None) -> str:
     """Name the file, or else the host, that the NUMA topology was read from."""
-    source = machine_info or host.root
+    source = file or host.root
     return {"/": "this machine", "-": "standard input"}.get(source, source)
 
 
 def read_kernel_image(
     host: Host, iomem: str | None, *, is_remote: bool
 ) -> tuple[KernelImage | None, Note | None]:
-    """Return the kernel image and a note about it. Either can be None."""
-    if iomem is None and is_remote:
-        return None, _NO_IOMEM
+    """Return the kernel image if it is known, and a note if its size is unknown or uncertain.
+
+    The file `iomem` replaces the host's ``/proc/iomem``. If the node `is_remote`, the host's own
+    kernel says nothing about it.
+    """
     if iomem is not None:
-        image = read_image_file(iomem)
-    else:
-        iomem = host.display(IOMEM)
-        try:
-            image = read_image(host)
-        except HostIOError as error:
-            problem = f"{error.message}, so {_UNKNOWN_DRIFT}"
-            return None, evolve(Note.for_file(error.path, problem), is_detail=True)
-    return image, Note.for_file(iomem, image.warning) if image.warning else None
+        return _with_warning(read_image_file(iomem), iomem)
+    if is_remote:
+        return None, _NO_IOMEM
+    try:
+        image = read_image(host)
+    except HostIOError as error:
+        problem = f"{error.message}, so {_UNKNOWN_DRIFT}"
+        return None, evolve(Note.for_file(error.path, problem), is_detail=True)
+    return _with_warning(image, host.display(IOMEM))
+
+
+def _with_warning(image: KernelImage, path: str) -> tuple[KernelImage, Note | None]:
+    note = Note.for_file(path, image.warning) if image.warning else None
+    return image, note
 
 
 def with_node_state(
@@ -79,18 +92,21 @@ def with_node_state(
     kubelet's startup checks outside the Memory Manager need these values.
     """
     config = validation.config
-    has_pods = config is None or may_run_guaranteed_pods(host, config.cgroup_root)
-    # Reading the version can run kubelet's program, and only `upgrade_uncertainty` needs it.
-    installed = read_kubelet_version(host) if validation.minor_version > NEWEST_KUBELET else None
+    may_have_pods = config is None or may_run_guaranteed_pods(host, config.cgroup_root)
+    # Reading the version can run kubelet's program. It is needed only to tell whether a version
+    # that is newer than memqos knows is an upgrade for this node.
+    installed_version = None
+    if validation.minor_version > NEWEST_KUBELET and (detected := read_kubelet_version(host)):
+        installed_version, _ = detected
     return evolve(
         with_coverage(
             validation,
             is_node=True,
-            own_config=config and kubelet.own_config,
-            may_run_guaranteed_pods=has_pods,
+            own_config=kubelet.own_config if config else None,
+            may_run_guaranteed_pods=may_have_pods,
             is_running=bool(read_kubelet_state(host).is_running),
             is_rebaselined=is_rebaselined(host),
-            installed_version=installed[0] if installed else None,
+            installed_version=installed_version,
         ),
         online_cpus=read_online_cpus(host, (node.id for node in validation.machine.nodes)),
         has_swap=has_swap(host),

@@ -19,10 +19,18 @@ from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
 
 
 class Origin(NamedTuple):
-    """How the files that a command was given relate to the machine at its root.
+    """How the files that a command was given relate to the host.
+
+    These are the usual situations, and the attributes that are true in each:
+
+        on a node, or with one mounted      is_live  has_kubelet  describes_node
+        a snapshot                          is_copy  has_kubelet  describes_node
+        a copied checkpoint                 is_copy  has_kubelet
+        a log, or a copy with MachineInfo   is_copy  has_kubelet  is_remote
+        a configuration on a CI runner      is_live
 
     Attributes:
-        is_live: Whether the checkpoint is in kubelet's root directory on a running node.
+        is_live: Whether the checkpoint is looked for where a running kubelet would keep it.
         is_copy: Whether the checkpoint is a copy, rather than the file on the live node.
         is_remote: Whether a log or a MachineInfo file stands for a different machine.
         has_kubelet: Whether there is a checkpoint, or kubelet's root directory to hold one.
@@ -46,24 +54,34 @@ def find_origin(
     is_log: bool = False,
 ) -> Origin:
     """Decide whether `host` is the node that the named files, if any, belong to."""
-    is_local = host.is_local
     is_live = _is_live(host, checkpoint, root_dir)
-    is_remote = is_local and (is_log or machine_info is not None)
     has_kubelet = checkpoint is not None or host.exists(root_dir.lstrip("/"))
+    if host.is_local:
+        is_remote = is_log or machine_info is not None
+        describes_node = is_live and has_kubelet and not is_remote
+    else:
+        is_remote = False
+        describes_node = True
     return Origin(
         is_live=is_live,
-        is_copy=not is_live and os.path.abspath(checkpoint or "") != f"/{CHECKPOINT}",
+        is_copy=not is_live and not _is_default_path(checkpoint),
         is_remote=is_remote,
         has_kubelet=has_kubelet,
-        describes_node=not is_local or (is_live and has_kubelet and not is_remote),
+        describes_node=describes_node,
     )
 
 
 def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
-    """Return whether the checkpoint is in kubelet's root directory on a live node."""
     if checkpoint is None:
         return is_live_node(host, root_dir)
-    return checkpoint != "-" and os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
+    if checkpoint == "-":  # standard input
+        return False
+    # kubelet creates this directory next to its checkpoints. Copies do not have it.
+    return os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
+
+
+def _is_default_path(checkpoint: str | None) -> bool:
+    return os.path.abspath(checkpoint or "") == f"/{CHECKPOINT}"
 
 
 def may_be_node(host: Host, root_dir: str) -> bool:
@@ -78,4 +96,6 @@ def may_be_node(host: Host, root_dir: str) -> bool:
 
 def select_config(kubelet: KubeletReader, origin: Origin) -> KubeletConfig | None:
     """Return the configuration. This machine's flags do not apply to the files of another one."""
-    return kubelet.given_config if kubelet.files and not origin.describes_node else kubelet.config
+    if kubelet.files and not origin.describes_node:
+        return kubelet.given_config  # only what the user passed
+    return kubelet.config

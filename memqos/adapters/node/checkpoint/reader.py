@@ -24,9 +24,11 @@ from memqos.adapters.node.checkpoint.machine import (
 )
 from memqos.adapters.node.checkpoint.origin import Origin, find_origin, may_be_node, select_config
 from memqos.adapters.node.checkpoint.state_files import (
+    CheckpointFile,
     checkpoint_content,
     read_adjacent_cpu_checkpoint,
-    read_checkpoint_file,
+    read_named_checkpoint,
+    read_own_checkpoint,
 )
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet.config import KubeletReader
@@ -127,14 +129,12 @@ class NodeInputs(NamedTuple):
 
 
 class _Source(NamedTuple):
-    """The file that holds the checkpoint or the kubelet log. `data` is None if it is missing."""
+    """The file that holds the checkpoint or the kubelet log, and how it relates to the host."""
 
-    data: bytes | None
-    path: str
-    writable_path: str | None
-    root_dir: str
-    is_log: bool
+    file: CheckpointFile
+    root_dir: str  # kubelet's --root-dir
     origin: Origin
+    is_log: bool
 
 
 def read_validation_input(root: Root = "/") -> ValidationInput:
@@ -170,44 +170,49 @@ def read_node_inputs(
     host.check()
     kubelet = kubelet or KubeletReader(host)
     options = options or InputOverrides()
-    source = _read_source(host, kubelet, options)
-    image, image_note = read_kernel_image(host, options.iomem, is_remote=source.origin.is_remote)
-    validation = None
+    given_root_dir = kubelet.given_root_dir
+    if options.checkpoint is None:
+        source = _read_own_source(host, kubelet, options, given_root_dir)
+    else:
+        source = _read_named_source(host, options.checkpoint, options.machine_info)
+    file, origin = source.file, source.origin
+    image, image_note = read_kernel_image(host, options.iomem, is_remote=origin.is_remote)
+
+    validation = log = None
     notes: tuple[Note, ...] = ()
-    if not source.is_log:
+    writable_path = file.writable_path
+    machine_source = ""
+    if source.is_log:
+        config = kubelet.given_config
+        log = decode_log(file.data or b"", file.display_path)
+        if options.iomem and image_note:
+            notes = (image_note,)
+    else:
         validation, notes = assess(_read_node(host, kubelet, options, source, image, image_note))
-    elif options.iomem and image_note:
-        notes = (image_note,)
-    has_machine = validation is not None and validation.coverage.machine_known
-    # Rewriting a checkpoint that was extracted from other text would discard that text.
-    is_extracted = validation is not None and validation.checkpoint != source.data
-    config = validation.config if validation else kubelet.given_config
+        config = validation.config
+        if validation.checkpoint != file.data:
+            # Rewriting a checkpoint that was extracted from other text would discard that text.
+            writable_path = None
+        if validation.coverage.machine_known:
+            machine_source = describe_topology_source(host, options.machine_info)
+
     return NodeInputs(
         host=host,
-        names=InputNames(
-            checkpoint=options.checkpoint,
-            root=host.root,
-            config_files=kubelet.files,
-            machine_info=options.machine_info,
-            iomem=options.iomem,
-            flags=kubelet.flags,
-            feature_gates=options.feature_gates or {},
-            version=kubelet.requested_version,
-        ),
+        names=_input_names(host, kubelet, options),
         validation=validation,
-        log=decode_log(source.data or b"", source.path) if source.is_log else None,
+        log=log,
         image=image,
         kernel_release=read_kernel(host),
-        checkpoint_path=source.path,
-        checkpoint_file=None if is_extracted else source.writable_path,
+        checkpoint_path=file.display_path,
+        checkpoint_file=writable_path,
         node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or source.root_dir),
-        is_copy=source.origin.is_copy,
-        node_name=read_node_name(host) if source.origin.describes_node else None,
-        unit=None if source.origin.is_remote else find_unit(host),
+        is_copy=origin.is_copy,
+        node_name=read_node_name(host) if origin.describes_node else None,
+        unit=None if origin.is_remote else find_unit(host),
         pod_names=read_pod_names(host),
         version_source=_version_source(kubelet, validation) if validation else "",
         notes=notes,
-        machine_source=describe_topology_source(host, options.machine_info) if has_machine else "",
+        machine_source=machine_source,
         site=site_of(
             config,
             read_distribution(host),
@@ -217,23 +222,38 @@ def read_node_inputs(
     )
 
 
-def _read_source(host: Host, kubelet: KubeletReader, options: InputOverrides) -> _Source:
-    """Read the checkpoint or log that `options` names, or else the node's own checkpoint."""
-    name, configured_dir = options.checkpoint, kubelet.given_root_dir
-    if name is None:
-        require_saved_flags(host)  # They say where the checkpoint is.
-    root_dir = find_root_dir(host, configured_dir) if name is None else DEFAULT_ROOT_DIR
-    if name is None and configured_dir and not (options.needs_node or may_be_node(host, root_dir)):
-        data, path, writable_path = None, host.display(locate_checkpoint(root_dir)), None
+def _read_own_source(
+    host: Host, kubelet: KubeletReader, options: InputOverrides, given_root_dir: str | None
+) -> _Source:
+    """Read the host's checkpoint. `given_root_dir` is the ``--root-dir`` that the user passed."""
+    require_saved_flags(host)  # In a snapshot, kubelet's flags say where the checkpoint is.
+    root_dir = find_root_dir(host, given_root_dir)
+    if given_root_dir and not options.needs_node and not may_be_node(host, root_dir):
+        # A CI runner is checking a configuration whose --root-dir exists only on the nodes.
+        file = CheckpointFile(None, host.display(locate_checkpoint(root_dir)), writable_path=None)
     else:
-        data, path, writable_path = read_checkpoint_file(
-            host, name, root_dir, directory_required=not (kubelet.files or kubelet.flags)
+        # With no settings to check either, a missing directory suggests a wrong mount.
+        file = read_own_checkpoint(
+            host, root_dir, directory_required=not _has_user_settings(kubelet)
         )
-    is_log = data is not None and name is not None and _is_log(data)
-    if not is_log and len(data or b"") > MAX_INPUT_BYTES:
-        raise HostIOError(path, f"the file is larger than {MAX_INPUT_BYTES} bytes")
-    origin = find_origin(host, name, options.machine_info, root_dir=root_dir, is_log=is_log)
-    return _Source(data, path, writable_path, root_dir, is_log, origin)
+    _require_checkpoint_size(file)
+    origin = find_origin(host, None, options.machine_info, root_dir=root_dir)
+    return _Source(file, root_dir, origin, is_log=False)
+
+
+def _read_named_source(host: Host, path: str, machine_info: str | None) -> _Source:
+    """Read the checkpoint or the kubelet log that the user passed."""
+    file = read_named_checkpoint(host, path)
+    is_log = file.data is not None and _is_log(file.data)
+    if not is_log:
+        _require_checkpoint_size(file)
+    origin = find_origin(host, path, machine_info, is_log=is_log)
+    return _Source(file, DEFAULT_ROOT_DIR, origin, is_log)
+
+
+def _require_checkpoint_size(file: CheckpointFile) -> None:
+    if len(file.data or b"") > MAX_INPUT_BYTES:
+        raise HostIOError(file.display_path, f"the file is larger than {MAX_INPUT_BYTES} bytes")
 
 
 def _is_log(data: bytes) -> bool:
@@ -251,21 +271,21 @@ def _read_node(
     image_note: Note | None,
 ) -> NodeReading:
     """Read the configuration, the machine and the other files that belong to a checkpoint."""
-    origin = source.origin
+    file, origin = source.file, source.origin
     content, checkpoint_notes = checkpoint_content(
-        source.data,
-        source.path,
-        is_explicit=options.checkpoint is not None,
+        file,
+        is_named=options.checkpoint is not None,
         missing_ok=options.first_start,
         is_live=origin.is_live,
     )
     config, config_gap = _read_config(kubelet, origin, has_checkpoint=content is not None)
-    if config and (start := config.source.next_start):
-        passed = {**kubelet.flags, "featureGates": options.feature_gates}
-        config = with_source(config, next_start=without_checked(start, passed))
-    is_unrelated = host.is_local and origin.is_copy and fails_on_any_machine(content, config)
+    if config is not None:
+        config = _without_passed_edits(config, kubelet, options)
+
+    # A copied checkpoint with the wrong policy fails anywhere, so this machine does not matter.
+    ignores_host = host.is_local and origin.is_copy and fails_on_any_machine(content, config)
     machine, warnings = _find_machine(
-        host, options.machine_info, config, has_kubelet=origin.has_kubelet and not is_unrelated
+        host, options.machine_info, config, has_kubelet=origin.has_kubelet and not ignores_host
     )
     validation = ValidationInput(
         machine=machine or placeholder_machine(config),
@@ -280,16 +300,17 @@ def _read_node(
     )
     if origin.describes_node and origin.has_kubelet:
         validation = with_node_state(validation, host, kubelet)
-    if not (kubelet.files or kubelet.flags):
+    if not _has_user_settings(kubelet):
+        # If a shell computes some of the node's flags, those may cure what looks like an error.
         validation = without_incomplete_config(validation)
     return NodeReading(
         inputs=validation,
         name=options.checkpoint,
         is_other_root=not host.is_local,
         is_collected=read_recorded_root_dir(host) is not None,
-        uses_local_machine=not is_unrelated and _uses_local_machine(host, options),
+        uses_local_machine=not ignores_host and _compares_copy_with_this_machine(host, options),
         has_run_kubelet=origin.is_live or host.exists(os.path.dirname(CHECKPOINT)),
-        backups=read_backups(source.writable_path) if source.writable_path else (),
+        backups=read_backups(file.writable_path) if file.writable_path else (),
         checkpoint_notes=checkpoint_notes,
         machine_notes=tuple(map(Note, warnings)),
         image_note=image_note,
@@ -299,15 +320,34 @@ def _read_node(
 def _read_config(
     kubelet: KubeletReader, origin: Origin, *, has_checkpoint: bool
 ) -> tuple[KubeletConfig | None, Note | None]:
-    """Return kubelet's configuration, and the reason if the check must do without it."""
+    """Return kubelet's configuration, and the reason if the check must do without it.
+
+    A checkpoint alone can still be compared with the machine. If there is one, an unusable
+    configuration therefore need not be an error.
+    """
     try:
-        if not has_checkpoint and not kubelet.allow_unread:
-            return select_config(kubelet, origin), None
-        if kubelet.files or not has_checkpoint:
-            return kubelet.skip_unsupported(select_config(kubelet, origin))
-        return kubelet.config_or_gap()  # The checkpoint alone shows the drift.
+        if has_checkpoint and not kubelet.files:
+            return kubelet.config_or_gap()  # Do without a configuration that is partly unseen.
+        config = select_config(kubelet, origin)
+        if has_checkpoint or kubelet.allow_unread:
+            return kubelet.skip_unsupported(config)  # Do without that of a very old kubelet.
     except UnreadSettingError as error:
-        return kubelet.skip_unread(error)
+        return kubelet.skip_unread(error)  # This raises it again, unless `allow_unread` is set.
+    return config, None
+
+
+def _without_passed_edits(
+    config: KubeletConfig, kubelet: KubeletReader, options: InputOverrides
+) -> KubeletConfig:
+    """Stop reporting an edited flag in kubelet's unit once the user passes its new value.
+
+    That value is then part of the configuration that is checked.
+    """
+    next_start = config.source.next_start
+    if next_start is None:
+        return config
+    passed_fields = {**kubelet.flags, "featureGates": options.feature_gates}
+    return with_source(config, next_start=without_checked(next_start, passed_fields))
 
 
 def _find_machine(
@@ -324,12 +364,13 @@ def _find_machine(
     try:
         return read_machine(host)
     except HostIOError:
+        # With the policy None, kubelet does not compare its checkpoint with the NUMA nodes.
         if has_kubelet and config.memory_manager_policy != "None":
             raise
         return None, ()
 
 
-def _uses_local_machine(host: Host, options: InputOverrides) -> bool:
+def _compares_copy_with_this_machine(host: Host, options: InputOverrides) -> bool:
     """Return whether this machine is read for a checkpoint outside kubelet's default directory."""
     if options.checkpoint is None or options.machine_info is not None or not host.is_local:
         return False
@@ -340,3 +381,20 @@ def _uses_local_machine(host: Host, options: InputOverrides) -> bool:
 def _version_source(kubelet: KubeletReader, validation: ValidationInput) -> str:
     is_stated = kubelet.version is None and not validation.version_assumed
     return "stated in the configuration" if is_stated else kubelet.version_source
+
+
+def _has_user_settings(kubelet: KubeletReader) -> bool:
+    return bool(kubelet.files or kubelet.flags)
+
+
+def _input_names(host: Host, kubelet: KubeletReader, options: InputOverrides) -> InputNames:
+    return InputNames(
+        checkpoint=options.checkpoint,
+        root=host.root,
+        config_files=kubelet.files,
+        machine_info=options.machine_info,
+        iomem=options.iomem,
+        flags=kubelet.flags,
+        feature_gates=options.feature_gates or {},
+        version=kubelet.requested_version,
+    )

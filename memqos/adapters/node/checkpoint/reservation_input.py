@@ -21,7 +21,7 @@ from memqos.adapters.node.checkpoint.origin import find_origin, select_config
 from memqos.adapters.node.checkpoint.state_files import (
     checkpoint_content,
     read_adjacent_cpu_checkpoint,
-    read_checkpoint_file,
+    read_named_checkpoint,
 )
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.root_dir import find_root_dir
@@ -43,53 +43,72 @@ def read_reservation_input(
 ) -> tuple[ValidationInput, str]:
     """Read the inputs of `plan_reservation`, and name the source of their NUMA topology.
 
-    This machine counts as the node only if it has kubelet's root directory. Without its /sys,
-    the topology is what the checkpoint records, or a placeholder. Only root can read the node's
-    own checkpoint, so a failure is an error only if `needs_checkpoint` is set. See
-    `InputOverrides` for the other arguments, and `read_node_inputs` for the errors.
+    The topology comes from the first of these that exists: `machine_info`, the node's ``/sys``,
+    and the sizes that the checkpoint records. Otherwise it is a placeholder, whose source is "".
+
+    Args:
+        host: The node. This machine counts as one only if it has kubelet's root directory.
+        kubelet: Reads the configuration and the version.
+        machine_info: A cAdvisor MachineInfo file.
+        checkpoint: A file to read instead of the node's checkpoint.
+        needs_checkpoint: Whether it is an error if the node's checkpoint cannot be read, which
+            takes root privileges.
+
+    Raises:
+        HostIOError: A required file cannot be read.
+        InputError: A file is invalid.
     """
     host.check()
     root_dir = find_root_dir(host, kubelet.given_root_dir)
     origin = find_origin(host, checkpoint, machine_info, root_dir=root_dir)
     is_node = origin.describes_node
-    # A copied checkpoint stands for its own node, whose memory it records.
-    is_own = is_node or origin.is_live
-    config = select_config(kubelet, origin) if is_own else kubelet.given_config
+    # A copied checkpoint stands for its own node, to which this machine's settings do not apply.
+    is_foreign_copy = not is_node and not origin.is_live
+    config = kubelet.given_config if is_foreign_copy else select_config(kubelet, origin)
+
     content = None
     missing: tuple[MissingInput, ...] = ()
     if checkpoint is not None:
-        data, path, _ = read_checkpoint_file(host, checkpoint, root_dir, directory_required=False)
-        content, _ = checkpoint_content(
-            data, path, is_explicit=True, missing_ok=False, is_live=False
-        )
+        file = read_named_checkpoint(host, checkpoint)
+        content, _ = checkpoint_content(file, is_named=True, missing_ok=False, is_live=False)
     elif is_node:
-        location = locate_checkpoint(root_dir)
-        try:
-            content = read_checkpoint(host, location=location, directory_required=False)
-        except HostIOError:
-            if needs_checkpoint:
-                raise
-            missing = (MissingInput.CHECKPOINT,)
-    # A copy of a node may lack /sys. Its checkpoint or the caller then names the NUMA nodes.
-    is_readable = is_node and has_topology(host)
-    machine = read_topology(host, machine_info)[0] if is_readable or machine_info else None
+        content, missing = _try_own_checkpoint(host, root_dir, is_required=needs_checkpoint)
+
+    machine = None
+    if (is_node and has_topology(host)) or machine_info:
+        machine, _ = read_topology(host, machine_info)
+    image, _ = read_kernel_image(host, iomem=None, is_remote=not is_node)
     inputs = ValidationInput(
         machine=machine or placeholder_machine(config),
         checkpoint=content,
-        kernel_image=read_kernel_image(host, None, is_remote=not is_node)[0],
+        kernel_image=image,
         config=config,
         kubelet_version=kubelet.version,
         coverage=Coverage(machine_known=machine is not None, missing_inputs=missing),
     )
     if is_node:
         inputs = with_node_state(inputs, host, kubelet)
-        with suppress(HostIOError):  # only root can read it
+        with suppress(HostIOError):  # Only root can read this file.
             cpu_checkpoint = read_adjacent_cpu_checkpoint(host, root_dir, checkpoint)
             inputs = evolve(inputs, cpu_checkpoint=cpu_checkpoint)
-    inputs = assess_reservation(inputs)
+    inputs = assess_reservation(inputs)  # It replaces a placeholder with the recorded sizes.
+
     if machine is not None:
         return inputs, describe_topology_source(host, machine_info)
     if inputs.resolved.stored_state:
-        name = checkpoint or host.display(locate_checkpoint(root_dir))
-        return inputs, describe_topology_source(host, name)
+        checkpoint_path = checkpoint or host.display(locate_checkpoint(root_dir))
+        return inputs, describe_topology_source(host, checkpoint_path)
     return inputs, ""
+
+
+def _try_own_checkpoint(
+    host: Host, root_dir: str, *, is_required: bool
+) -> tuple[bytes | None, tuple[MissingInput, ...]]:
+    """Return the node's checkpoint, if any, and the input to report if it is unreadable."""
+    location = locate_checkpoint(root_dir)
+    try:
+        return read_checkpoint(host, location=location, directory_required=False), ()
+    except HostIOError:
+        if is_required:
+            raise
+        return None, (MissingInput.CHECKPOINT,)

@@ -7,6 +7,7 @@ So reading the file and extracting the checkpoint from it are separate steps.
 from __future__ import annotations
 
 import os
+from typing import NamedTuple
 
 from attrs import evolve
 
@@ -26,57 +27,80 @@ from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note
 
 
-def read_checkpoint_file(
-    host: Host, name: str | None, root_dir: str, *, directory_required: bool
-) -> tuple[bytes | None, str, str | None]:
-    """Return the checkpoint's contents, display path and writable path."""
-    if name == "-":
-        with explaining_log_size():
-            return read_input("-", limit=MAX_LOG_BYTES), "standard input", None
-    if name is not None and os.path.isdir(name):
-        raise MissingInputError(MissingInput.MATCHING_MACHINE, "is a directory", source=name)
-    if name is not None:  # it may be a log, which is longer
-        with explaining_log_size():
-            data = read_checkpoint(host, name, limit=MAX_LOG_BYTES)
-            if data is None or os.path.basename(name) == os.path.basename(CHECKPOINT):
-                return data, name, name
-            # The file may be compressed, or re-encoded by a Windows tool.
-            copy = decode_input(data, name, limit=MAX_LOG_BYTES)
-        return copy, name, name if copy == data else None
+class CheckpointFile(NamedTuple):
+    """A file that should hold the Memory Manager's checkpoint."""
+
+    data: bytes | None  # None if the file does not exist
+    display_path: str
+    writable_path: str | None  # None if an update must not, or cannot, replace the file
+
+
+def read_own_checkpoint(host: Host, root_dir: str, *, directory_required: bool) -> CheckpointFile:
+    """Read the checkpoint in kubelet's root directory, whose absence can be made an error."""
     location = locate_checkpoint(root_dir)
     data = read_checkpoint(host, location=location, directory_required=directory_required)
-    return data, host.display(location), host.writable_path(location)
+    return CheckpointFile(data, host.display(location), host.writable_path(location))
+
+
+def read_named_checkpoint(host: Host, path: str) -> CheckpointFile:
+    """Read a file that the user passed, or ``-``. The size limit is that of a log."""
+    if path == "-":
+        with explaining_log_size():
+            data = read_input("-", limit=MAX_LOG_BYTES)
+        return CheckpointFile(data, "standard input", writable_path=None)
+    if os.path.isdir(path):
+        raise MissingInputError(MissingInput.MATCHING_MACHINE, "is a directory", source=path)
+    with explaining_log_size():
+        raw = read_checkpoint(host, path, limit=MAX_LOG_BYTES)
+        if raw is None or _has_checkpoint_name(path):  # kubelet would read these very bytes.
+            return CheckpointFile(raw, path, writable_path=path)
+        # The file may be compressed, or re-encoded by a Windows tool.
+        decoded = decode_input(raw, path, limit=MAX_LOG_BYTES)
+    return CheckpointFile(decoded, path, writable_path=path if decoded == raw else None)
 
 
 def checkpoint_content(
-    data: bytes | None, path: str, *, is_explicit: bool, missing_ok: bool, is_live: bool
+    file: CheckpointFile, *, is_named: bool, missing_ok: bool, is_live: bool
 ) -> tuple[bytes | None, tuple[Note, ...]]:
     """Extract the checkpoint from a file's content, and return it with any notes.
 
-    Raise InputError if the user passed an unrelated file, or if a required file is missing.
+    Args:
+        file: The file that was read.
+        is_named: Whether the user named the file. The node's own checkpoint may always be missing.
+        missing_ok: Whether a named file may be missing, too.
+        is_live: Whether this is kubelet's own file instead of a copy.
+
+    Raises:
+        InputError: The user passed an unrelated file, or a required file is missing.
     """
+    data, path = file.data, file.display_path
     if data is None:
         # A .old file means that the user followed the advice to reset the checkpoint.
-        if is_explicit and not missing_ok and not os.path.lexists(f"{path}.old"):
+        if is_named and not missing_ok and not os.path.lexists(f"{path}.old"):
             raise MissingInputError(MissingInput.EXISTING_CHECKPOINT, "no such file", source=path)
         problem = "there is no such file, so memqos assumes that this is kubelet's first start"
         return None, (evolve(Note.for_file(path, problem), is_detail=True),)
-    has_other_name = is_explicit and os.path.basename(path) != os.path.basename(CHECKPOINT)
+    has_other_name = is_named and not _has_checkpoint_name(path)
     try:
         content, warning = extract_checkpoint(data, has_other_name=has_other_name, is_live=is_live)
     except InputError as error:
         raise error.locate(source=path) from None
-    return content, (Note.for_file(path, warning),) if warning else ()
+    notes = (Note.for_file(path, warning),) if warning else ()
+    return content, notes
 
 
 def read_adjacent_cpu_checkpoint(
     host: Host, root_dir: str, checkpoint: str | None
 ) -> bytes | None:
-    """Read the ``cpu_manager_state`` that is next to the Memory Manager's checkpoint."""
+    """Read the ``cpu_manager_state`` that is next to the Memory Manager's checkpoint.
+
+    `checkpoint` is the path that the user passed, if any. A renamed file counts as a lone copy.
+    """
     if checkpoint is None:
         return read_cpu_checkpoint(host, root_dir)
-    if os.path.basename(checkpoint) == os.path.basename(CHECKPOINT):
-        return read_cpu_checkpoint(Host(os.path.dirname(checkpoint) or "."), "")
+    if _has_checkpoint_name(checkpoint):
+        directory = Host(os.path.dirname(checkpoint) or ".")
+        return read_cpu_checkpoint(directory, root_dir="")
     return None
 
 
@@ -87,3 +111,7 @@ def is_checkpoint_file(path: str) -> bool:
     with open_file(path) as file:
         head = file.read(4096)
     return b"policyName" in head and b"\0" not in head  # a tar header has NULs
+
+
+def _has_checkpoint_name(path: str) -> bool:
+    return os.path.basename(path) == os.path.basename(CHECKPOINT)

@@ -137,6 +137,8 @@ def _require_stopped_kubelet(host: Host, path: str) -> None:
             host.display(f"proc/{kubelet.candidates[0].pid}"),
             "a kubelet is running and would overwrite the file",
         )
+    # Hidden processes matter only on a running system: in kubelet's own directory, on this
+    # machine, or under a root with a mounted /proc. No kubelet runs in a copy of a node.
     is_live = has_pods or _is_same_directory(host.root, "/") or host.is_link("proc/self")
     if is_live and not kubelet.is_complete:
         raise KubeletRunningError(
