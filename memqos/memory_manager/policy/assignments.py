@@ -122,6 +122,7 @@ def other_orders(items: tuple[Assignment, ...]) -> AssignmentOrders:
         else:
             unaffected.append(item)
     pods = list(affected.values())
+    # The count is only compared with the limit, so the cap of 20 just avoids huge factorials.
     count = factorial(min(len(pods), 20)) * prod(factorial(min(len(pod), 20)) for pod in pods)
     if count <= _MAX_ORDERS:
         orders = [
@@ -130,6 +131,8 @@ def other_orders(items: tuple[Assignment, ...]) -> AssignmentOrders:
             for order in product(*(permutations(pod) for pod in pod_order))
         ]
     else:
+        # There are too many orders to try. Move each of some evenly spaced pods to the front and
+        # to the back, and also reverse the whole order.
         sampled = pods[:: max(1, len(pods) // (_MAX_SAMPLES // 2))]
         splits = [(pod, [other for other in pods if other is not pod]) for pod in sampled]
         by_pod = [[pod, *rest] for pod, rest in splits] + [[*rest, pod] for pod, rest in splits]

@@ -116,7 +116,9 @@ def settings_from_config(
     report = confirm_rejections(
         config, policy_option_errors(config, minor_version, gate=has_gate) if options else ()
     )
-    if report.unchecked:  # the remaining checks assume that another file has the cure
+    if report.unchecked:
+        # The options need a gate or a policy that this partial configuration does not set.
+        # Another file may set it, so the remaining checks must not fail for the same reason.
         has_gate = True
         options = options if config.memory_manager_policy == "Static" else {}
     if drift_tolerance is not None:
@@ -128,7 +130,8 @@ def settings_from_config(
         report += validation
         errors = validation.findings
         if not errors and reservation_uncertainty(config, machine, machine_known=machine_known):
-            # These stop kubelet whatever the total of reservedMemory is.
+            # The total of reservedMemory cannot be checked, which would make the result unknown.
+            # These errors of other managers still decide it, because they stop kubelet anyway.
             others = numa_limit_errors(config, minor_version) + cpu_errors(config, minor_version)
             errors = others.findings
         if errors:

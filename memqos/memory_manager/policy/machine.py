@@ -24,6 +24,7 @@ from memqos.reporting.advice import MissingInput, MissingInputError
 
 _MEM_TOTAL = r"MemTotal:\s*([0-9]+) kB"
 # A cAdvisor NUMA node in Go syntax. The last group is empty if the node has no CPUs.
+# {Id:0 Memory:9 HugePages:[{PageSize:2048 NumPages:0}] Cores:[{Id:0}]}
 _LOGGED_NODE = r"\{Id:(\d{1,9}) Memory:(\d{1,18}) (?:HugePages:\[([^][]*)\] )?Cores:\[(\{?)"
 _LOGGED_HUGEPAGES = r"PageSize:(\d{1,9}) NumPages:(\d{1,18})"
 _HUGEPAGES_DIRECTORY = r"hugepages-([0-9]+)kB"
@@ -266,11 +267,19 @@ def _default_node(node: NUMANode, reserved: Mapping[str, int]) -> NUMANodeState:
     for hugepages in node.hugepages or ():
         total = hugepages.total_bytes
         hugepage_bytes += total
-        tables[hugepages.resource] = _default_table(total, reserved.get(hugepages.resource, 0), 0)
+        tables[hugepages.resource] = _default_table(
+            total, reserved.get(hugepages.resource, 0), hugepage_bytes=0
+        )
     tables[MEMORY] = _default_table(node.memory_bytes, reserved.get(MEMORY, 0), hugepage_bytes)
-    return NUMANodeState(0, tables, (node.id,))
+    return NUMANodeState(number_of_assignments=0, memory_map=tables, cells=(node.id,))
 
 
 def _default_table(total: int, reserved: int, hugepage_bytes: int) -> MemoryTable:
-    allocatable = total - reserved - hugepage_bytes & UINT64
-    return MemoryTable(total, reserved & UINT64, allocatable, 0, allocatable)
+    allocatable = (total - reserved - hugepage_bytes) & UINT64  # It wraps around, as in Go.
+    return MemoryTable(
+        total=total,
+        system_reserved=reserved & UINT64,
+        allocatable=allocatable,
+        reserved=0,
+        free=allocatable,
+    )

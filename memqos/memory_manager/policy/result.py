@@ -301,6 +301,7 @@ def _describe_cause(decision: ValidationResult, tolerance: int) -> str:
         return cause.message + detail + location
     if isinstance(cause, Difference):
         return _describe_difference(cause, tolerance)
+    # Only MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS has no cause. This is kubelet's message for it.
     return "[memorymanager] machine state can not be empty when it has memory assignments"
 
 

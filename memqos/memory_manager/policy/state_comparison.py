@@ -63,11 +63,13 @@ def compare_exactly(
         per_node: Compare free and reserved bytes per NUMA node instead of per group, as kubelet
             did up to 1.31 (kubernetes/kubernetes#127074).
     """
+    states = (stored, expected)
 
     def check_total(
         node_id: int, _cells: Cells, _resource: str, tables: Tables
     ) -> Difference | None:
         recorded, current = tables
+        # The core owns the rule for sizes. Without a tolerance, it requires them to be equal.
         if compare_drift({node_id: recorded.total}, {node_id: current.total}).within_tolerance:
             return None
         return _compare_field(Reason.TOTAL_DIFFERS, "total", recorded.total, current.total)
@@ -88,7 +90,6 @@ def compare_exactly(
             or _compare_sums(Reason.GROUP_RESERVED_DIFFERS, "reserved", states, group, resource)
         )
 
-    states = (stored, expected)
     difference = _first_difference(states, check)
     if difference and difference.reason is Reason.GROUP_FREE_DIFFERS:
         # The drift of a later NUMA node shows first in the free memory of its group.
@@ -106,6 +107,7 @@ def compare_within(
     Only regular memory may drift. Allocatable memory must change by the same amount as the total,
     and the assigned bytes of each NUMA group must be unchanged.
     """
+    states = (stored, expected)
 
     def check_consistency(
         _node_id: int, _cells: Cells, _resource: str, tables: Tables
@@ -135,7 +137,6 @@ def compare_within(
             return _compare_hugepages(tables)
         return _compare_memory(node_id, tables, tolerance_bytes)
 
-    states = (stored, expected)
     return (
         _first_difference(states, check_consistency)
         or _first_difference(states, check_reserved)
@@ -153,12 +154,12 @@ def _first_difference(states: States, check: Check) -> Difference | None:
     for node_id in sorted(stored):
         if node_id not in expected:
             return node_sets
-        node = stored[node_id]
-        other = expected[node_id]
-        if node is None or other is None:
+        stored_node = stored[node_id]
+        expected_node = expected[node_id]
+        if stored_node is None or expected_node is None:
             return Difference(reason=Reason.KUBELET_WOULD_PANIC, node=node_id)
-        difference = _compare_structure(node, other) or _compare_resources(
-            node_id, node, other, check
+        difference = _compare_structure(stored_node, expected_node) or _compare_resources(
+            node_id, stored_node, expected_node, check
         )
         if difference is not None:
             return evolve(difference, node=node_id)
@@ -166,35 +167,39 @@ def _first_difference(states: States, check: Check) -> Difference | None:
 
 
 def _compare_resources(
-    node_id: int, node: NUMANodeState, other: NUMANodeState, check: Check
+    node_id: int, stored_node: NUMANodeState, expected_node: NUMANodeState, check: Check
 ) -> Difference | None:
-    for resource, recorded in sorted(memory_map(node).items()):
-        current = memory_map(other).get(resource)
+    for resource, recorded in sorted(memory_map(stored_node).items()):
+        current = memory_map(expected_node).get(resource)
         if recorded is None or current is None:
             return Difference(Reason.RESOURCE_SET_DIFFERS, resource=resource, recorded=resource)
-        if difference := check(node_id, node.cells or (), resource, (recorded, current)):
+        if difference := check(node_id, stored_node.cells or (), resource, (recorded, current)):
             return evolve(difference, resource=resource)
     return None
 
 
-def _compare_structure(node: NUMANodeState, other: NUMANodeState) -> Difference | None:
-    if node.number_of_assignments != other.number_of_assignments:
+def _compare_structure(
+    stored_node: NUMANodeState, expected_node: NUMANodeState
+) -> Difference | None:
+    if stored_node.number_of_assignments != expected_node.number_of_assignments:
         return Difference(
             reason=Reason.ASSIGNMENT_COUNT_DIFFERS,
             field="numberOfAssignments",
-            recorded=node.number_of_assignments,
-            expected=other.number_of_assignments,
+            recorded=stored_node.number_of_assignments,
+            expected=expected_node.number_of_assignments,
         )
-    cells = sorted(node.cells or ())
-    other_cells = sorted(other.cells or ())
-    if cells != other_cells:
+    cells = sorted(stored_node.cells or ())
+    expected_cells = sorted(expected_node.cells or ())
+    if cells != expected_cells:
         return Difference(
-            reason=Reason.CELLS_DIFFER, field="cells", recorded=cells, expected=other_cells
+            reason=Reason.CELLS_DIFFER, field="cells", recorded=cells, expected=expected_cells
         )
-    names = sorted(node.memory_map or ())
-    other_names = sorted(other.memory_map or ())
-    if len(names) != len(other_names):
-        return Difference(reason=Reason.RESOURCE_SET_DIFFERS, recorded=names, expected=other_names)
+    names = sorted(stored_node.memory_map or ())
+    expected_names = sorted(expected_node.memory_map or ())
+    if len(names) != len(expected_names):
+        return Difference(
+            reason=Reason.RESOURCE_SET_DIFFERS, recorded=names, expected=expected_names
+        )
     return None
 
 

@@ -98,6 +98,7 @@ def _check_policy(settings: MemoryManagerConfig) -> ConfigRejection | None:
     if settings.config_rejection is not None:
         return settings.config_rejection
     error = policy_error(name)
+    # kubelet knows BestEffort, but not on Linux. That error comes after those of the options.
     if error and name != "BestEffort":
         return ConfigRejection(Reason.UNKNOWN_POLICY, error)
     unsupported = option_error(name, settings.policy_options, gate=settings.drift_tolerance_gate)

@@ -1,5 +1,9 @@
 """Detect startup failures of the CPU, Topology and Container Managers.
 
+A check returns a `Finding` if kubelet fails, a `SkippedCheck` if an input is missing, a `Note` if
+the outcome depends on kubelet's unknown version, and None if it passes. `check_numa_limit` returns
+the same outcomes in a `Report`.
+
 Source: ``validateState`` in ``cpumanager/policy_static.go``. The rules for the configuration are
 in `memqos.kubelet.validation`.
 """
@@ -132,7 +136,10 @@ def check_cpu_state(
     pod_level_gate: bool,
     version_assumed: bool = False,
 ) -> Finding | Note | SkippedCheck | None:
-    """Check that ``cpu_manager_state`` is intact and matches the policy and the online CPUs."""
+    """Check that ``cpu_manager_state`` is intact and matches the policy and the online CPUs.
+
+    If the file has both a mismatch and a wrong checksum, the mismatch is reported.
+    """
     # Text before the JSON comes from the tool that copied the file.
     if checkpoint is None or (b"\n{" in checkpoint and checkpoint.lstrip()[:1] != b"{"):
         return SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.CPU_CHECKPOINT)
@@ -141,27 +148,33 @@ def check_cpu_state(
     except InputError:
         return _stale("is corrupted")
     if pod_level_gate and state.shared:
+        # A pod with pod-level resources holds CPUs of its own, besides those of its containers.
         state = evolve(state, assigned=state.assigned | (state.pod_assigned - state.shared))
     if config is None or (config.source.is_partial and config.cpu_manager_policy == "none"):
         outcome = _check_without_config(state, config, online_cpus)
-    elif any(
-        map(
-            placeholder_fields,
-            cpu_errors(config, minor_version, online_cpus, is_running=True).findings,
-        )
-    ):  # A missing reservation does not prevent the comparison.
+    elif _has_unclear_cpu_setting(config, minor_version, online_cpus):
         outcome = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.VALID_KUBELET_CONFIG)
     else:
         outcome = _check_with_config(state, config, online_cpus)
     if isinstance(outcome, Finding):
         return outcome
     if state.has_valid_checksum:
+        # kubelet migrates assignments by container ID only if the runtime has those containers.
         skipped = SkippedCheck(CPU_MANAGER_STATE.code, MissingInput.RUNTIME_CONTAINERS)
         return skipped if state.has_container_ids else outcome
     if is_first_format(checkpoint):
         refusal, earlier = _stale(FIRST_FORMAT), first_kubelet(Feature.NO_CPU_CHECKPOINT_V1) - 1
         return uncertain_refusal([refusal], earlier) if version_assumed else refusal
     return _stale("is corrupted (its checksum does not match its contents)")
+
+
+def _has_unclear_cpu_setting(
+    config: KubeletConfig, minor_version: int, online_cpus: frozenset[int] | None
+) -> bool:
+    """Return whether a CPU setting is invalid, and memqos cannot tell which value was meant."""
+    # `is_running` leaves out a missing reservation, which does not prevent the comparison.
+    errors = cpu_errors(config, minor_version, online_cpus, is_running=True).findings
+    return any(placeholder_fields(error) for error in errors)
 
 
 def _needed_config(config: KubeletConfig | None) -> MissingInput:

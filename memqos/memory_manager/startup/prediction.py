@@ -2,6 +2,10 @@
 
 `evaluate` assumes that it has every fact. The functions here decide whether its result depends
 on a fact that memqos did not read, such as kubelet's version or the size of the kernel image.
+
+An unknown version is handled in three steps. While a node is read, `choose_version` assumes the
+version that fits it best. `predict_startup` then gives that version's verdict. Afterward,
+`startup_uncertainty` and `depends_on_version` say whether another version would disagree.
 """
 
 from __future__ import annotations
@@ -193,19 +197,25 @@ def _require_complete_config(inputs: ValidationInput) -> None:
     require_known_policy(config, inputs.minor_version)
     if uncertainty := _reservation_uncertainty(inputs, config):
         raise uncertainty
+    _require_stated_policy(inputs, config)
+
+
+def _require_stated_policy(inputs: ValidationInput, config: KubeletConfig) -> None:
+    """Raise MissingInputError if a file that memqos did not see may set the policy."""
     source = config.source
     if "memoryManagerPolicy" in source.stated or not (source.is_partial or source.is_pool):
         return
     needs = MissingInput.COMPLETE_KUBELET_CONFIG
     prefix = "the kubelet configuration does not specify memoryManagerPolicy"
     loaded = inputs.resolved.loaded
-    # A whole pool has the policy None, but an existing node may have been given another file.
-    is_open = (
+    # A complete node pool configuration without a policy has the policy None. That does not hold
+    # for a patch, for an input that names unseen files, or for a node that may have other files.
+    may_be_set_elsewhere = (
         source.is_overlay
         or source.missing_files
         or (source.is_partial and inputs.coverage.is_node)
     )
-    if loaded is None and is_open and not _objects_under_any_policy(inputs):
+    if loaded is None and may_be_set_elsewhere and not _objects_under_any_policy(inputs):
         raise MissingInputError(needs, f"{prefix}, and there is no checkpoint")
     if isinstance(loaded, LoadedCheckpoint) and loaded.policy_name != config.memory_manager_policy:
         raise MissingInputError(needs, f"{prefix}, and the checkpoint uses {loaded.policy_name}")

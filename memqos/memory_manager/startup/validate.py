@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from operator import attrgetter
-from typing import Any, SupportsIndex
+from typing import Any, NamedTuple, SupportsIndex
 
 from attrs import evolve, field, frozen
 
@@ -377,13 +377,40 @@ def evaluate(
     Returns:
         The verdict, its reason and any skipped checks.
     """
+    # The assumption about KEP-6232 describes the node's own settings, and not hypothetical ones.
     assumption = inputs.drift_assumption if settings is None else None
     settings = settings or inputs.resolved.settings
     machine = machine or inputs.machine
     result = check_memory_manager(settings, machine, inputs.resolved.loaded, inputs.kernel_image)
-    unrelated = inputs.resolved.correction.errors
     if result.is_undecodable:  # The other checks would judge settings that were not read.
-        return evolve(result, other_failures=unrelated)
+        return evolve(result, other_failures=inputs.resolved.correction.errors)
+    others = _check_other_managers(inputs, settings, machine)
+    result = evolve(
+        result,
+        other_failures=others.failures,
+        skipped=(*_skipped_checks(inputs, result), *others.skipped),
+        unchecked=others.unchecked,
+        assumption=assumption,
+    )
+    if not inputs.coverage.machine_known:  # The state of a placeholder machine means nothing.
+        return evolve(result, state_after=None, expected=None, file_rewritten=False)
+    if inputs.config is None or result.verdict not in STARTING:
+        return result
+    # kubelet compares the reservations with the node's memory only after the checkpoint passes.
+    return evolve(result, excess=excess_reservation(inputs.config, machine))
+
+
+class _OtherChecks(NamedTuple):
+    failures: tuple[Finding, ...]
+    skipped: tuple[SkippedCheck, ...]
+    unchecked: tuple[Note, ...]
+
+
+def _check_other_managers(
+    inputs: ValidationInput, settings: MemoryManagerConfig, machine: Machine
+) -> _OtherChecks:
+    """Run the startup checks outside the Memory Manager, and sort them by their outcome."""
+    unrelated = inputs.resolved.correction.errors  # Only a repair has these; see `Coverage`.
     cpu = cpu_errors(inputs.resolved.config, inputs.minor_version, inputs.online_cpus)
     numa = check_numa_limit(inputs.config, len(machine.nodes), inputs.minor_version)
     undecided = settings.undecided + numa + cpu
@@ -415,18 +442,11 @@ def evaluate(
     failures = tuple(check for check in other_checks if isinstance(check, Finding))
     if any(error.rule is FLAG_INVALID for error in unrelated):
         failures = unrelated  # The others may come from a value that could not be parsed.
-    result = evolve(
-        result,
-        other_failures=tuple(failure for failure in failures if failure not in reported),
-        skipped=(*_skipped_checks(inputs, result), *other_skipped, *undecided.skipped),
+    return _OtherChecks(
+        failures=tuple(failure for failure in failures if failure not in reported),
+        skipped=(*other_skipped, *undecided.skipped),
         unchecked=(*undecided.unchecked, *uncertainties),
-        assumption=assumption,
     )
-    if not inputs.coverage.machine_known:
-        return evolve(result, state_after=None, expected=None, file_rewritten=False)
-    if inputs.config is None or result.verdict not in STARTING:
-        return result
-    return evolve(result, excess=excess_reservation(inputs.config, machine))
 
 
 def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterator[SkippedCheck]:
@@ -464,7 +484,8 @@ def _checkpoint_after_first_start(inputs: ValidationInput) -> bytes | None:
 
 def _input_notes(inputs: ValidationInput) -> tuple[Note, ...]:
     gates = unverified_gates(inputs.resolved.config, inputs.minor_version)
-    gate_notes = () if inputs.version_assumed else gates  # `startup_uncertainty` names them.
+    # If the version is unknown, the report names these gates among its reasons for UNKNOWN.
+    gate_notes = () if inputs.version_assumed else gates
     parsing = () if inputs.config is None else config_notes(inputs.config)
     return (*_assumptions(inputs), *parsing, *map(Note, _warnings(inputs)), *gate_notes)
 
@@ -474,7 +495,8 @@ def _assumptions(inputs: ValidationInput) -> Iterator[Note]:
         assumption = "this result assumes the Static policy without reservations"
         if isinstance(inputs.resolved.loaded, LoadedCheckpoint):
             assumption = "the Memory Manager policy and reservations are taken from the checkpoint"
-        if inputs.coverage.config_gap or inputs.coverage.is_node:  # `_unchecked` says why
+        if inputs.coverage.config_gap or inputs.coverage.is_node:
+            # The report is then UNKNOWN, and already says why there is no configuration.
             yield Note(assumption)
             return
         yield Note(
