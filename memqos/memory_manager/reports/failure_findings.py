@@ -101,11 +101,8 @@ def _full_message(message: str, result: ValidationResult) -> str:
     if result.reason is Reason.TOTAL_DIFFERS:
         message += ", and kubelet with the Static policy starts only if the sizes match exactly"
 
-    describes_checkpoint = result.memory_checks_pass or isinstance(
-        cause, (Difference, LoadFailure)
-    )
-    if describes_checkpoint:
-        return sentence(message)
+    if result.memory_checks_pass or isinstance(cause, (Difference, LoadFailure)):
+        return sentence(message)  # memqos describes the checkpoint in its own words.
     is_from_config_validation = result.excess or (
         isinstance(cause, ConfigRejection) and cause.findings
     )

@@ -20,6 +20,7 @@ def find_unit(host: Host) -> str | None:
         return None
     processes = find_kubelet(host).verified
     cgroup = processes[0].cgroup if processes else ""
+    # 0::/system.slice/snap.kubelet-eks.daemon.service
     match = re.search(r"/([\w@.-]+)\.service", cgroup)
     if match:
         return find_process_service(host, processes[0])[1].name or match[1]
