@@ -3,8 +3,11 @@
 import pytest
 
 from memqos.errors import InputError
+from memqos.kubelet.faults import FlagProblem
 from memqos.kubelet.sources.arguments import split_flags
+from memqos.kubelet.sources.command_line import CommandLine, check_flags
 from memqos.kubelet.sources.flags import format_flag, parse_flags
+from memqos.kubelet.sources.systemd import parse_unit
 
 
 def test_repeated_reserved_memory_flag_adds_numa_nodes() -> None:
@@ -97,3 +100,9 @@ def test_format_flag_uses_the_name_and_syntax_of_kubelet(
     field: str, value: object, flag: str
 ) -> None:
     assert format_flag(field, value) == flag
+
+
+def test_last_flag_of_a_unit_without_its_value_is_a_fault() -> None:
+    text = "[Service]\nExecStart=/usr/bin/kubelet --kube-reserved\n"
+    _, (fault,) = check_flags(CommandLine({"kube-reserved": [""]}, {"u": text}, parse_unit(text)))
+    assert (fault.problem, fault.flag, fault.line) == (FlagProblem.VALUE, "kube-reserved", 2)

@@ -565,3 +565,22 @@ def test_drop_in_over_mistyped_eviction_thresholds_raises() -> None:
 def test_flags_from_several_variables_add_a_note() -> None:
     (note,) = parse_kubelet(f"{EXTRA}\nOLD_KUBELET_ARGS={OTHER}").notes
     assert note.endswith("KUBELET_EXTRA_ARGS, OLD_KUBELET_ARGS")
+
+
+def test_talosctl_spec_can_be_an_object() -> None:
+    text = f"metadata: {json.dumps(MACHINE)}\nspec:\n{indent(TALOS_STAGED, '  ')}"
+    assert parse_kubelet(text).memory_throttling_factor == 0.5
+    with pytest.raises(InputError) as raised:
+        parse_kubelet(text.replace("0.5", "high"))
+    assert raised.value.line == 6
+
+
+def test_config_map_beside_a_configuration_is_ignored_with_a_note() -> None:
+    config = parse_kubelet(f"{TEXT.replace('1Gi', '2Gi')}---\n{json.dumps(FORMS['ConfigMap'])}")
+    assert config.kube_reserved == {"memory": "2Gi"}
+    assert "ConfigMap" in config.notes[0]
+
+
+def test_json_patch_after_a_talos_configuration_is_refused() -> None:
+    with pytest.raises(InputError, match="JSON Patch"):
+        parse_fragment(b"[{op: remove, path: /machine/kubelet}]", "f", follows_talos=True)
