@@ -9,12 +9,12 @@ Names lose their leading dashes, and ``_`` becomes ``-``, as in kubelet.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from memqos.errors import InputError
 from memqos.formats.fields import is_template, require_literal
-from memqos.kubelet.sources.flags import FLAGS, is_kubelet_flag
+from memqos.kubelet.sources.flags import is_kubelet_flag
 from memqos.kubelet.sources.shell_words import split_words
 
 
@@ -157,17 +157,3 @@ def node_name(flags: Mapping[str, list[str]], hostname: str) -> str | None:
         return None
     name = flags.get("hostname-override", [""])[-1] or hostname
     return name.strip().lower() or None
-
-
-def file_has_settings(in_file: Mapping[str, object], given: Iterable[str]) -> bool:
-    """Return whether to edit k3s's or RKE2's file. A second reserved-memory adds to the first."""
-    return "reserved-memory" in in_file or (bool(in_file) and FLAGS.keys().isdisjoint(given))
-
-
-def list_to_edit(lists: Mapping[str, list[str]]) -> str:
-    """Return which of the files to edit whose lists k3s or RKE2 joins, in this order."""
-    for names in ({"reserved-memory"}, set(FLAGS)):
-        for file in reversed(list(lists)):
-            if not names.isdisjoint(list_flags(lists[file])):
-                return file
-    return next(iter(lists))

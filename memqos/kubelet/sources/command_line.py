@@ -96,7 +96,7 @@ class _CheckedFlag(NamedTuple):
 def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagFault, ...]]:
     """Return the flags to read the settings from, and the faults on which kubelet exits.
 
-    A flag that any release has removed is a fault here. `for_version` later applies the version.
+    A flag that any release has removed is a fault here. `faults_for_version` narrows that down.
 
     Raises:
         FlagError: A flag seems misspelled. That is no certain fault, as it could be a vendor's.
@@ -267,7 +267,7 @@ def _affects_checkpoint(name: str, item: str) -> bool:
     return pattern is not None and re.search(pattern, item, re.IGNORECASE) is not None
 
 
-def for_version(
+def faults_for_version(
     faults: Iterable[FlagFault], version: int | None, installed_version: int | None
 ) -> Iterator[FlagFault]:
     """Yield the faults that can apply, given the minor versions that are known.

@@ -8,13 +8,13 @@ Source: ``Parse`` in pkg/configfilearg/parser.go of k3s.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from memqos.base.distributions import DISTRIBUTIONS
 from memqos.formats.documents import Document
-from memqos.kubelet.sources.arguments import split_flags
-from memqos.kubelet.sources.flags import Flags
+from memqos.kubelet.sources.arguments import list_flags, split_flags
+from memqos.kubelet.sources.flags import FLAGS, Flags
 from memqos.kubelet.sources.systemd import Unit
 from memqos.kubelet.sources.unread import NamedSetting, settings_in_data
 
@@ -83,3 +83,23 @@ def settings_in_documents(documents: RancherDocuments) -> Iterator[NamedSetting]
             later_file_replaces_list = True
         for setting in settings_in_data(data, document.locate):
             yield setting._replace(source=file)
+
+
+def should_edit_config_file(file_flags: Flags, command_flags: Flags) -> bool:
+    """Return whether a change belongs in the configuration file instead of the command line."""
+    if "reserved-memory" in file_flags:  # Another one would add to it instead of replacing it.
+        return True
+    command_has_memory_flags = any(name in FLAGS for name in command_flags)
+    return bool(file_flags) and not command_has_memory_flags
+
+
+def choose_file_to_edit(arguments: Mapping[str, list[str]]) -> str:
+    """Return the file in which a change takes effect, given a nonempty `arguments_by_file`."""
+    flags_by_file = {file: list_flags(items) for file, items in arguments.items()}
+    for file, flags in reversed(flags_by_file.items()):
+        if "reserved-memory" in flags:  # No later file can replace this flag by repeating it.
+            return file
+    for file, flags in reversed(flags_by_file.items()):
+        if any(name in FLAGS for name in flags):
+            return file
+    return next(iter(arguments))

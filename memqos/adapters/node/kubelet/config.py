@@ -41,7 +41,7 @@ from memqos.base.versions import unsupported_config
 from memqos.errors import InputError, MemqosError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
-from memqos.kubelet.sources.command_line import for_version
+from memqos.kubelet.sources.command_line import faults_for_version
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.merging import apply_overlay
 from memqos.kubelet.sources.overrides import keep_reserved_cpu
@@ -297,7 +297,7 @@ class KubeletReader:
         """Keep only the errors in flags that can apply to `version`, such as a removed flag."""
         if config is None or not config.source.flag_faults:
             return config
-        faults = for_version(
+        faults = faults_for_version(
             config.source.flag_faults, self.version, self._installed_version.minor
         )
         return with_source(config, flag_faults=tuple(faults))

@@ -16,7 +16,7 @@ from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.kubelet.unit_files import by_display_name
 from memqos.errors import MemqosError
 from memqos.formats.documents import Document, parse_documents
-from memqos.kubelet.sources.arguments import list_flags, list_to_edit
+from memqos.kubelet.sources.arguments import list_flags
 from memqos.kubelet.sources.command_line import CommandLine
 from memqos.kubelet.sources.flags import Flags
 from memqos.kubelet.sources.kubeadm import KUBEADM_FLAG_FILES, kubeadm_flags
@@ -25,6 +25,7 @@ from memqos.kubelet.sources.rancher import (
     RANCHER_LAUNCHERS,
     RancherDocuments,
     arguments_by_file,
+    choose_file_to_edit,
     rancher_config_path,
     settings_in_documents,
 )
@@ -88,7 +89,7 @@ def find_rancher_file_to_edit(host: Host, config_file: str) -> str:
     lists = {}
     with suppress(MemqosError):  # The files can be private to root.
         lists = arguments_by_file(_read_rancher_documents(host, config_file))
-    return list_to_edit(lists) if lists else host.display(config_file)
+    return choose_file_to_edit(lists) if lists else host.display(config_file)
 
 
 def read_rancher_texts(host: Host, config_file: str) -> dict[str, str]:

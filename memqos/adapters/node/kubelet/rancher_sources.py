@@ -30,7 +30,7 @@ from memqos.adapters.node.kubelet.flag_files import (
 )
 from memqos.adapters.node.kubelet.unit_files import display_unit
 from memqos.base.distributions import DISTRIBUTIONS
-from memqos.kubelet.sources.arguments import file_has_settings, list_flags
+from memqos.kubelet.sources.arguments import list_flags
 from memqos.kubelet.sources.command_line import CommandLine, check_flags
 from memqos.kubelet.sources.flag_locations import locate_flags
 from memqos.kubelet.sources.flags import Flags
@@ -39,7 +39,12 @@ from memqos.kubelet.sources.launchers import Service
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.kubelet.sources.node_sources import NodeSources
 from memqos.kubelet.sources.overrides import Overrides
-from memqos.kubelet.sources.rancher import RANCHER_DIRECTORY, rancher_config_path, rancher_flags
+from memqos.kubelet.sources.rancher import (
+    RANCHER_DIRECTORY,
+    rancher_config_path,
+    rancher_flags,
+    should_edit_config_file,
+)
 
 
 #: The name of each copy in the drop-in directory, by the flag that names its original.
@@ -101,7 +106,7 @@ def _join_with_files(
     """Return the sources with the arguments in the files, followed by the command line's."""
     file = rancher_config_path(distribution, service.unit)
     in_files = read_rancher_file_arguments(host, file)
-    should_edit_file = not command_line.items or file_has_settings(
+    should_edit_file = not command_line.items or should_edit_config_file(
         list_flags(in_files), list_flags(command_line.items)
     )
     place = find_rancher_file_to_edit(host, file) if should_edit_file else command_line.place
