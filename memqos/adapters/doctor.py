@@ -35,22 +35,21 @@ from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
 from memqos.triage.doctor.areas import (
     Area,
     AreaName,
-    cgroups_area,
     reboot_area,
     startup_area,
     stopped_area,
     unreadable_area,
     with_process_age,
 )
+from memqos.triage.doctor.cgroups import cgroups_area
 from memqos.triage.doctor.diagnosis import NodeDiagnosis
-from memqos.triage.doctor.kills import (
+from memqos.triage.doctor.kill_analysis import (
     NO_KERNEL_LOG,
     KillRecords,
     analyze_kills,
-    lower_cured_evictions,
-    oom_area,
     was_log_read,
 )
+from memqos.triage.doctor.kills import lower_cured_evictions, oom_area
 from memqos.triage.postmortem.parsing.unrelated_lines import shorten_log
 
 

@@ -1,4 +1,5 @@
 """Combine the reports about one node into one result, and connect their evidence.
 
-Start with `diagnosis`, which joins the `areas` and the `kills`, and makes their `fixes` agree.
+Start with `diagnosis`, which joins the results of `areas`, `cgroups` and `kills`, and makes their
+`fixes` agree. A kill passes through `kill_analysis` and `kill_findings` before it reaches `kills`.
 """

@@ -15,7 +15,8 @@ from memqos.reporting.findings import Finding, Report, Severity, expand_findings
 from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX
 from memqos.reporting.serialize import document, pick
 from memqos.triage.doctor.areas import Area, AreaName
-from memqos.triage.doctor.fixes import reconcile_fixes, urgency
+from memqos.triage.doctor.fixes import reconcile_fixes
+from memqos.triage.doctor.urgency import urgency
 
 
 if TYPE_CHECKING:

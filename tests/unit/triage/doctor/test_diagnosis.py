@@ -9,9 +9,11 @@ from memqos.manifests.pod_spec import parse_pod
 from memqos.reporting.findings import Finding, Report, Rule, Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.kubelet import FACTOR_RANGE, NOT_RUNNING
-from memqos.triage.doctor.areas import Area, AreaName, cgroups_area
+from memqos.triage.doctor.areas import Area, AreaName
+from memqos.triage.doctor.cgroups import cgroups_area
 from memqos.triage.doctor.diagnosis import NodeDiagnosis
-from memqos.triage.doctor.kills import NO_PODS_OF_NODE, KillRecords, analyze_kills, oom_area
+from memqos.triage.doctor.kill_analysis import NO_PODS_OF_NODE, KillRecords, analyze_kills
+from memqos.triage.doctor.kills import oom_area
 from memqos.triage.postmortem.report import explain_text
 from tests.support.audit_trees import tree
 from tests.support.oom_logs import POD, cgroup_report, log_text, talos_kill_line

@@ -1,0 +1,65 @@
+"""Relate kills to memory.min."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from attrs import evolve
+
+from memqos.base.qos import QOSClass
+from memqos.cgroup.paths import find_pod
+from memqos.core.calculator import request_protection
+from memqos.reporting.advice import Advice, fix
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import memory_qos as rules
+from memqos.triage.doctor.areas import findings_of
+
+
+if TYPE_CHECKING:  # A healthy node needs few of these.
+    from memqos.memory_qos.audit.auditor import Audit
+    from memqos.triage.postmortem.explanations import KillExplanation
+
+
+def min_equals_max(audit: Audit) -> dict[str, Advice | None]:
+    """Return the argument of `explain_log` that confirms protected page cache."""
+    advice = {item.path: item.advice for item in findings_of(audit, rules.MIN_EQUALS_MAX)}
+    return {
+        path: advice.get(path)
+        for path in audit.protected
+        if path in advice or not _predates_memory_min(audit, path)
+    }
+
+
+def _predates_memory_min(audit: Audit, path: str) -> bool:
+    """Return whether a pod lacks the memory.min that its containers get when they restart.
+
+    A container in a crash loop usually has no cgroup that would show the value.
+    """
+    pod = find_pod(path)
+    if pod is None or audit.protected[path].cgroup.min:
+        return False
+    return audit.has_config and _sets_memory_min(audit, pod.qos)
+
+
+def without_outdated_advice(
+    finding: Finding, kill: KillExplanation, audit: Audit | None
+) -> Finding:
+    """Do not advise against a memory.min that went with its pod, and that no new pod gets."""
+    if finding.code != "protected-page-cache" or audit is None:
+        return finding
+    if kill.event.limited_cgroup in audit.protected or _sets_memory_min(audit, kill.qos):
+        return finding
+    advice = fix(
+        "Keep the pod's memory request, because the node does not currently set memory.min for "
+        "such a pod. If a new pod is killed too, run memqos again while it exists."
+    )
+    return evolve(finding, advice=advice)
+
+
+def _sets_memory_min(audit: Audit, qos: QOSClass | None) -> bool:
+    """Return whether a new pod of a QoS class can get memory.min."""
+    config = audit.config
+    if not audit.has_config or qos is None:
+        return any(item.cgroup.min for path, item in audit.protected.items() if find_pod(path))
+    protection = request_protection(1, config.policy, qos, config.minor_version)
+    return config.enabled and "memory.min" in protection
