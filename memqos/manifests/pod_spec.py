@@ -143,6 +143,53 @@ def parse_pod(
     return evolve(pod, containers=tuple(with_dra))
 
 
+def shared(value: _T) -> _T:
+    """Return an earlier, equal value if there is one, so that replicas take less memory."""
+    return cast("_T", _first_seen(value))
+
+
+@lru_cache(maxsize=16384)  # The names of 5,000 nodes must stay while the workloads pass through.
+def _first_seen(value: object) -> object:
+    return value
+
+
+# The metadata
+
+
+def namespace_of(metadata: Mapping[str, object], path: str) -> str:
+    """Return the namespace in an object's metadata, or ``default`` if none is set."""
+    return _optional_name(metadata.get("namespace"), f"{path}.metadata.namespace") or "default"
+
+
+def name_of(metadata: Mapping[str, object], path: str) -> str:
+    """Return the name in an object's metadata. A generated name ends in ``*``."""
+    name = metadata.get("name")
+    if not name and "generateName" in metadata:
+        return parse_name(metadata["generateName"], f"{path}.metadata.generateName") + "*"
+    return parse_name(name, f"{path}.metadata.name")
+
+
+def _optional_name(value: object, path: str) -> str | None:
+    return None if value in (None, "") else parse_name(value, path)
+
+
+def _static_uid(annotations: object) -> str | None:
+    mirror = fields.lookup(annotations, MIRROR_ANNOTATION)
+    # Anyone who can create a pod can set this annotation, and it becomes part of a path.
+    if isinstance(mirror, str) and re.fullmatch("[0-9A-Za-z-]{1,64}", mirror):
+        return mirror
+    return None
+
+
+# The spec
+
+
+def _node_selector(selector: object) -> tuple[tuple[str, str], ...]:
+    if not isinstance(selector, dict):
+        return ()
+    return tuple((label, value) for label, value in selector.items() if isinstance(value, str))
+
+
 def _node_affinity(kind: str, node: str | None, spec: Mapping[str, Any], path: str) -> NodeTerms:
     if "affinity" in spec and (kind == "DaemonSet" or node is None):
         try:
@@ -153,12 +200,137 @@ def _node_affinity(kind: str, node: str | None, spec: Mapping[str, Any], path: s
     return ANY_NODE
 
 
+def _is_for_windows(spec: Mapping[str, object]) -> bool:
+    selected_system = fields.lookup(spec, "nodeSelector", "kubernetes.io/os")
+    return "windows" in (fields.lookup(spec, "os", "name"), selected_system)
+
+
+def _is_critical(spec: Mapping[str, object], annotations: object) -> bool:
+    priority = spec.get("priority")
+    if isinstance(priority, int) and priority >= _CRITICAL_PRIORITY:
+        return True
+    if spec.get("priorityClassName") in _CRITICAL_CLASSES:
+        return True
+    return is_static_pod(annotations)
+
+
+def _parse_containers(spec: Mapping[str, object], path: str) -> tuple[Container, ...]:
+    containers: dict[str, Container] = {}
+    for field, role in _CONTAINER_FIELDS:
+        for index, item in enumerate(fields.items(spec.get(field) or None, f"{path}.{field}")):
+            container = _parse_container(item, role, f"{path}.{field}[{index}]")
+            if container.name in containers:
+                raise InputError(f"duplicate container name {container.name}", path=path)
+            containers[container.name] = container
+    if not spec.get("containers"):
+        raise UnrenderedError(
+            "the pod spec has no containers; if this is a patch, apply it with kustomize",
+            path=path,
+        )
+    return shared(tuple(containers.values()))
+
+
+def _parse_container(value: object, role: ContainerRole, path: str) -> Container:
+    container = fields.mapping(value, path)
+    if role is ContainerRole.INIT:
+        policy = container.get("restartPolicy")
+        fields.require_literal(policy, f"{path}.restartPolicy", hint=fields.HELM_HINT)
+        if policy == "Always":
+            role = ContainerRole.SIDECAR
+    resources = _parse_requirements(
+        container.get("resources"), f"{path}.resources", _CONTAINER_LIMITS_ONLY
+    )
+    return Container(
+        name=parse_name(container.get("name"), f"{path}.name"),
+        role=role,
+        requests=_cpu_and_memory(resources.requests),
+        limits=_cpu_and_memory(resources.limits),
+        swap_limit_bytes=_swap_bytes(resources.limits),
+        hugepage_requests=_hugepages(resources.requests),
+        hugepage_limits=_hugepages(resources.limits),
+        max_ram_percentage=max_ram_percentage(container),
+        small_amounts=tuple(_small_amounts(container.get("resources"), resources)),
+    )
+
+
+# The status
+
+
+def _container_statuses(
+    status: Mapping[str, object], path: str
+) -> Iterator[tuple[Mapping[str, object], str]]:
+    """Yield each ContainerStatus with its JSON path."""
+    for field in _STATUS_FIELDS:
+        for index, entry in enumerate(fields.items(status.get(field), f"{path}.{field}")):
+            entry_path = f"{path}.{field}[{index}]"
+            yield fields.mapping(entry, entry_path), entry_path
+
+
 def _is_at_admission(status: Mapping[str, object], path: str) -> bool:
     """Return whether a status is still the one from the API server's ``PrepareForCreate``."""
     if status.get("phase") != "Pending" or any(_container_statuses(status, path)):
         return False
     conditions = fields.items(status.get("conditions"), f"{path}.conditions")
     return all(fields.lookup(item, "reason") == "SchedulingGated" for item in conditions)
+
+
+def _container_ids(
+    status: Mapping[str, object], path: str
+) -> tuple[list[tuple[str, str]], list[tuple[str, str]]]:
+    """Return the (name, ID) pairs of running containers, and those of terminated ones."""
+    running: list[tuple[str, str]] = []
+    ended: list[tuple[str, str]] = []
+    for entry, entry_path in _container_statuses(status, path):
+        state = entry.get("state")
+        has_ended = isinstance(state, dict) and bool(state) and "running" not in state
+        for pairs, container_id in (
+            (ended if has_ended else running, entry.get("containerID")),
+            # A container gets a new ID on every restart.
+            (ended, fields.lookup(state, "terminated", "containerID")),
+            (ended, fields.lookup(entry.get("lastState"), "terminated", "containerID")),
+        ):
+            if isinstance(container_id, str) and container_id:
+                name = parse_name(entry.get("name"), f"{entry_path}.name")
+                pairs.append((shared(name), container_id.rpartition("/")[2]))
+    return running, ended
+
+
+def _runtime(status: Mapping[str, object], path: str) -> str | None:
+    for container in fields.items(status.get("containerStatuses"), f"{path}.containerStatuses"):
+        container_id = fields.lookup(container, "containerID")
+        if isinstance(container_id, str) and "://" in container_id:
+            return container_id.partition("://")[0]
+    return None
+
+
+def may_record_kill(status: Mapping[str, object]) -> bool:
+    """Return whether `parse_api_objects` could find a kill or an eviction in a valid PodStatus."""
+    states = (
+        fields.lookup(entry, key, phase)
+        for entry, _ in _container_statuses(status, "$.status")
+        for key in ("state", "lastState")
+        for phase in ("terminated", "waiting")
+    )
+    return "message" in status or any(
+        "message" in state
+        or state.get("reason") == "OOMKilled"
+        or state.get("exitCode") == SIGKILL_EXIT_CODE
+        for state in states
+        if isinstance(state, dict)
+    )
+
+
+def _dra_memory(status: Mapping[str, object], path: str) -> dict[str, DRAMemory]:
+    """Return the DRA device memory by container name. The key "" holds the pod's total."""
+    field = "extraNodeAllocatableResources"
+    memory: dict[str, DRAMemory] = {}
+    for index, item in enumerate(fields.items(status.get(field), f"{path}.{field}")):
+        location = f"{path}.{field}[{index}]"
+        entry = fields.mapping(item, location)
+        name = fields.string(entry.get("containerName") or "", f"{location}.containerName")
+        requests, limits = _status_resources(entry, location)
+        memory.setdefault(name, DRAMemory(requests.memory or 0, limits.memory or 0))
+    return memory
 
 
 def _apply_resize(
@@ -198,98 +370,6 @@ def _apply_resize(
     return evolve(pod, containers=tuple(containers.values()), resize=resize)
 
 
-def _subtract_memory(resources: Resources, amount: int) -> Resources:
-    if resources.memory is None or resources.memory <= amount:
-        return resources
-    return evolve(resources, memory=resources.memory - amount)
-
-
-def _container_statuses(
-    status: Mapping[str, object], path: str
-) -> Iterator[tuple[Mapping[str, object], str]]:
-    """Yield each ContainerStatus with its JSON path."""
-    for field in _STATUS_FIELDS:
-        for index, entry in enumerate(fields.items(status.get(field), f"{path}.{field}")):
-            entry_path = f"{path}.{field}[{index}]"
-            yield fields.mapping(entry, entry_path), entry_path
-
-
-def _dra_memory(status: Mapping[str, object], path: str) -> dict[str, DRAMemory]:
-    """Return the DRA device memory by container name. The key "" holds the pod's total."""
-    field = "extraNodeAllocatableResources"
-    memory: dict[str, DRAMemory] = {}
-    for index, item in enumerate(fields.items(status.get(field), f"{path}.{field}")):
-        location = f"{path}.{field}[{index}]"
-        entry = fields.mapping(item, location)
-        name = fields.string(entry.get("containerName") or "", f"{location}.containerName")
-        requests, limits = _status_resources(entry, location)
-        memory.setdefault(name, DRAMemory(requests.memory or 0, limits.memory or 0))
-    return memory
-
-
-def _container_ids(
-    status: Mapping[str, object], path: str
-) -> tuple[list[tuple[str, str]], list[tuple[str, str]]]:
-    """Return the (name, ID) pairs of running containers, and those of terminated ones."""
-    running: list[tuple[str, str]] = []
-    ended: list[tuple[str, str]] = []
-    for entry, entry_path in _container_statuses(status, path):
-        state = entry.get("state")
-        has_ended = isinstance(state, dict) and bool(state) and "running" not in state
-        for pairs, container_id in (
-            (ended if has_ended else running, entry.get("containerID")),
-            # A container gets a new ID on every restart.
-            (ended, fields.lookup(state, "terminated", "containerID")),
-            (ended, fields.lookup(entry.get("lastState"), "terminated", "containerID")),
-        ):
-            if isinstance(container_id, str) and container_id:
-                name = parse_name(entry.get("name"), f"{entry_path}.name")
-                pairs.append((shared(name), container_id.rpartition("/")[2]))
-    return running, ended
-
-
-def may_record_kill(status: Mapping[str, object]) -> bool:
-    """Return whether `parse_api_objects` could find a kill or an eviction in a valid PodStatus."""
-    states = (
-        fields.lookup(entry, key, phase)
-        for entry, _ in _container_statuses(status, "$.status")
-        for key in ("state", "lastState")
-        for phase in ("terminated", "waiting")
-    )
-    return "message" in status or any(
-        "message" in state
-        or state.get("reason") == "OOMKilled"
-        or state.get("exitCode") == SIGKILL_EXIT_CODE
-        for state in states
-        if isinstance(state, dict)
-    )
-
-
-def namespace_of(metadata: Mapping[str, object], path: str) -> str:
-    """Return the namespace in an object's metadata, or ``default`` if none is set."""
-    return _optional_name(metadata.get("namespace"), f"{path}.metadata.namespace") or "default"
-
-
-def name_of(metadata: Mapping[str, object], path: str) -> str:
-    """Return the name in an object's metadata. A generated name ends in ``*``."""
-    name = metadata.get("name")
-    if not name and "generateName" in metadata:
-        return parse_name(metadata["generateName"], f"{path}.metadata.generateName") + "*"
-    return parse_name(name, f"{path}.metadata.name")
-
-
-def _optional_name(value: object, path: str) -> str | None:
-    return None if value in (None, "") else parse_name(value, path)
-
-
-def _static_uid(annotations: object) -> str | None:
-    mirror = fields.lookup(annotations, MIRROR_ANNOTATION)
-    # Anyone who can create a pod can set this annotation, and it becomes part of a path.
-    if isinstance(mirror, str) and re.fullmatch("[0-9A-Za-z-]{1,64}", mirror):
-        return mirror
-    return None
-
-
 def _resize_states(status: Mapping[str, object], path: str) -> tuple[tuple[ResizeState, str], ...]:
     states = {}
     for condition in fields.items(status.get("conditions"), f"{path}.conditions"):
@@ -309,110 +389,21 @@ def _resize_state(reason: object) -> ResizeState:
     return next((state for state in ResizeState if state == reason), ResizeState.DEFERRED)
 
 
-def _runtime(status: Mapping[str, object], path: str) -> str | None:
-    for container in fields.items(status.get("containerStatuses"), f"{path}.containerStatuses"):
-        container_id = fields.lookup(container, "containerID")
-        if isinstance(container_id, str) and "://" in container_id:
-            return container_id.partition("://")[0]
-    return None
-
-
-def _node_selector(selector: object) -> tuple[tuple[str, str], ...]:
-    if not isinstance(selector, dict):
-        return ()
-    return tuple((label, value) for label, value in selector.items() if isinstance(value, str))
-
-
-def _is_for_windows(spec: Mapping[str, object]) -> bool:
-    selected_system = fields.lookup(spec, "nodeSelector", "kubernetes.io/os")
-    return "windows" in (fields.lookup(spec, "os", "name"), selected_system)
-
-
-def _is_critical(spec: Mapping[str, object], annotations: object) -> bool:
-    priority = spec.get("priority")
-    if isinstance(priority, int) and priority >= _CRITICAL_PRIORITY:
-        return True
-    if spec.get("priorityClassName") in _CRITICAL_CLASSES:
-        return True
-    return is_static_pod(annotations)
-
-
-def _parse_containers(spec: Mapping[str, object], path: str) -> tuple[Container, ...]:
-    containers: dict[str, Container] = {}
-    for field, role in _CONTAINER_FIELDS:
-        for index, item in enumerate(fields.items(spec.get(field) or None, f"{path}.{field}")):
-            container = _parse_container(item, role, f"{path}.{field}[{index}]")
-            if container.name in containers:
-                raise InputError(f"duplicate container name {container.name}", path=path)
-            containers[container.name] = container
-    if not spec.get("containers"):
-        raise UnrenderedError(
-            "the pod spec has no containers; if this is a patch, apply it with kustomize",
-            path=path,
-        )
-    return shared(tuple(containers.values()))
-
-
-def shared(value: _T) -> _T:
-    """Return an earlier, equal value if there is one, so that replicas take less memory."""
-    return cast("_T", _first_seen(value))
-
-
-@lru_cache(maxsize=16384)  # The names of 5,000 nodes must stay while the workloads pass through.
-def _first_seen(value: object) -> object:
-    return value
-
-
-def _parse_container(value: object, role: ContainerRole, path: str) -> Container:
-    container = fields.mapping(value, path)
-    if role is ContainerRole.INIT:
-        policy = container.get("restartPolicy")
-        fields.require_literal(policy, f"{path}.restartPolicy", hint=fields.HELM_HINT)
-        if policy == "Always":
-            role = ContainerRole.SIDECAR
-    resources = _parse_requirements(
-        container.get("resources"), f"{path}.resources", _CONTAINER_LIMITS_ONLY
-    )
-    return Container(
-        name=parse_name(container.get("name"), f"{path}.name"),
-        role=role,
-        requests=_cpu_and_memory(resources.requests),
-        limits=_cpu_and_memory(resources.limits),
-        swap_limit_bytes=_swap_bytes(resources.limits),
-        hugepage_requests=_hugepages(resources.requests),
-        hugepage_limits=_hugepages(resources.limits),
-        max_ram_percentage=max_ram_percentage(container),
-        small_amounts=tuple(_small_amounts(container.get("resources"), resources)),
+def _status_resources(value: object, path: str) -> tuple[Resources, Resources]:
+    body = fields.mapping(value, path)
+    return (
+        parse_amounts(body.get("requests"), f"{path}.requests"),
+        parse_amounts(body.get("limits"), f"{path}.limits"),
     )
 
 
-def _small_amounts(written: Any, parsed: Requirements) -> Iterator[tuple[str, str]]:
-    """Yield `Container.small_amounts`. Only the text tells 16000m from 16."""
-    for side, amounts in (("requests", parsed.requests), ("limits", parsed.limits)):
-        if 0 < to_bytes(amounts.get("memory")) < _PLAUSIBLE_MIB:
-            value = written[side]["memory"]
-            yield side, value if isinstance(value, str) else fields.number_text(value)
+def _subtract_memory(resources: Resources, amount: int) -> Resources:
+    if resources.memory is None or resources.memory <= amount:
+        return resources
+    return evolve(resources, memory=resources.memory - amount)
 
 
-def _cpu_and_memory(amounts: ResourceList) -> Resources:
-    return Resources(amounts.get("cpu"), amounts.get("memory"))
-
-
-def _swap_bytes(limits: ResourceList) -> int | None:
-    return to_bytes(limits["swap"]) if "swap" in limits else None
-
-
-def _hugepages(amounts: ResourceList) -> Hugepages:
-    return tuple((name, amount) for name, amount in amounts.items() if is_hugepages(name))
-
-
-def _has_null_amount(spec: Mapping[str, Any]) -> bool:
-    """Return whether a validated PodSpec has a request or limit without a value."""
-    for owner in (spec, *spec["containers"], *(spec.get("initContainers") or ())):
-        resources = owner.get("resources") or {}
-        if any(None in (resources.get(side) or {}).values() for side in ("requests", "limits")):
-            return True
-    return False
+# Requests and limits
 
 
 def _parse_pod_requirements(value: object, path: str) -> Requirements:
@@ -425,14 +416,6 @@ def _parse_pod_requirements(value: object, path: str) -> Requirements:
                     path=fields.member(f"{path}.{field}", name),
                 )
     return resources
-
-
-def _status_resources(value: object, path: str) -> tuple[Resources, Resources]:
-    body = fields.mapping(value, path)
-    return (
-        parse_amounts(body.get("requests"), f"{path}.requests"),
-        parse_amounts(body.get("limits"), f"{path}.limits"),
-    )
 
 
 def _parse_requirements(value: object, path: str, limits_only: tuple[str, ...]) -> Requirements:
@@ -514,3 +497,32 @@ def _cached_nanos(text: str) -> int | None:
         return fields.quantity(text, "").nanos
     except InputError:
         return None
+
+
+def _small_amounts(written: Any, parsed: Requirements) -> Iterator[tuple[str, str]]:
+    """Yield `Container.small_amounts`. Only the text tells 16000m from 16."""
+    for side, amounts in (("requests", parsed.requests), ("limits", parsed.limits)):
+        if 0 < to_bytes(amounts.get("memory")) < _PLAUSIBLE_MIB:
+            value = written[side]["memory"]
+            yield side, value if isinstance(value, str) else fields.number_text(value)
+
+
+def _has_null_amount(spec: Mapping[str, Any]) -> bool:
+    """Return whether a validated PodSpec has a request or limit without a value."""
+    for owner in (spec, *spec["containers"], *(spec.get("initContainers") or ())):
+        resources = owner.get("resources") or {}
+        if any(None in (resources.get(side) or {}).values() for side in ("requests", "limits")):
+            return True
+    return False
+
+
+def _cpu_and_memory(amounts: ResourceList) -> Resources:
+    return Resources(amounts.get("cpu"), amounts.get("memory"))
+
+
+def _swap_bytes(limits: ResourceList) -> int | None:
+    return to_bytes(limits["swap"]) if "swap" in limits else None
+
+
+def _hugepages(amounts: ResourceList) -> Hugepages:
+    return tuple((name, amount) for name, amount in amounts.items() if is_hugepages(name))

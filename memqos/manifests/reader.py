@@ -12,7 +12,6 @@ from typing import NamedTuple
 from attrs import Factory, define, evolve, field, frozen
 
 from memqos.base.arguments import require_optional
-from memqos.base.quantity import NANO
 from memqos.base.wording import counted
 from memqos.errors import FileKind, InputError
 from memqos.formats import fields
@@ -21,30 +20,28 @@ from memqos.formats.client_objects import ManifestInput
 from memqos.formats.documents import Document
 from memqos.manifests.admission import parse_limit_range, parse_overhead
 from memqos.manifests.amounts import (
-    HUGE_LIMIT_BYTES,
     MEMORY_KEY,
-    RUNTIME_MINIMUM_BYTES,
     ResourcesBlock,
     find_resources,
     resembles_resources,
 )
 from memqos.manifests.clients import as_documents
 from memqos.manifests.custom_resources import split_templates
+from memqos.manifests.definitions import Definitions, nearest_to
 from memqos.manifests.kinds import creates_no_pods, is_supported, nearest_kind
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts, parse_node
+from memqos.manifests.object_amounts import has_unusual_amount, with_other_errors
 from memqos.manifests.objects import APIObject, is_manifest, iterate_objects
-from memqos.manifests.pod import Container, LimitRangeItem, Pod, Resources, ignore_false_mirrors
-from memqos.manifests.pod_spec import may_record_kill, namespace_of, resource_errors
-from memqos.manifests.resolve import admit_valid, nearest_to, shared_depth
+from memqos.manifests.pod import LimitRangeItem, Resources, ignore_false_mirrors
+from memqos.manifests.pod_spec import may_record_kill, namespace_of
+from memqos.manifests.resolve import admit_valid
 from memqos.manifests.workload import Workload, identify, origin_of, parse_workload
 from memqos.reporting.findings import Note
 
 
 _MAX_LISTED = 5
-_LARGEST_PAGE_NANOS = (1 << 20) * NANO
-_USUAL_LIMIT_NANOS = range(RUNTIME_MINIMUM_BYTES * NANO, HUGE_LIMIT_BYTES * NANO)
 _OTHER_KINDS = ("LimitRange", "Node", "RuntimeClass")
 _CONFIG_KINDS = {
     "InitConfiguration": FileKind.KUBELET_CONFIG,
@@ -185,64 +182,12 @@ def read_argument(manifests: object, name: str) -> ManifestSet:
 
 
 @define
-class _Definitions:
-    """The workloads that have been read, each under a unique `Pod.path`."""
-
-    workloads: dict[str, Workload] = Factory(dict)
-    repeated: set[str] = Factory(set)
-    repeated_in: dict[tuple[str, ...], set[str]] = Factory(dict)
-    name_counts: Counter[tuple[str, str | None]] = Factory(Counter)
-    superseded: list[str] = Factory(list)
-
-    def add(self, workload: Workload) -> None:
-        """Add a workload, and rename it if its path is taken."""
-        pod = workload.pod
-        if pod.name.endswith("*"):  # With generateName, each object is a different pod.
-            self.name_counts[pod.path, None] += 1
-            if (number := self.name_counts[pod.path, None]) > 1:
-                workload = evolve(workload, pod=evolve(pod, name=f"{pod.name}#{number}"))
-        elif pod.path in self.repeated:
-            workload = self._label_definition(workload)
-        elif earlier := self.workloads.get(pod.path):
-            if pod.uid is not None and pod.uid == earlier.pod.uid:
-                self.superseded.append(pod.path)
-            elif workload != earlier:  # Otherwise, the same file was passed twice.
-                self.repeated.add(pod.path)
-                earlier = self._label_definition(self.workloads.pop(pod.path))
-                self.workloads[earlier.pod.path] = earlier
-                workload = self._label_definition(workload)
-        self.workloads[workload.pod.path] = workload
-
-    def are_alternatives(self, first: str, second: str) -> bool:
-        """Return whether two files are in sibling directories that define the same workload.
-
-        Such directories are different environments, so they do not share LimitRanges.
-        """
-        depth = shared_depth(first, second)
-        one, other = (tuple(file.split("/")[:-1][: depth + 1]) for file in (first, second))
-        if not len(one) == len(other) == depth + 1:
-            return False
-        return not self.repeated_in.get(one, set()).isdisjoint(self.repeated_in.get(other, ()))
-
-    def _label_definition(self, workload: Workload) -> Workload:
-        """Give one of several definitions of an object a unique path, which names its file."""
-        parts = tuple(workload.source.split("/"))
-        for depth in range(1, len(parts)):
-            self.repeated_in.setdefault(parts[:depth], set()).add(workload.pod.path)
-        file = workload.origin or ("stdin" if workload.source == "-" else workload.source)
-        self.name_counts[workload.pod.path, file] += 1
-        number = self.name_counts[workload.pod.path, file]
-        definition = file if number == 1 else f"{file}#{number}"
-        return evolve(workload, pod=evolve(workload.pod, definition=definition))
-
-
-@define
 class _Collector:
     """The state of one call of `read_manifests`. `ManifestSet` describes the attributes."""
 
     options: ReadOptions
     source_files: frozenset[str]
-    definitions: _Definitions = Factory(_Definitions)
+    definitions: Definitions = Factory(Definitions)
     nodes: list[NodeFacts] = Factory(list)
     limit_ranges: dict[str, dict[str, dict[str, tuple[LimitRangeItem, ...]]]] = Factory(dict)
     overheads: dict[str, dict[str, Resources]] = Factory(dict)
@@ -362,7 +307,7 @@ class _Collector:
                 workload = evolve(workload, unknown_fields=unknown, container_names=names)
             if self._needs_search(item, workload, embeds_memory):
                 workload = evolve(workload, amounts=self._find_amounts(item, source, document))
-            workload = _with_other_errors(workload, item, document)
+            workload = with_other_errors(workload, item, document)
             if self.options.keep_pods and workload.is_stored:
                 self._keep_pod(item, workload)
             self.definitions.add(workload)
@@ -398,7 +343,7 @@ class _Collector:
             return False  # It is in a cluster, and no file states its amounts.
         if self.source_files or workload.error or workload.unknown_fields:
             return True
-        return embeds_memory or not has_type(item.kind) or _has_unusual_amount(workload.pod)
+        return embeds_memory or not has_type(item.kind) or has_unusual_amount(workload.pod)
 
     def _find_amounts(
         self, item: APIObject, source: str, document: Document
@@ -479,32 +424,6 @@ def _config_kind(item: APIObject) -> FileKind | None:
     if is_kubeadm or (item.kind, item.group) == ("NodeConfig", "node.eks.aws"):
         return FileKind.KUBELET_CONFIG
     return _CONFIG_KINDS.get(item.kind)
-
-
-def _with_other_errors(workload: Workload, item: APIObject, document: Document) -> Workload:
-    """Add the errors after the first one, which would hide them if a baseline accepted it."""
-    if workload.error is None:
-        return workload
-    covered = {workload.error.path}
-    for stated in workload.amounts:
-        covered.update(".".join([item.path, stated.field, *key]) for key in stated.amounts)
-    errors = {
-        error.path: error.locate(line=document.locate(error.path))
-        for path, body in iterate_containers(item.body)
-        for error in resource_errors(body.get("resources"), f"{item.path}{path[1:]}.resources")
-        if error.path and error.path not in covered
-    }
-    return evolve(workload, other_errors=tuple(errors.values()))
-
-
-def _has_unusual_amount(pod: Pod) -> bool:
-    owners: tuple[Pod | Container, ...] = (pod, *pod.containers)
-    for owner in owners:
-        if owner.requests and 0 < (owner.requests.memory or 0) < _LARGEST_PAGE_NANOS:
-            return True
-        if owner.limits and owner.limits.memory and owner.limits.memory not in _USUAL_LIMIT_NANOS:
-            return True
-    return False
 
 
 def _is_rollout_reference(item: APIObject) -> bool:

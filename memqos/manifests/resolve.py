@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from itertools import takewhile
-from operator import eq
-from typing import TypeVar
 
 from attrs import evolve, frozen
 
@@ -20,6 +17,7 @@ from memqos.errors import (
 )
 from memqos.manifests.admission import admit_pod, default_requests
 from memqos.manifests.amounts import UNUSABLE_LIMIT_BYTES, resembles_resources
+from memqos.manifests.definitions import nearest_to
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import NO_RESOURCES, LimitRangeItem, Pod, owner_path, to_bytes
@@ -41,7 +39,6 @@ REQUEST_WITHIN_LIMIT = fix(
     "Lower the request or raise the limit, so that the request does not exceed the limit."
 )
 _HELM_RELEASE = "HelmRelease.helm.toolkit.fluxcd.io"
-_T = TypeVar("_T")
 # A terminal truncates long messages, so a long list is split into several notes.
 _KINDS_PER_NOTE = 20
 # A workload can stand for objects of a lower rank. Every other kind has the highest rank.
@@ -219,20 +216,6 @@ def _admit_pod(manifests: ManifestSet, workload: Workload, minor_version: int) -
 def _has_tiny_limit(item: LimitRangeItem) -> bool:
     sizes = (to_bytes(amounts.get("memory")) for amounts in (item.default, item.maximum))
     return any(0 < size < UNUSABLE_LIMIT_BYTES for size in sizes)
-
-
-def nearest_to(source: str, by_file: Mapping[str, _T]) -> _T:
-    """Return the definition that is closest to a file. Among equally close ones, the last wins.
-
-    With one directory per environment, this is the definition for the file's environment.
-    """
-    file = max(reversed(list(by_file)), key=lambda name: shared_depth(name, source))
-    return by_file[file]
-
-
-def shared_depth(first: str, second: str) -> int:
-    """Return how many leading parts two paths have in common."""
-    return sum(takewhile(bool, map(eq, first.split("/"), second.split("/"))))
 
 
 def _findings(
