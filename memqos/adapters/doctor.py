@@ -58,8 +58,13 @@ if TYPE_CHECKING:
     from memqos.triage.postmortem.parsing.pod_statuses import PodObjects
 
 
-# Every kill that reaches the kernel log has one of these words.
+# Every kill that reaches the kernel log has one of these words, as in the lowercase form of
+# "Memory cgroup out of memory: Killed process 42 (app)".
 _MENTIONS_KILL = re.compile(r"\boom|kill(?:ed)? process|sigkill|out of memory")
+_UNDECODED_CONFIG = Note(
+    "the expected cgroup values are unknown, because memqos could not decode kubelet's "
+    "configuration"
+)
 
 
 def diagnose_node(
@@ -105,6 +110,8 @@ def diagnose_node(
         )
     elif is_running:
         startup = with_process_age(startup, age)
+
+    # These stay None if the cgroups cannot be used. The kills are then explained without them.
     inputs = audit = names = tree = None
     try:
         auditor = _read_cgroups(host, kubelet.for_audit(), pods)
@@ -123,8 +130,11 @@ def diagnose_node(
         tree=tree,
         hidden_pods=hidden_pods,
     )
-    if audit is not None:
+    if (
+        audit is not None
+    ):  # This area needs the kills, to leave out the counters that they explain.
         cgroups = cgroups_area(audit, analysis, startup, has_log=was_log_read(gaps))
+
     # Like the log's clock, the monotonic one stops during a suspend.
     uptime = time.monotonic() if kernel_log is None else read_uptime(host)
     now = read_capture_time(host) if analysis else None
@@ -157,12 +167,8 @@ def _read_cgroups(host: Host, kubelet: KubeletReader, pods: tuple[Pod, ...] | No
         config, _ = kubelet.config_or_gap()
         require_settings(config, kubelet.version)
     except MemqosError as error:
-        # If the file was read but not decoded, the startup check says why.
-        note = Note(
-            "the expected cgroup values are unknown, because memqos could not decode kubelet's "
-            "configuration"
-        )
-        unchecked.append(describe_error(error) if config is None else note)
+        was_file_read = config is not None  # Then the startup check says what is wrong in it.
+        unchecked.append(_UNDECODED_CONFIG if was_file_read else describe_error(error))
         kubelet = KubeletReader(None, version=kubelet.version)
     auditor = prepare_audit(host, kubelet, pods=pods)
     return auditor.with_unchecked((*auditor.inputs.unchecked, *unchecked))
@@ -202,6 +208,7 @@ def _read_kill_records(host: Host, file: str | None, *, has_pods: bool) -> KillR
         log_names=read_log_names(host),
         has_pod_logs=_can_list_pod_logs(host),
         distribution=read_distribution(host),
+        # The cgroups are older than the log only if a snapshot is combined with a log file.
         is_live=file is None or host.is_local,
     )
 

@@ -1,4 +1,8 @@
-"""Define the areas of a diagnosis, and summarize kubelet's startup and the next reboot."""
+"""Define the areas of a diagnosis, and summarize kubelet's startup and the next reboot.
+
+An *area* is one question that ``doctor`` answers about a node. Each has its own status, so that
+an input that cannot be read for one does not hide the answers to the others.
+"""
 
 from __future__ import annotations
 

@@ -1,9 +1,14 @@
-"""Summarize the audit of the cgroups."""
+"""Report the audit of a node's cgroups as one *area*, or section, of its diagnosis.
+
+The audit asks whether the cgroups match the configuration, but a diagnosis asks whether the node
+is in trouble. A mere difference therefore becomes a warning, and sustained thrashing an error.
+What the areas for kills and for kubelet's startup explain better is left out.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from attrs import evolve
@@ -26,9 +31,10 @@ from memqos.triage.doctor.areas import INCOMPLETE, Area, AreaName, as_warning, f
 from memqos.triage.doctor.urgency import urgency
 
 
-if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.
+if TYPE_CHECKING:  # A healthy node needs few of these.
     from memqos.memory_qos.audit.auditor import Audit
     from memqos.triage.postmortem.analysis import OOMAnalysis
+    from memqos.triage.postmortem.explanations import KillExplanation
 
 
 #: Thrashing is an error above this share of both the last 10 and the last 60 seconds.
@@ -57,49 +63,54 @@ def cgroups_area(
         startup: The result for kubelet's startup. If it fails, missing cgroups are left out.
         has_log: Whether the kernel log was read.
     """
-    kills = analysis.events if analysis else ()
+    report = _without_explained_counters(audit, analysis.events if analysis else ())
+    # The audit also finds rejected settings, but only the startup checks know the whole fix.
+    startup_codes = {item.code for item in startup.report.findings}
+    report = report.select(lambda item: item.code not in startup_codes)
+    if has_log:
+        report = report.with_advice(_ask_for_older_log)
+    findings = _lower_differences(report, is_kubelet_down=startup.report.status() is Status.FAIL)
+    report = evolve(report, findings=map(_raise_thrashing, findings))
+    return Area(AreaName.CGROUPS, _summarize(report, audit.memory), report)
+
+
+def _without_explained_counters(audit: Audit, kills: Sequence[KillExplanation]) -> Report:
+    """Return the audit's report without the ``oom_kill`` counters that `kills` account for."""
     counters = {item.path: item.evidence["count"] for item in findings_of(audit, rules.OOM_KILL)}
-    logged: Counter[str] = Counter()
+    logged = _count_logged_victims(kills, counters)
+    pods_with_kill_in_status = {f"Pod/{kill.pod}" for kill in kills if kill.event.termination}
+
+    def is_explained(counter: Finding) -> bool:
+        if counter.container is None and counter.pod in pods_with_kill_in_status:
+            # The pod's counter includes its earlier containers. A status records their kill, but
+            # not the number of processes, so there is no count to compare.
+            return True
+        path = counter.path or ""
+        if find_pod(path):
+            return logged[path] >= 1  # One logged kill shows why this pod's processes die.
+        return logged[path] >= counters[path]  # A slice's counter can cover unrelated services.
+
+    return audit.report.select(lambda item: item.rule != rules.OOM_KILL or not is_explained(item))
+
+
+def _count_logged_victims(
+    kills: Sequence[KillExplanation], counter_paths: Collection[str | None]
+) -> Counter[str]:
+    """Count the killed processes, by the path of the cgroup whose counter includes them."""
+    victims: Counter[str] = Counter()
     for kill in kills:
         # Only the ancestors of a removed cgroup still count its kills.
         path = kill.event.cgroup
-        while path and path not in counters:
+        while path and path not in counter_paths:
             path = parent_of(path)
-        # A group kill can count its first victim twice.
-        logged[path] += len(kill.event.processes) + kill.event.is_group
-    # A status does not say how many processes the kill of an earlier container ended.
-    restarted = {f"Pod/{kill.pod}" for kill in kills if kill.event.termination}
-
-    def is_accounted_for(counter: Finding) -> bool:
-        in_status = counter.pod in restarted and counter.container is None
-        path = counter.path or ""
-        # One logged kill gives a pod its cause. A slice's counter can cover unrelated services.
-        return in_status or logged[path] >= (1 if find_pod(path) else counters[path])
-
-    report = audit.report.select(
-        lambda item: item.rule != rules.OOM_KILL or not is_accounted_for(item)
-    )
-    # The audit also finds rejected settings, but only the startup checks know the whole fix.
-    rejected = {item.code for item in startup.report.findings}
-    report = report.select(lambda item: item.code not in rejected)
-    if has_log:
-        report = report.with_advice(_ask_for_older_log)
-    is_down = startup.report.status() is Status.FAIL
-    findings = _lower_differences(report, is_kubelet_down=is_down)
-    report = evolve(report, findings=map(_raise_thrashing, findings))
-    # The area for kubelet's startup describes a rejected configuration.
-    worst = report.failures() or report.failures([Severity.WARNING])
-    problems = [item for item in worst if not item.prevents_startup]
-    if problems:
-        summary = sentence(max(problems, key=urgency).summary)
-    elif report.failures():
-        summary = "kubelet rejects the configuration."
-    else:
-        summary = " ".join(_describe_healthy(audit.memory, report))
-    return Area(AreaName.CGROUPS, summary, report)
+        victims[path] += len(kill.event.processes)
+        if kill.event.is_group:  # With memory.oom.group, the kernel can count one victim twice.
+            victims[path] += 1
+    return victims
 
 
 def _ask_for_older_log(finding: Finding) -> Advice:
+    """Replace the audit's advice to read the kernel log, which memqos has already read."""
     if finding.advice.explanation != kernel_log_advice().explanation:
         return finding.advice
     return evolve(
@@ -114,7 +125,8 @@ def _lower_differences(report: Report, *, is_kubelet_down: bool) -> Iterator[Fin
     for finding in expand_findings(report.findings):
         # A cgroup driver mismatch has the same code, but no path.
         is_missing = finding.rule == rules.CGROUP_MISSING and finding.path is not None
-        # The pod list and the cgroups are read at different times.
+        # A pod can start or end between the reads of the pod list and of the cgroups, and a
+        # kubelet that cannot start creates no cgroups.
         if is_missing and (finding.pod is not None or is_kubelet_down):
             continue
         yield as_warning(finding) if is_missing or finding.rule in _DIFFERENCES else finding
@@ -127,11 +139,23 @@ def _raise_thrashing(finding: Finding) -> Finding:
     return finding
 
 
+def _summarize(report: Report, memory: NodeMemory) -> str:
+    errors = report.failures()
+    worst = errors or report.failures([Severity.WARNING])
+    # The area for kubelet's startup describes a rejected configuration.
+    if problems := [item for item in worst if not item.prevents_startup]:
+        return sentence(max(problems, key=urgency).summary)
+    if errors:
+        return "kubelet rejects the configuration."
+    return " ".join(_describe_healthy(memory, report))
+
+
 def _describe_healthy(memory: NodeMemory, report: Report) -> Iterator[str]:
     """Yield the sentences for an audit without problems, including the available memory."""
     yield "No problems were found." if report.is_conclusive else INCOMPLETE
     node, pods = memory.available_bytes, memory.allocatable_available_bytes
     if node is not None:
+        # kubelet's signal can count hugepages as available, but ordinary memory cannot use them.
         node = max(0, node - memory.hugepage_bytes)
         total = f"The node now has {format_bytes(node)} available"
         if pods is not None and pods <= node:

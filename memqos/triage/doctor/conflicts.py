@@ -1,15 +1,20 @@
-"""Give each field of a workload one value."""
+"""Replace the fixes for a workload that are outdated or that contradict each other.
+
+Each check advises on its own, so the evictions of two replicas can ask for different values of
+one request. The operator can set only one. The fix with the highest precedence therefore stays,
+and the others refer to it.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import evolve
 
 from memqos.manifests.owners import workload_name
 from memqos.reporting.advice import Advice, fix
-from memqos.reporting.findings import Finding
+from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.triage.doctor.urgency import SHORTAGE_RULES, urgency
 from memqos.triage.doctor.workloads import Workloads, advised_nanos
@@ -19,72 +24,98 @@ if TYPE_CHECKING:
     from memqos.triage.postmortem.causes.incident import Incident
 
 
+_ALREADY_APPLIED = fix(
+    "Check whether the problem continues, because the workload's current pods already have a "
+    "higher request."
+)
+_SEE_OOM_KILL = fix("Apply the fix for this workload's OOM kill at the same limit.")
+
+
+class _Candidate(NamedTuple):
+    """A finding whose fix competes with the others for its workload."""
+
+    position: int  # in the result
+    finding: Finding
+    is_symptom: bool  # A symptom is merged into another finding that has the same cause.
+
+
 def resolve_conflicts(
     findings: Sequence[Finding], workloads: Workloads, kills: Iterable[Incident]
-) -> dict[int, Advice]:
-    """Return new advice for each fix that is outdated or loses a field, by the finding's id."""
-    outgrown = {
+) -> list[tuple[Finding, Advice]]:
+    """Return each finding, followed by its symptoms, with the advice that it should now give."""
+    candidates = _list_candidates(findings)
+    outgrown_limits = _outgrown_limits(kills)
+    advice = [item.finding.advice for item in candidates]
+    kept_by_workload: dict[str, list[Finding]] = {}
+    for position, finding, _ in sorted(candidates, key=_precedence, reverse=True):
+        if finding.pod is None:
+            continue
+        kept = kept_by_workload.setdefault(workloads.find(finding.pod), [])
+        reached_limit = workload_name(finding.pod), finding.evidence.get("limit_bytes")
+        if workloads.is_applied(finding):
+            advice[position] = _ALREADY_APPLIED
+        elif finding.rule in SHORTAGE_RULES and reached_limit in outgrown_limits:
+            advice[position] = _SEE_OOM_KILL
+        elif winner := next((other for other in kept if _contradicts(finding, other)), None):
+            advice[position] = _refer_to_winner(finding, winner)
+        elif advised_nanos(finding) not in map(advised_nanos, kept):
+            kept.append(finding)  # One finding stands for all that advise the same sizes.
+    return [(item.finding, advice[item.position]) for item in candidates]
+
+
+def _list_candidates(findings: Iterable[Finding]) -> list[_Candidate]:
+    candidates: list[_Candidate] = []
+    for finding in findings:
+        candidates.append(_Candidate(len(candidates), finding, is_symptom=False))
+        for symptom in finding.symptoms:
+            candidates.append(_Candidate(len(candidates), symptom, is_symptom=True))
+    return candidates
+
+
+def _outgrown_limits(kills: Iterable[Incident]) -> set[tuple[str, int | None]]:
+    """Return the workload and the size in bytes of each limit that doubling would not fix.
+
+    A kill has a `peak` if its workload is known to have used more than twice the limit. The fix
+    for a stall at that limit knows nothing of this, and would double it.
+    """
+    return {
         (workload_name(f"Pod/{kill.pod_name}"), kill.event.limit_bytes)
         for kill in kills
         if kill.peak
     }
-    symptoms = [symptom for finding in findings for symptom in finding.symptoms]
-    kept: dict[str, list[Finding]] = {}
-    overruled = {}
-    # A screen hides the edit of a symptom, which therefore must not replace a visible one.
-    for finding in (*_by_precedence(findings), *_by_precedence(symptoms)):
-        if finding.pod is None:
-            continue
-        name = workload_name(finding.pod)
-        rivals = kept.setdefault(workloads.find(finding.pod), [])
-        if workloads.is_applied(finding):
-            overruled[id(finding)] = fix(
-                "Check whether the problem continues, because the workload's current pods already "
-                "have a higher request."
-            )
-        elif (
-            finding.rule in SHORTAGE_RULES
-            and (name, finding.evidence.get("limit_bytes")) in outgrown
-        ):
-            overruled[id(finding)] = fix(
-                "Apply the fix for this workload's OOM kill at the same limit."
-            )
-        elif winner := next((item for item in rivals if _contradicts(finding, item)), None):
-            outlook = "Then run memqos again."
-            if finding.rule == rules.MIN_EQUALS_MAX and _sets_request_to_limit(winner):
-                outlook = "This warning will remain until you set the request below the new limit."
-            overruled[id(finding)] = evolve(
-                fix(
-                    f"Apply the other fix for this workload [{winner.code}], which changes the "
-                    f"same field. {outlook}"
-                ),
-                alternative=finding.advice.alternative,
-            )
-        elif advised_nanos(finding) not in map(advised_nanos, rivals):
-            rivals.append(finding)
-    return overruled
 
 
-def _by_precedence(findings: Iterable[Finding]) -> list[Finding]:
-    return sorted(
-        findings,
-        key=lambda item: (urgency(item), sorted(advised_nanos(item).values(), reverse=True)),
-        reverse=True,
-    )
+def _precedence(candidate: _Candidate) -> tuple[bool, tuple[Severity, int], list[int]]:
+    """Return a sort key that prefers a visible fix, then an urgent one, and then a larger size."""
+    is_visible = not candidate.is_symptom  # The text output hides the edit of a symptom.
+    largest_first = sorted(advised_nanos(candidate.finding).values(), reverse=True)
+    return is_visible, urgency(candidate.finding), largest_first
 
 
 def _contradicts(finding: Finding, other: Finding) -> bool:
     """Return whether the fixes of two findings need different sizes for one request or limit."""
     if finding.rule == rules.MIN_EQUALS_MAX and not finding.advice.edits:
-        # Without the pod's spec, this fix lowers the request in words.
+        # Without the pod's spec, this fix has no edit, but its text says to lower the request.
         return other.advice.raises_request and bool(other.advice.edits)
-    sizes = advised_nanos(other)
-    return any(sizes.get(field, size) != size for field, size in advised_nanos(finding).items())
+    ours, theirs = advised_nanos(finding), advised_nanos(other)
+    return any(ours[field] != theirs[field] for field in ours if field in theirs)
+
+
+def _refer_to_winner(loser: Finding, winner: Finding) -> Advice:
+    outlook = "Then run memqos again."
+    if loser.rule == rules.MIN_EQUALS_MAX and _sets_request_to_limit(winner):
+        outlook = "This warning will remain until you set the request below the new limit."
+    advice = fix(
+        f"Apply the other fix for this workload [{winner.code}], which changes the same field. "
+        f"{outlook}"
+    )
+    # The alternative changes the whole node instead of the workload, so it still applies.
+    return evolve(advice, alternative=loser.advice.alternative)
 
 
 def _sets_request_to_limit(finding: Finding) -> bool:
     sizes = advised_nanos(finding)
-    limits = (field for field in sizes if ".limits." in field)
-    return any(
-        sizes.get(field.replace(".limits.", ".requests.")) == sizes[field] for field in limits
-    )
+    for field, size in sizes.items():  # such as containers[app].resources.limits.memory
+        if ".limits." in field and sizes.get(field.replace(".limits.", ".requests.")) == size:
+            return True
+    return False

@@ -1,8 +1,9 @@
-"""Make the fixes in a node's diagnosis agree with each other.
+"""Make the fixes in a diagnosis safe to follow on a node that ran out of memory.
 
-1. Memory outside the pods that caused a shortage is freed before its victims are changed.
-2. One field of a workload gets one value.
-3. While the node is short of memory, a request is raised only after memory has been freed.
+The fix for a killed or evicted pod is often a higher request. That frees no memory, and its
+rollout starts another pod, which can cause the next eviction. Such a fix must therefore begin
+with freeing memory, either in the pods or in the *daemons*, which are all cgroups outside them.
+The *excess* of a pod or of the daemons is the usage above the request or the reservation.
 """
 
 from __future__ import annotations
@@ -41,27 +42,70 @@ def reconcile_fixes(
     recent_kills: Sequence[Incident],
     pods: Sequence[Pod],
 ) -> Iterator[Finding]:
-    """Apply the three rules. Yield each finding and its symptoms, with only the advice changed."""
-    is_short = any(item.rule == rules.EVICTION_HEADROOM for item in expand_findings(findings))
-    outside = _free_outside_pods(memory, recent_kills, is_short=is_short)
-    overruled = resolve_conflicts(
-        findings, Workloads(pods, memory.allocatable_bytes), recent_kills
+    """Yield each finding and each of its symptoms separately, with only the advice changed.
+
+    The first two steps can change whether a fix raises a request, on which the third depends:
+
+    1. Replace the fixes that are outdated or that contradict another one.
+    2. Extend the fix for an eviction to the running pods that its message blames.
+    3. Begin a fix with freeing memory if its rollout has no room, or if the daemons are to blame.
+    """
+    is_near_eviction = any(
+        item.rule == rules.EVICTION_HEADROOM for item in expand_findings(findings)
     )
-    for main in findings:
-        for finding in (main, *main.symptoms):
-            advice = overruled.get(id(finding), finding.advice)
-            if finding.rule is EVICTION and finding.evidence.get("pods"):
-                advice = _include_running_pods(advice)
-            is_victim = finding.evidence.get("recent_node_shortage")
-            # The victim's memory is free only until its replacement has grown.
-            size = to_bytes(sum(advised_nanos(finding).values()))
-            will_be_short = is_victim and size > 0 and memory.lacks_room_for(size)
-            if advice.raises_request and (is_short or will_be_short):
-                advice = _begin_with(outside or _free_in_pods(memory), advice)
-                advice = evolve(advice, side_effects=(ROLLOUT_NEEDS_ROOM, *advice.side_effects))
-            elif outside and is_victim:
-                advice = _begin_with(outside, advice)
-            yield evolve(finding, advice=advice, symptoms=())
+    daemons_fix = None
+    if _are_daemons_to_blame(memory, recent_kills, is_near_eviction=is_near_eviction):
+        daemons_fix = memory.daemons_fix
+    workloads = Workloads(pods, memory.allocatable_bytes)
+
+    for finding, resolved in resolve_conflicts(findings, workloads, recent_kills):
+        blames_running_pods = finding.rule is EVICTION and finding.evidence.get("pods")
+        advice = _include_running_pods(resolved) if blames_running_pods else resolved
+
+        lacks_room = is_near_eviction or _replacement_lacks_room(finding, memory)
+        if advice.raises_request and lacks_room:
+            advice = _begin_with(daemons_fix or _free_in_pods(memory), advice)
+            advice = evolve(advice, side_effects=(ROLLOUT_NEEDS_ROOM, *advice.side_effects))
+        elif daemons_fix and _is_victim_of_full_node(finding):
+            advice = _begin_with(daemons_fix, advice)
+        yield evolve(finding, advice=advice, symptoms=())
+
+
+def _are_daemons_to_blame(
+    memory: NodeMemory, kills: Iterable[Incident], *, is_near_eviction: bool
+) -> bool:
+    """Return whether the daemons' excess endangers the node, and is above that of all pods."""
+    if memory.daemons_bytes is None or memory.reserved_bytes is None:
+        return False
+    daemons_excess = memory.daemons_bytes - memory.reserved_bytes
+    # An eviction frees memory for a while, so the node may not be near its threshold right now.
+    # The daemons are still suspect if their excess is larger than the room that is left.
+    if not (is_near_eviction or memory.lacks_room_for(daemons_excess)):
+        return False
+
+    excess_by_pod = dict(memory.pod_excess)
+    for kill in kills:  # The cgroups no longer show what a victim used, but its kill does.
+        killed_daemon = kill.event.cgroup and not kill.pod
+        if not killed_daemon:
+            name = kill.pod_name or f"pod{kill.pod}"  # An unnamed pod goes by pod<UID>.
+            excess_by_pod[name] = max(excess_by_pod.get(name, 0), kill.excess_bytes)
+        elif kill.excess_bytes > memory.daemons_bytes:
+            # It was larger than all remaining daemons. The finding for its kill has the fix.
+            return False
+    return daemons_excess > sum(excess_by_pod.values())
+
+
+def _is_victim_of_full_node(finding: Finding) -> bool:
+    """Return whether a finding is a recent kill or eviction because the whole node was full."""
+    return finding.evidence.get("recent_node_shortage", False)
+
+
+def _replacement_lacks_room(finding: Finding, memory: NodeMemory) -> bool:
+    """Return whether the node fills up again once a victim's successor has the advised size."""
+    if not _is_victim_of_full_node(finding):
+        return False
+    advised_bytes = to_bytes(sum(advised_nanos(finding).values()))
+    return advised_bytes > 0 and memory.lacks_room_for(advised_bytes)
 
 
 def _begin_with(remedy: Advice, advice: Advice) -> Advice:
@@ -78,26 +122,6 @@ def _include_running_pods(advice: Advice) -> Advice:
         "the scheduler counts that memory."
     )
     return evolve(advice, explanation=f"{advice.explanation} {remedy}", raises_request=True)
-
-
-def _free_outside_pods(
-    memory: NodeMemory, kills: Iterable[Incident], *, is_short: bool
-) -> Advice | None:
-    """Return the fix for the memory outside the pods, if its excess is larger than theirs."""
-    if memory.daemons_bytes is None or memory.reserved_bytes is None:
-        return None
-    unreserved = memory.daemons_bytes - memory.reserved_bytes
-    # An eviction ends a shortage for a while, so enough memory now does not clear the daemons.
-    if not (is_short or memory.lacks_room_for(unreserved)):
-        return None
-    excess = dict(memory.pod_excess)
-    for kill in kills:  # The cgroups no longer show what a victim used.
-        if kill.pod or not kill.event.cgroup:
-            name = kill.pod_name or f"pod{kill.pod}"
-            excess[name] = max(excess.get(name, 0), kill.excess_bytes)
-        elif kill.excess_bytes > memory.daemons_bytes:
-            return None  # The cause was a daemon that is gone, and its kill has the fix.
-    return memory.daemons_fix if unreserved > sum(excess.values()) else None
 
 
 def _free_in_pods(memory: NodeMemory) -> Advice:

@@ -1,4 +1,9 @@
-"""Explain the kills on a node."""
+"""Explain a node's OOM kills and evictions from every input that could be read.
+
+The kernel log records OOM kills, and pod statuses record both kills and evictions. The cgroups
+and kubelet's log directories add the names of the victims, and show what has changed since.
+Each input is optional. The *gaps* are a report without findings that says which were not read.
+"""
 
 from __future__ import annotations
 
@@ -9,19 +14,21 @@ from attrs import evolve
 
 from memqos.base.distributions import Distribution
 from memqos.kubelet.config import may_be_static
+from memqos.memory_qos.audit.headroom import NodeMemory
 from memqos.memory_qos.audit.usage_checks import pods_killed_from_outside
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
-from memqos.placement.site import site_of
+from memqos.placement.site import Site, site_of
 from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.reporting.findings import Report
-from memqos.triage.doctor.memory_min import min_equals_max
+from memqos.triage.doctor.memory_min import min_equals_max_fixes
 
 
-if TYPE_CHECKING:  # A healthy node needs few of these.
+if TYPE_CHECKING:  # The postmortem package is slow to import, and a healthy node rarely needs it.
     from memqos.cgroup.tree import CgroupTree
     from memqos.manifests.pod import Pod
     from memqos.memory_qos.audit.auditor import Audit
     from memqos.triage.postmortem.analysis import OOMAnalysis
+    from memqos.triage.postmortem.causes.incident import KnownNode
     from memqos.triage.postmortem.current_node import CurrentNode
     from memqos.triage.postmortem.parsing.parser import ParsedLog
     from memqos.triage.postmortem.parsing.pod_statuses import PodObjects
@@ -43,7 +50,7 @@ class KillRecords(NamedTuple):
         log_names: The entries of /var/log/pods and of /var/log/containers.
         has_pod_logs: Whether /var/log/pods could be listed.
         distribution: The node's distribution.
-        is_live: See `CurrentNode`.
+        is_live: Whether the cgroups are those of the running node, not of a snapshot.
     """
 
     log: ParsedLog | None
@@ -56,6 +63,14 @@ class KillRecords(NamedTuple):
     is_live: bool
 
 
+class AnalyzedKills(NamedTuple):
+    """The kills on a node, and its current state to compare them with."""
+
+    analysis: OOMAnalysis | None  # None if there is neither a log nor a pod of this node
+    current_node: CurrentNode | None  # None without an analysis, or without the cgroups
+    gaps: Report
+
+
 def analyze_kills(
     records: KillRecords,
     pods: Sequence[Pod] | None,
@@ -65,63 +80,117 @@ def analyze_kills(
     audit: Audit | None,
     tree: CgroupTree | None,
     hidden_pods: Collection[str],
-) -> tuple[OOMAnalysis | None, CurrentNode | None, Report]:
+) -> AnalyzedKills:
     """Explain the kills in the kernel log and in the statuses of this node's pods.
 
-    Return the arguments ``analysis``, ``node`` and ``gaps`` of `oom_area`.
+    Args:
+        records: The kernel log, and what identifies the pods in it.
+        pods: The pod list, which can cover a whole cluster. None if the user passed none.
+        objects: The same pods as the API server returns them, with their statuses.
+        names: The names of the cgroups. Like `audit` and `tree`, None if they were not read.
+        audit: The audit of the cgroups.
+        tree: The cgroups.
+        hidden_pods: The UIDs of pods that exist, but that the diagnosis leaves out.
     """
-    gaps, node, own = records.gaps, None, []
-    if pods is not None:
-        node = records.node_name or node_of(pods, names.identities if names else {})
-        own = [pod for pod in pods if pod.node and pod.node == node]
-    if not own:
-        gaps += Report(skipped=[NO_PODS if pods is None else NO_PODS_OF_NODE])
-    if records.log is None and not own:
-        return None, None, gaps
+    gaps = records.gaps
+    node_name, node_pods = None, []
+    if pods is None:
+        gaps += Report(skipped=[NO_PODS])
+    else:
+        node_name = records.node_name or node_of(pods, names.identities if names else {})
+        node_pods = [pod for pod in pods if pod.node and pod.node == node_name]
+        if not node_pods:
+            gaps += Report(skipped=[NO_PODS_OF_NODE])
+    if records.log is None and not node_pods:
+        return AnalyzedKills(None, None, gaps)
+
     # These modules are slow to import.
-    from memqos.triage.postmortem.causes.incident import KnownNode  # noqa: PLC0415
-    from memqos.triage.postmortem.current_node import CurrentNode  # noqa: PLC0415
     from memqos.triage.postmortem.parsing.parser import ParsedLog  # noqa: PLC0415
     from memqos.triage.postmortem.parsing.pod_statuses import add_statuses  # noqa: PLC0415
     from memqos.triage.postmortem.rejections import find_rejections  # noqa: PLC0415
     from memqos.triage.postmortem.report import explain_log  # noqa: PLC0415
 
     log = records.log or ParsedLog((), 0)
-    if own:
-        log = add_statuses(log, own, objects, [node] if node else [])
-    logged = name_cgroups((), logs=records.log_names)
+    if node_name and node_pods:
+        log = add_statuses(log, node_pods, objects, [node_name])
+    names_in_logs = name_cgroups((), logs=records.log_names)
     config = audit.config.kubelet if audit and audit.has_config else None
-    known = KnownNode(
-        pod_names={**logged.pods, **(names.pods if names else {})},
-        container_names=logged.containers,
-        running_pods={item.uid for item in names.identities.values() if item.uid} if names else (),
-        killed_from_outside=pods_killed_from_outside(tree) if tree else (),
-        capacity_bytes=audit.memory.capacity_bytes if audit else None,
-        allocatable_bytes=audit.memory.allocatable_bytes if audit else None,
-        above_request=audit.memory.above_request if audit else (),
-        site=site_of(config, records.distribution),
-    )
+    site = site_of(config, records.distribution)
     analysis = explain_log(
         log,
         pods,
         source=records.source,
-        min_equals_max=min_equals_max(audit) if audit else None,
-        node=known,
+        min_equals_max=min_equals_max_fixes(audit) if audit else None,
+        node=_known_node(site, names_in_logs, names, audit, tree),
     )
-    rejections = find_rejections(own, objects, may_be_static=may_be_static(config))
+    # The statuses also show the pods that kubelet refused because of the Memory Manager.
+    rejections = find_rejections(node_pods, objects, may_be_static=may_be_static(config))
     analysis = evolve(analysis, node_findings=(*analysis.node_findings, *rejections))
     if tree is None:
-        return analysis, None, gaps
-    uids = logged.pods if records.has_pod_logs else None
-    # Any pod can claim to be a mirror, so its own UID counts too.
-    own_uids = {uid for pod in own for uid in (pod.uid, pod.mirror_uid) if uid}
-    listed = own_uids.union(hidden_pods) if own else ()
-    current = CurrentNode(
-        tree, records.source, uids, logged.containers, listed_pods=listed, is_live=records.is_live
+        return AnalyzedKills(analysis, None, gaps)
+    listed_uids = _listed_uids(node_pods, hidden_pods)
+    return AnalyzedKills(analysis, _current_node(records, tree, names_in_logs, listed_uids), gaps)
+
+
+def _known_node(
+    site: Site,
+    names_in_logs: CgroupNames,
+    names: CgroupNames | None,
+    audit: Audit | None,
+    tree: CgroupTree | None,
+) -> KnownNode:
+    """Collect the facts that help to name the victim of a kill and to find its cause."""
+    from memqos.triage.postmortem.causes.incident import KnownNode  # noqa: PLC0415 - slow
+
+    pod_names = dict(names_in_logs.pods)
+    running_uids = set()
+    if names:
+        pod_names.update(names.pods)
+        running_uids = {item.uid for item in names.identities.values() if item.uid}
+    memory = audit.memory if audit else NodeMemory()
+    return KnownNode(
+        pod_names=pod_names,
+        container_names=names_in_logs.containers,
+        running_pods=running_uids,
+        killed_from_outside=pods_killed_from_outside(tree) if tree else (),
+        capacity_bytes=memory.capacity_bytes,
+        allocatable_bytes=memory.allocatable_bytes,
+        above_request=memory.above_request,
+        site=site,
     )
-    return analysis, current, gaps
+
+
+def _current_node(
+    records: KillRecords, tree: CgroupTree, names_in_logs: CgroupNames, listed_uids: set[str]
+) -> CurrentNode:
+    """Collect the facts that show whether a victim still exists, and with which limit."""
+    from memqos.triage.postmortem.current_node import CurrentNode  # noqa: PLC0415 - slow to import
+
+    return CurrentNode(
+        tree,
+        records.source,
+        logged_pods=names_in_logs.pods if records.has_pod_logs else None,
+        container_names=names_in_logs.containers,
+        listed_pods=listed_uids,
+        is_live=records.is_live,
+    )
+
+
+def _listed_uids(node_pods: Sequence[Pod], hidden_pods: Collection[str]) -> set[str]:
+    """Return the UIDs that the pod list shows to exist. Empty if it does not cover this node."""
+    if not node_pods:
+        return set()
+    # A mirror pod has two UIDs: that of its static pod, and its own. Any pod can falsely claim to
+    # be a mirror, so its cgroup can be named after either.
+    uids = {uid for pod in node_pods for uid in (pod.uid, pod.mirror_uid) if uid}
+    return uids.union(hidden_pods)
 
 
 def was_log_read(gaps: Report) -> bool:
-    """Return whether the kernel log was read, given the ``gaps`` of `oom_area`."""
+    """Return whether the kernel log was read, and so was neither missing nor unusable."""
     return gaps.is_conclusive and NO_KERNEL_LOG not in gaps.skipped
+
+
+def were_statuses_read(gaps: Report) -> bool:
+    """Return whether there was a pod list that has pods of this node."""
+    return NO_PODS not in gaps.skipped and NO_PODS_OF_NODE not in gaps.skipped

@@ -1,4 +1,8 @@
-"""Explain the kills and evictions on a node with what its cgroups show now."""
+"""Report the OOM kills and evictions on a node as one *area*, or section, of its diagnosis.
+
+The kills come from the kernel log and from the statuses in the pod list. Either can be missing,
+so the area's summary must claim no more than the sources that were read can show.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +21,11 @@ from memqos.reporting.suppressions import ANNOTATIONS, Suppressions, suppress
 from memqos.triage.doctor.areas import Area, AreaName, Omission, as_warning, findings_of
 from memqos.triage.doctor.kill_analysis import (
     NO_KERNEL_LOG,
-    NO_PODS,
-    NO_PODS_OF_NODE,
     was_log_read,
+    were_statuses_read,
 )
 from memqos.triage.doctor.kill_findings import kill_findings
-from memqos.triage.doctor.kill_times import is_recent, kill_age
+from memqos.triage.doctor.kill_times import ReadTime, is_recent
 from memqos.triage.doctor.workloads import Workloads
 
 
@@ -57,63 +60,95 @@ def oom_area(
         names: The names of the cgroups, if they were read.
         now: When the node was read, in seconds since the epoch; None if unknown.
         uptime: The same time in seconds since boot; None if unknown.
-        suppressions: They apply to a missing eviction threshold, but never to a kill.
+        suppressions: The user's ignore rules.
     """
-    report = gaps
-    has_pods = {NO_PODS, NO_PODS_OF_NODE}.isdisjoint(gaps.skipped)
-    if analysis is not None:
-        findings = kill_findings(analysis, audit, node, now, uptime)
-        findings = map(names.add_subject, findings) if names else findings
-        report += evolve(analysis.report, findings=findings)
-        ignored = [it for it in suppressions.rules if it.code == rules.NO_EVICTION_THRESHOLD.code]
-        if ignored:
-            report = suppress(report, Suppressions(rules=tuple(ignored)))
-    sources = {"kernel log": was_log_read(gaps), "pod list": has_pods}
-    read = " or the ".join(name for name, is_read in sources.items() if is_read)
-    # A missing log is listed as a skipped check, so the summary does not repeat that.
-    lacks_log = NO_KERNEL_LOG in gaps.skipped
-    is_skipped = lacks_log and not report.findings
-    parts = []
-    if analysis and report.findings:
-        events = analysis.count_events()
-        found = f"the pod list shows {events}" if lacks_log else f"memqos found {events}"
-        other = f"no kill is listed, but {report.findings[0].summary}"
-        parts.append(sentence(found if events else other))
-        parts += _raised_limits(report)
-    elif is_skipped and has_pods:
-        parts.append("The pod list alone cannot rule out OOM kills.")
-    elif is_skipped:
-        parts.append("This check needs the kernel log.")
-    elif read:
-        parts.append(f"There are no OOM kills in the {read}.")
+    if analysis is None:
+        return _area_without_findings(report=gaps, gaps=gaps)
+
+    read_time = ReadTime(since_epoch=now, since_boot=uptime)
+    findings = kill_findings(analysis, audit, node, read_time)
+    if names:
+        findings = map(names.add_subject, findings)
+    report = _apply_ignore_rules(gaps + evolve(analysis.report, findings=findings), suppressions)
+    if report.findings:
+        area = _area_with_findings(report, gaps, analysis)
+    else:
+        area = _area_without_findings(report, gaps)
+
+    # Exit code 137 without an OOM event is only information, so it does not affect the summary.
+    report += Report(findings=analysis.exits)
+    recent_kills = tuple(kill for kill in analysis.events if is_recent(read_time.age_of(kill)))
+    return evolve(area, report=report, recent_kills=recent_kills)
+
+
+def _apply_ignore_rules(report: Report, suppressions: Suppressions) -> Report:
+    """Apply only the rules that ignore a missing eviction threshold. A kill cannot be ignored."""
+    code = rules.NO_EVICTION_THRESHOLD.code
+    ignore_rules = tuple(rule for rule in suppressions.rules if rule.code == code)
+    return suppress(report, Suppressions(rules=ignore_rules)) if ignore_rules else report
+
+
+def _area_with_findings(report: Report, gaps: Report, analysis: OOMAnalysis) -> Area:
+    counts = analysis.count_events()  # a phrase such as "2 OOM kills"
+    if not counts:
+        result = f"no kill is listed, but {report.findings[0].summary}"
+    elif NO_KERNEL_LOG in gaps.skipped:
+        result = f"the pod list shows {counts}"
+    else:
+        result = f"memqos found {counts}"
+    sentences = [sentence(result), *_describe_raised_limits(report), *_describe_log_error(gaps)]
+    return Area(AreaName.OOM_KILLS, " ".join(sentences), report)
+
+
+def _area_without_findings(report: Report, gaps: Report) -> Area:
+    """Say where memqos looked. Without a kernel log, the area is skipped instead of OK."""
+    if NO_KERNEL_LOG in gaps.skipped:
+        if were_statuses_read(gaps):
+            summary = "The pod list alone cannot rule out OOM kills."
+        else:
+            summary = "This check needs the kernel log."
+        return Area(AreaName.OOM_KILLS, summary, report, Omission.SKIPPED)
+
+    sources = []
+    if was_log_read(gaps):
+        sources.append("the kernel log")
+    if were_statuses_read(gaps):
+        sources.append("the pod list")
+    sentences = [f"There are no OOM kills in {' or '.join(sources)}."] if sources else []
+    sentences += _describe_log_error(gaps)
+    return Area(AreaName.OOM_KILLS, " ".join(sentences), report)
+
+
+def _describe_log_error(gaps: Report) -> Iterator[str]:
+    """Yield a sentence if there is a kernel log, but memqos could not use it."""
     if any(note.needs is MissingInput.ROOT_ACCESS for note in gaps.unchecked):
-        parts.append("memqos needs root access to read the kernel log.")
-    elif not gaps.is_conclusive and not lacks_log:
-        parts.append("The kernel log was not checked.")
-    omission = Omission.SKIPPED if is_skipped else None
-    report += Report(findings=analysis.exits if analysis else ())
-    kills = analysis.events if analysis else ()
-    recent = tuple(kill for kill in kills if is_recent(kill_age(kill, now, uptime)))
-    return Area(AreaName.OOM_KILLS, " ".join(parts), report, omission, recent)
+        yield "memqos needs root access to read the kernel log."
+    elif not gaps.is_conclusive:
+        yield "The kernel log was not checked."
 
 
-def _raised_limits(report: Report) -> Iterator[str]:
+def _describe_raised_limits(report: Report) -> Iterator[str]:
     """Yield a sentence for each of the first few limits that were raised after a kill."""
-    raised = dict.fromkeys(
-        f"{(item.pod or item.path or '').removeprefix('Pod/')} {item.predicate}."
-        for item in report.findings
-        if item.evidence.get("change") == "limit-raised"
-    )
-    yield from list(raised)[:_LISTED_LIMITS]
-    if len(raised) > _LISTED_LIMITS:
-        yield f"memqos found {counted(len(raised) - _LISTED_LIMITS, 'more raised limit')}."
+    sentences = []
+    for finding in report.findings:
+        if finding.evidence.get("change") == "limit-raised":
+            victim = (finding.pod or finding.path or "").removeprefix("Pod/")
+            sentences.append(f"{victim} {finding.predicate}.")
+    distinct = list(dict.fromkeys(sentences))
+    yield from distinct[:_LISTED_LIMITS]
+    if len(distinct) > _LISTED_LIMITS:
+        yield f"memqos found {counted(len(distinct) - _LISTED_LIMITS, 'more raised limit')}."
 
 
 def lower_cured_evictions(area: Area, audit: Audit, pods: Sequence[Pod]) -> Area:
     """Make an eviction a warning if its fix is applied, and nothing points to another one."""
     memory = audit.memory
-    is_short = memory.available_bytes is None or findings_of(audit, rules.EVICTION_HEADROOM)
-    if is_short or not memory.is_within_shares or not area.recent_kills:
+    may_evict_again = (
+        memory.available_bytes is None
+        or findings_of(audit, rules.EVICTION_HEADROOM)
+        or not memory.is_within_shares  # A pod or daemon is far above its request or reservation.
+    )
+    if may_evict_again or not area.recent_kills:
         return area
     workloads = Workloads(pods, memory.allocatable_bytes)
     findings = (

@@ -1,4 +1,9 @@
-"""Relate kills to memory.min."""
+"""Use a node's current cgroups to judge whether memory.min caused an OOM kill.
+
+If memory.min equals a pod's limit, the kernel cannot reclaim the pod's page cache, and kills a
+process instead. The kernel log does not show memory.min, so by itself it can only suggest this
+cause, whose code is ``protected-page-cache``.
+"""
 
 from __future__ import annotations
 
@@ -20,13 +25,17 @@ if TYPE_CHECKING:  # A healthy node needs few of these.
     from memqos.triage.postmortem.explanations import KillExplanation
 
 
-def min_equals_max(audit: Audit) -> dict[str, Advice | None]:
-    """Return the argument of `explain_log` that confirms protected page cache."""
-    advice = {item.path: item.advice for item in findings_of(audit, rules.MIN_EQUALS_MAX)}
+def min_equals_max_fixes(audit: Audit) -> dict[str, Advice | None]:
+    """Return the fix for each cgroup whose memory.min is at its limit, by cgroup path.
+
+    None means that the cgroup does not have this problem. A cgroup is left out if its current
+    value proves nothing.
+    """
+    fixes = {item.path: item.advice for item in findings_of(audit, rules.MIN_EQUALS_MAX)}
     return {
-        path: advice.get(path)
+        path: fixes.get(path)
         for path in audit.protected
-        if path in advice or not _predates_memory_min(audit, path)
+        if path in fixes or not _predates_memory_min(audit, path)
     }
 
 
@@ -44,10 +53,11 @@ def _predates_memory_min(audit: Audit, path: str) -> bool:
 def without_outdated_advice(
     finding: Finding, kill: KillExplanation, audit: Audit | None
 ) -> Finding:
-    """Do not advise against a memory.min that went with its pod, and that no new pod gets."""
+    """Withdraw the advice to lower a request if the pod is gone and new pods get no memory.min."""
     if finding.code != "protected-page-cache" or audit is None:
         return finding
-    if kill.event.limited_cgroup in audit.protected or _sets_memory_min(audit, kill.qos):
+    cgroup_exists = kill.event.limited_cgroup in audit.protected
+    if cgroup_exists or _sets_memory_min(audit, kill.qos):
         return finding
     advice = fix(
         "Keep the pod's memory request, because the node does not currently set memory.min for "
@@ -59,7 +69,8 @@ def without_outdated_advice(
 def _sets_memory_min(audit: Audit, qos: QOSClass | None) -> bool:
     """Return whether a new pod of a QoS class can get memory.min."""
     config = audit.config
-    if not audit.has_config or qos is None:
+    if not audit.has_config or qos is None:  # Then the other pods are the only evidence.
         return any(item.cgroup.min for path, item in audit.protected.items() if find_pod(path))
-    protection = request_protection(1, config.policy, qos, config.minor_version)
+    any_request_bytes = 1  # Only the name of the file that protects a request matters here.
+    protection = request_protection(any_request_bytes, config.policy, qos, config.minor_version)
     return config.enabled and "memory.min" in protection
