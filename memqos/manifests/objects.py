@@ -45,6 +45,10 @@ class APIObject(NamedTuple):
         """The ``metadata`` field; empty if absent."""
         return fields.mapping(self.body.get("metadata"), f"{self.path}.metadata")
 
+    def path_in_document(self, path_in_body: str) -> str:
+        """Convert a JSON path such as ``$.spec`` to one such as ``$.items[3].spec``."""
+        return self.path + path_in_body.removeprefix("$")
+
     def desired_state(self) -> APIObject:
         """Return the object without the status, UID and owners that it had in a cluster."""
         if "status" not in self.body and self.metadata.keys().isdisjoint(_CLUSTER_METADATA):

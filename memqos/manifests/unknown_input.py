@@ -1,0 +1,131 @@
+"""Decide what to do with the fields and kinds in manifests that memqos does not know.
+
+Such input can be harmless, like a field of a newer Kubernetes version or a custom resource. It
+can also be a typo that drops a memory limit or a whole workload. What looks like a typo is an
+error, and the rest is recorded, so that a report can say what memqos did not check.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+
+from memqos.base.wording import counted
+from memqos.errors import FileKind, InputError
+from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
+from memqos.formats.documents import Document
+from memqos.manifests.amounts import (
+    resembles_resources,
+)
+from memqos.manifests.kinds import creates_no_pods, nearest_kind
+from memqos.manifests.objects import APIObject
+from memqos.reporting.findings import Note
+
+
+_MAX_LISTED_FIELDS = 5
+_MAX_QUOTED_CHARACTERS = 80
+_NON_WORKLOAD_KINDS = ("LimitRange", "Node", "RuntimeClass")
+_CONFIG_KINDS = {
+    "InitConfiguration": FileKind.KUBELET_CONFIG,
+    "JoinConfiguration": FileKind.KUBELET_CONFIG,
+    "KubeletConfig": FileKind.KUBELET_CONFIG,
+    "KubeletConfiguration": FileKind.KUBELET_CONFIG,
+    "OOMConfig": FileKind.OOM_CONFIG,
+}
+
+
+class UnknownFields:
+    """The fields that the schemas of the supported kinds do not have."""
+
+    def __init__(self, validation: FieldValidation) -> None:
+        self._validation = validation
+        self._listed: list[Note] = []
+        self._unlisted_count = 0
+
+    def check(self, item: APIObject, source: str, document: Document) -> tuple[InputError, ...]:
+        """Return a workload's unknown fields that concern resources, and keep others for `notes`.
+
+        Raises:
+            InputError: No field of the object is known, or validation is strict and one is not.
+        """
+        if not has_type(item.kind):  # memqos has no schema for a custom resource.
+            return ()
+        if not has_known_field(item.kind, item.body):
+            raise InputError(f"the object has no {item.kind} fields", path=item.path)
+        if self._validation is FieldValidation.IGNORE:
+            return ()
+        about_resources = []
+        for error in unknown_fields(item.kind, item.body, item.path):
+            if self._validation is FieldValidation.STRICT:
+                raise error
+            path = error.path or item.path
+            if item.kind not in _NON_WORKLOAD_KINDS and _is_about_resources(path):
+                about_resources.append(error.locate(line=document.locate(path)))
+            elif len(self._listed) < _MAX_LISTED_FIELDS:
+                located = error.locate(source=source, line=document.locate(path))
+                self._listed.append(Note(str(located), cause="unknown field"))
+            else:
+                self._unlisted_count += 1
+        return tuple(about_resources)
+
+    def notes(self) -> tuple[Note, ...]:
+        """Return a note for each of the first few fields, and one that counts the rest."""
+        if not self._unlisted_count:
+            return tuple(self._listed)
+        count, noun = self._unlisted_count, "more unknown field"
+        return (*self._listed, Note(f"ignored {counted(count, noun)}", skipped=(count, noun)))
+
+
+def _is_about_resources(path: str) -> bool:
+    """Return whether a JSON path is like ``$.spec.resources.limit`` or ``$.spec.resorces``."""
+    parent, _, _ = path.rpartition(".")
+    return parent.endswith(".resources") or resembles_resources(path)
+
+
+class SkippedObjects:
+    """The objects whose kinds memqos does not support.
+
+    Attributes:
+        unknown_kinds: The number of those that might create pods, by kind and API group.
+        config_files: The files that have a node's configuration, which is not read as a manifest.
+    """
+
+    def __init__(self, *, strict: bool) -> None:
+        self._strict = strict
+        self.unknown_kinds: Counter[str] = Counter()
+        self.config_files: dict[str, FileKind] = {}
+
+    def add(self, item: APIObject, source: str) -> None:
+        """Record that an object in the file `source` was skipped.
+
+        Raises:
+            InputError: The object is an API server error, its kind looks misspelled, or `strict`
+                is set and it might create pods.
+        """
+        if file_kind := _config_kind(item):
+            self.config_files[source] = file_kind
+        if creates_no_pods(item.kind, item.group):
+            return
+        if item.kind == "Status" and "message" in item.body:
+            message = str(item.body["message"])[:_MAX_QUOTED_CHARACTERS]
+            raise InputError(f"the input is an API server error: {message!r}", path=item.path)
+        path = f"{item.path}.kind"
+        suggestion = nearest_kind(item.kind, item.group)
+        # OpenShift has a Template in the core group, which is not a misspelled PodTemplate.
+        if suggestion and item.kind != "Template":
+            problem = f"no kind {item.kind!r} in the {item.group or 'core'} API group"
+            raise InputError(f"{problem}; did you mean {suggestion}?", path=path)
+        if self._strict:
+            raise InputError(f"unknown kind {item.qualified_kind}", path=path)
+        self.unknown_kinds[item.qualified_kind] += 1
+
+
+def _config_kind(item: APIObject) -> FileKind | None:
+    """Return which configuration of a node an object holds, or None if it holds none."""
+    if item.kind == "ConfigMap":  # kubeadm keeps kubelet's configuration in one.
+        data = item.body.get("data")
+        if isinstance(data, Mapping) and "KubeletConfiguration" in str(data.get("kubelet")):
+            return FileKind.KUBELET_CONFIG
+    if item.kind == "NodeConfig" and item.group == "node.eks.aws":
+        return FileKind.KUBELET_CONFIG
+    return _CONFIG_KINDS.get(item.kind)
