@@ -1,4 +1,9 @@
-"""Find the requests and limits that a document states, under any key and without rendering."""
+"""Find the requests and limits that a document states, under any key and without rendering.
+
+Helm values, patches and custom resources have no schema that memqos knows, so they are searched
+by shape. An *amount* is a request or limit as it is written, and its *side* is ``requests`` or
+``limits``. A *block* is a mapping with such sides, like a container's ``resources``.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +28,10 @@ from memqos.manifests.rendering import has_template_syntax, is_template_error
 SIDES = ("requests", "limits")
 #: The fields of a LimitRange's item by the side that they stand for, from smallest to largest.
 LIMIT_RANGE_KEYS = {"requests": "defaultRequest", "limits": "default", "max": "max"}
-#: Text without this states no memory amount, and need not be parsed.
+#: Text without this states no memory amount, and need not be parsed. It matches ``memory:``,
+#: ``"memory":`` even with escaped quotes, and the ``/resources/limits/memory`` of a JSON patch.
 MEMORY_KEY = re.compile(r"""memory[\\"']* *:|/resources/(?:requests|limits)/memory""")
-#: Text with this seems to state a memory amount, as a number or as a template's expression.
+#: Text with this seems to state a memory amount, as in ``memory: 512m`` or ``memory: {{``.
 MEMORY_AMOUNT = re.compile(r"""memory["']* *: *["']?(?:[0-9]|\{\{)""")
 #: The lowest memory limit that CRI-O accepts with runc.
 RUNTIME_MINIMUM_BYTES = 12 << 20
@@ -33,20 +39,27 @@ RUNTIME_MINIMUM_BYTES = 12 << 20
 UNUSABLE_LIMIT_BYTES = 1 << 20
 #: A memory limit from this size on may have Gi in place of Mi.
 HUGE_LIMIT_BYTES = 64 << 30
+#: ``spec.template.spec.containers[0].resources``, or the same in a Pod or a CronJob.
 _WORKLOAD_RESOURCES = re.compile(
     r"(?:spec\.jobTemplate\.)?(?:(?:spec\.)?template\.)?spec\.(?:\w+\[\d+\]\.)?resources"
 )
-#: The path of a JSON patch whose value lacks the keys that make it recognizable.
+#: The path of a JSON patch whose value lacks the keys that make it recognizable, such as
+#: ``/spec/resources/limits/memory`` or ``/a/resources/requests``.
 _PATCH_PATH = re.compile(r"/resources/((?:requests|limits)(?:/memory)?)$")
-#: An intended quantity, even an invalid one. Anything else is a pattern or a variable.
+#: An intended quantity, even an invalid one, such as ``512m`` or ``1GB``. Anything else is a
+#: pattern or a variable, such as ``?*`` or ``${MEMORY}``.
 _AMOUNT = re.compile(r" *[+.]?[0-9][\w.,+ ]{0,63}(?:(?<=[eE])-[0-9]+)?")
 _SKIPPED_KEYS = (
     "openAPIV3Schema",
     "reservedMemory",  # These limits of kubelet belong to no pod.
     "kubectl.kubernetes.io/last-applied-configuration",  # It repeats its object.
 )
+#: ``limits:`` or ``"requests":``
 _SIDE_KEY = re.compile(r"""\b(?:requests|limits)["']? *:""")
+#: The JSON path of a string whose key announces YAML, such as ``$.spec.source.helm.values``.
 _YAML_PATH = re.compile(r"(?:[vV]alues|valuesContent|patch|ya?ml)\W{0,2}$")
+#: The start of text that is meant as YAML: ``db:``, ``resources`` above an indented ``requests:``,
+#: or ``{limits: ``.
 _YAML_START = re.compile(
     r"""
     \s*(?:-\ +)?["']?[\w./-]+["']?:\s(?!\{\n)  # a key; in CUE, a brace usually ends that line
@@ -55,6 +68,7 @@ _YAML_START = re.compile(
     """,
     re.VERBOSE,
 )
+#: ``"text"``, ``'text'`` or ``# text``, within one line.
 _QUOTED_OR_COMMENT = re.compile(rb""""[^"\n]*"|'[^'\n]*'|(?<!\S)#.*""")
 _MAX_STRING_NESTING = 3
 # Each mapping has a copy of its path, so a huge key could exhaust memory.
@@ -304,8 +318,14 @@ def _is_schema(value: Mapping[str, object]) -> bool:
 def _blocks_in_yaml_string(
     text: str, path: str, locate: _Locator, source: str, string_nesting: int
 ) -> Iterator[ResourcesBlock]:
-    def locate_inside(inner: _Locator, inner_path: str) -> int | None:
-        return locate(f"{path}[{inner(inner_path) or 1}]")
+    """Yield the blocks in a string, or one with an error if it is YAML that cannot be parsed."""
+
+    def line_in_file(line_in_string: int) -> int | None:
+        # `locate` takes a line of a multi-line string as an index: $.values[3] is its third line.
+        return locate(f"{path}[{line_in_string}]")
+
+    def locate_inside(locate_in_string: _Locator, inner_path: str) -> int | None:
+        return line_in_file(locate_in_string(inner_path) or 1)
 
     content = text.encode("utf-8", "replace")
     try:
@@ -313,7 +333,7 @@ def _blocks_in_yaml_string(
     except InputError as error:
         if _is_yaml_with_amounts(text, path) and not _is_template(content, error):
             last_line = text.rstrip().count("\n") + 1
-            line = locate(f"{path}[{min(error.line or 1, last_line)}]")
+            line = line_in_file(min(error.line or 1, last_line))
             yield ResourcesBlock(
                 source=source,
                 field=_field(path),
@@ -322,7 +342,9 @@ def _blocks_in_yaml_string(
                 error=InputError(error.message, line=line),
             )
         return
-    for document in () if is_compose(documents, path) else documents:
+    if is_compose(documents, path):
+        return
+    for document in documents:
         locator = partial(locate_inside, document.locate)
         for item in find_resources(document.data, locator, source, string_nesting=string_nesting):
             yield evolve(item, field=_field(f"{path}.{item.field}".rstrip(".")))
@@ -340,7 +362,7 @@ def _is_yaml_with_amounts(text: str, path: str) -> bool:
     lines = [line for line in uncommented if line not in ("", "---")]
     if not (_YAML_PATH.search(path) or _YAML_START.match("\n".join(lines))):
         return False  # A script or a manual can quote YAML.
-    side_indent = None
+    side_indent = None  # the indentation of the requests or limits that the line is in, if any
     for line in lines:
         indent = len(line) - len(line.lstrip())
         if side := _SIDE_KEY.search(line):

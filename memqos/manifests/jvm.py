@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 
+# -XX:MaxRAMPercentage=89.9, but not -XX:MaxRAMPercentage=999999
 _PERCENTAGE = re.compile(r"-XX:MaxRAMPercentage=([0-9]{1,3}(?:\.[0-9]*)?)(?![0-9])")
 _FIXED_HEAP = ("-Xmx", "-XX:MaxHeapSize=")
 # The JVM reads these variables before or after its command line. A start script puts any other

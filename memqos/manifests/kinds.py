@@ -86,13 +86,16 @@ GROUPS_WITH_TEMPLATES = (
     "kubeflow.org",
     "ray.io",
 )
+# Text that suggests a pod, such as "initContainers:", "podTemplate:" or "{{ .Memory }}".
 _POD_WORDS = re.compile(
     rb"""containers|memory|helmrelease|(?:pod|job)[ _-]?(?:template|spec)|\btemplate["']? *:""",
     re.IGNORECASE,
 )
+# An action of a template, even an unclosed one: {{ tpl .A . }}, {% include "a" %} or ${KIND}.
 _ACTION = re.compile(rb"(?:\{[{%]|<%).*?(?:\}\}|%[}>]|\Z)|[$%]\{[^}]*", re.DOTALL)
 # These functions insert text from elsewhere, which can be a whole pod.
 _INSERTION = re.compile(rb"\b(?:include|template|tpl|toYaml)\b")
+# Captures the text before the key, and the kind: "- " and "Pod" in "- kind: Pod".
 _KIND_LINE = re.compile(rb"""^([^#\n]*?)\bkind["']? *: *["']?([^\s"',]*)""", re.MULTILINE)
 
 
@@ -120,6 +123,7 @@ def nearest_kind(kind: str, group: str | None) -> str | None:
 
 def resembles_manifest(content: bytes) -> bool:
     """Return whether an unparsable file looks like a Kubernetes manifest."""
+    # It has a line such as "kind: Pod" that is not commented out.
     return (
         re.search(rb"""(?m)^(?![ \t]*#).*?\b(?:apiVersion|kind|containers)["']?[ \t]*:""", content)
         is not None

@@ -1,4 +1,9 @@
-"""Parse, select and merge the capacity and versions of nodes."""
+"""Parse, select and merge the capacity and versions of nodes.
+
+Facts are *detected* on a host, read from a Node object, or stated by the user as *overrides*.
+A plan can be for any node, so each of these replaces the previous one (`NodeChoice.resolve`).
+An audit is about the host itself, so its detected sizes win (`NodeChoice.complete`).
+"""
 
 from __future__ import annotations
 
@@ -106,7 +111,7 @@ class NodeFacts:
 
     @property
     def minor_version(self) -> int | None:
-        """The minor version of kubelet, such as 37; None if unknown."""
+        """The minor version of kubelet, such as 36 for ``v1.36.2``; None if unknown."""
         match = re.match(r"v?1\.([0-9]{1,3})(?![0-9])", self.kubelet_version or "")
         return None if match is None else parse_int(match[1])
 
@@ -117,7 +122,7 @@ class NodeFacts:
 
     @property
     def kernel_version(self) -> tuple[int, int] | None:
-        """The major and minor version of the kernel; None if unknown."""
+        """The major and minor version of a kernel such as ``6.1.0-44-amd64``; None if unknown."""
         match = re.match(r"([0-9]{1,6})\.([0-9]{1,6})", self.kernel or "")
         return None if match is None else (parse_int(match[1]), parse_int(match[2]))
 
@@ -231,10 +236,12 @@ class NodeChoice(NamedTuple):
                     f"({format_bytes(total)}) by more than 1%; omit it, or pass a current one"
                 )
         facts, notes = self._replace(nodes=nodes).resolve(pod_node=name)
-        explicit = evolve(
+        # The host's facts replace these. The overrides then apply once more, except for the sizes,
+        # which only count if they could not be detected.
+        overrides_without_sizes = evolve(
             self.overrides, capacity_bytes=None, swap_bytes=None, hugepage_bytes=None
         )
-        facts = merge_node_facts(facts, detected, explicit)
+        facts = merge_node_facts(facts, detected, overrides_without_sizes)
         return evolve(facts, page_size=self.page_size or facts.page_size), notes
 
 
@@ -321,6 +328,7 @@ def select_nodes(
 def merge_node_facts(base: NodeFacts, *overrides: NodeFacts) -> NodeFacts:
     """Merge node facts. Fields that are set in later arguments take precedence.
 
+    A field that has its default value counts as not set.
     Another amount of memory or hugepages discards the allocatable memory that a Node reported.
 
     Raises:

@@ -60,7 +60,8 @@ class Container:
 
     `swap_limit_bytes` is its ``limits.swap``. `max_ram_percentage` is the JVM's option
     ``-XX:MaxRAMPercentage`` in its environment or command, unless a fixed heap size overrides it.
-    `small_amounts` has the text of a memory request or limit that may be a number of Mi, by side.
+    `small_amounts` has pairs such as ``("limits", "512m")``: the text of each memory request or
+    limit that is so small that its author probably meant Mi.
     """
 
     name: str
@@ -254,7 +255,11 @@ def owner_path(pod: Pod) -> str:
 
 
 def workload_of(pod: Pod) -> str:
-    """Return a path like `Pod.path` that a pod shares with its replicas, and with no other pod."""
+    """Return a path like `Pod.path` that a pod shares with its replicas, and with no other pod.
+
+    Unlike `owner_path`, this names no object. A Deployment's running pods get the made-up kind
+    ``Deployment.pods``, which keeps them apart from the Deployment's template.
+    """
     kind, name = pod.kind, pod.name
     if kind != "Pod":
         name = name.partition("#")[0]  # See `replicate`.
@@ -283,17 +288,23 @@ def ignore_false_mirrors(pods: Sequence[Pod], node: str | None = None) -> tuple[
     mirrors = [pod for pod in pods if pod.mirror_uid is not None]
     if not mirrors:
         return tuple(pods)
-    owners: dict[str | None, set[str]] = defaultdict(set)
+    # For a mirror, `uid` is the UID that it claims, and `mirror_uid` the one from the API server.
+    paths_by_real_uid: dict[str | None, set[str]] = defaultdict(set)
     for pod in pods:
-        owners[pod.uid if pod.mirror_uid is None else pod.mirror_uid].add(pod.path)
-    # The node decides between claims from different nodes.
-    claims = Counter((pod.uid, pod.node) for pod in mirrors)
-    bound = {pod.uid for pod in mirrors if pod.node}
+        real_uid = pod.uid if pod.mirror_uid is None else pod.mirror_uid
+        paths_by_real_uid[real_uid].add(pod.path)
+    # Claims from different nodes do not conflict, because only the one from `node` is believed.
+    claims_by_uid_and_node = Counter((pod.uid, pod.node) for pod in mirrors)
+    uids_claimed_on_a_node = {pod.uid for pod in mirrors if pod.node}
 
-    def is_false(pod: Pod) -> bool:
-        is_repeated = bool(owners[pod.uid] - {pod.path}) or claims[pod.uid, pod.node] > 1
-        is_unbound = pod.node is None and pod.uid in bound
-        return is_repeated or is_unbound or (node is not None and pod.node not in (None, node))
+    def is_false(mirror: Pod) -> bool:
+        if paths_by_real_uid[mirror.uid] - {mirror.path}:
+            return True  # The UID belongs to another pod.
+        if claims_by_uid_and_node[mirror.uid, mirror.node] > 1:
+            return True  # Nothing shows which of the claims is true.
+        if mirror.node is None:
+            return mirror.uid in uids_claimed_on_a_node
+        return node is not None and mirror.node != node
 
     return tuple(
         _as_non_mirror_pod(pod) if pod.mirror_uid is not None and is_false(pod) else pod

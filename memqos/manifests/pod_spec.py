@@ -50,6 +50,8 @@ _STATUS_FIELDS = (
     "initContainerStatuses",
     "ephemeralContainerStatuses",
 )
+#: The container name of an entry in the status that is about the whole pod.
+_WHOLE_POD = ""
 _QOS_CLASSES = tuple(QOSClass)
 _RESOURCES = ("cpu", "memory", "ephemeral-storage")
 # Resources that have a limit but no request.
@@ -83,21 +85,29 @@ def parse_pod(
     status = fields.mapping(status, f"{path}.status")
     if status and not spec:
         raise UnrenderedError("the object has no containers, only a status", path=f"{path}.spec")
-    annotations = metadata.get("annotations")
+
     resources = _parse_pod_requirements(spec.get("resources"), f"{path}.spec.resources")
     # Hugepages alone count as pod-level resources, but swap and pids do not.
     has_pod_level = bool(resources.requests or resources.limits.keys() - _POD_LIMITS_ONLY)
     is_empty = not resources.requests and not resources.limits
+
+    annotations = metadata.get("annotations")
     own_uid = _optional_name(metadata.get("uid"), f"{path}.metadata.uid")
     static_uid = _static_uid(annotations)
+    mirror_uid = None
+    if static_uid is not None:
+        mirror_uid = own_uid or ""  # None would mean that it is not a mirror pod.
     owner = owner_of(metadata)
     containers = _parse_containers(spec, f"{path}.spec")
     namespace, name = namespace_of(metadata, path), name_of(metadata, path)
     node = _optional_name(spec.get("nodeName"), f"{path}.spec.nodeName")
+    priority = spec.get("priority")
+
     status_path = f"{path}.status"
     dra = _dra_memory(status, status_path)
     running_ids, ended_ids = _container_ids(status, status_path)
     qos = status.get("qosClass")
+
     pod = Pod(
         kind=shared(kind),
         containers=containers,
@@ -110,7 +120,7 @@ def parse_pod(
         node_affinity=_node_affinity(kind, node, spec, f"{path}.spec"),
         has_scheduling_gates=bool(spec.get("schedulingGates")),
         uid=static_uid or own_uid,
-        mirror_uid=None if static_uid is None else own_uid or "",
+        mirror_uid=mirror_uid,
         is_from_talos=fields.lookup(annotations, TALOS_ANNOTATION) is not None,
         requests=_cpu_and_memory(resources.requests) if has_pod_level else None,
         limits=_cpu_and_memory(resources.limits) if has_pod_level else None,
@@ -123,12 +133,12 @@ def parse_pod(
         active=status.get("phase") not in ("Succeeded", "Failed") and not _is_for_windows(spec),
         is_being_deleted=metadata.get("deletionTimestamp") is not None,
         critical=_is_critical(spec, annotations),
-        priority=priority if isinstance(priority := spec.get("priority"), int) else 0,
+        priority=priority if isinstance(priority, int) else 0,
         hugepage_requests=_hugepages(resources.requests),
         hugepage_limits=_hugepages(resources.limits),
         has_empty_resources=is_empty and spec.get("resources") is not None,
         has_null_amount=_has_null_amount(spec),
-        dra=dra.get("", NO_DRA_MEMORY),
+        dra=dra.get(_WHOLE_POD, NO_DRA_MEMORY),
         status_qos=QOSClass(str(qos)) if qos in _QOS_CLASSES else None,
         is_at_admission=_is_at_admission(status, status_path),
         runtime=shared(_runtime(status, status_path)),
@@ -176,6 +186,7 @@ def _optional_name(value: object, path: str) -> str | None:
 def _static_uid(annotations: object) -> str | None:
     mirror = fields.lookup(annotations, MIRROR_ANNOTATION)
     # Anyone who can create a pod can set this annotation, and it becomes part of a path.
+    # kubelet writes a hash of 32 hexadecimal digits.
     if isinstance(mirror, str) and re.fullmatch("[0-9A-Za-z-]{1,64}", mirror):
         return mirror
     return None
@@ -191,11 +202,14 @@ def _node_selector(selector: object) -> tuple[tuple[str, str], ...]:
 
 
 def _node_affinity(kind: str, node: str | None, spec: Mapping[str, Any], path: str) -> NodeTerms:
+    """Parse the required node affinity of a DaemonSet, or of a pod that has no node yet."""
     if "affinity" in spec and (kind == "DaemonSet" or node is None):
         try:
             return shared(parse_node_affinity(spec["affinity"], f"{path}.affinity"))
         except InputError:
-            if kind == "DaemonSet":  # Only its affinity decides a node's total requests.
+            # The affinities of DaemonSets decide which of their requests add up on one node. No
+            # total depends on that of another workload, so it may be unreadable.
+            if kind == "DaemonSet":
                 raise
     return ANY_NODE
 
@@ -321,13 +335,13 @@ def may_record_kill(status: Mapping[str, object]) -> bool:
 
 
 def _dra_memory(status: Mapping[str, object], path: str) -> dict[str, DRAMemory]:
-    """Return the DRA device memory by container name. The key "" holds the pod's total."""
+    """Return the DRA device memory by container name, and the total under `_WHOLE_POD`."""
     field = "extraNodeAllocatableResources"
     memory: dict[str, DRAMemory] = {}
     for index, item in enumerate(fields.items(status.get(field), f"{path}.{field}")):
         location = f"{path}.{field}[{index}]"
         entry = fields.mapping(item, location)
-        name = fields.string(entry.get("containerName") or "", f"{location}.containerName")
+        name = fields.string(entry.get("containerName") or _WHOLE_POD, f"{location}.containerName")
         requests, limits = _status_resources(entry, location)
         memory.setdefault(name, DRAMemory(requests.memory or 0, limits.memory or 0))
     return memory

@@ -1,4 +1,9 @@
-"""Resolve manifests to the workloads that would run on a node."""
+"""Resolve manifests to the workloads that would run on a node.
+
+Manifests can mix controllers, their pods, finished pods and the pods of other nodes. Each pod
+must count once, with the defaults that the API server gives it. A pod is *bound* once it has a
+node, and *at admission* while a webhook sees it, before the scheduler does.
+"""
 
 from __future__ import annotations
 
@@ -104,14 +109,11 @@ def admit(
             count = workload.replicas if replicas else 1
             is_same = pod is workload.pod and count == workload.replicas
             workloads.append(workload if is_same else evolve(workload, pod=pod, replicas=count))
-    # In a cluster's pod list, a new pod must not hide that the named node has no pods.
+
     pod_nodes = manifests.pod_nodes
-    has_pods = any(
-        item.replicas and not (pod_nodes and item.pod.is_new_and_unbound) for item in workloads
+    has_content = errors or _has_anything_to_check(
+        manifests, workloads, has_bound_pods=bool(pod_nodes)
     )
-    # Neither must a LimitRange.
-    amounts = (item for item in manifests.amounts if not (pod_nodes and item.is_limit_range))
-    has_content = has_pods or errors or any(not item.error for item in amounts)
     report = Report(
         findings=_findings(manifests.definitions, errors),
         skipped=_skipped_checks(manifests, name),
@@ -146,12 +148,28 @@ def admit_valid(
     return evolve(admitted, report=Report(skipped=admitted.report.skipped, notes=notes))
 
 
+def _has_anything_to_check(
+    manifests: ManifestSet, workloads: Sequence[Workload], *, has_bound_pods: bool
+) -> bool:
+    """Return whether there is a pod, or else a request or limit, on which to base a result."""
+    pods = (item.pod for item in workloads if item.replicas)
+    blocks = (block for block in manifests.amounts if not block.error)
+    if has_bound_pods:
+        # This is a cluster's pod list. Pods at admission and LimitRanges are kept for any node, so
+        # they would produce an OK even for a node name that none of the listed pods has.
+        pods = (pod for pod in pods if not pod.is_new_and_unbound)
+        blocks = (block for block in blocks if not block.is_limit_range)
+    return any(pods) or any(blocks)
+
+
 def _why_not_running(pod: Pod, node: str | None, *, has_bound_pods: bool) -> str | None:
     if not pod.active:
         return "finished, scaled to zero, or only for Windows"
     if pod.node is not None and node not in (None, pod.node):
         return f"bound to other nodes, not to {node}"
-    # A queued pod keeps the status that it had at admission, but a webhook passes its pod alone.
+    # A pod at admission is checked although it has no node yet. A pod that waits behind scheduling
+    # gates has the same status. It is recognized by the bound pods that are listed with it,
+    # because a webhook passes its pod alone.
     is_queued = pod.has_scheduling_gates and has_bound_pods
     if node is not None and pod.is_unscheduled and (is_queued or not pod.is_at_admission):
         return "not scheduled on any node"
@@ -208,8 +226,10 @@ def _admit_pod(manifests: ManifestSet, workload: Workload, minor_version: int) -
     try:
         return admit_pod(pod, pod.limit_ranges, overheads, minor_version=minor_version)
     except InputError as error:
+        # Try again without the LimitRanges whose limits no container could start with. If that
+        # raises too, the pod has a mistake of its own, which is the one to report.
         plausible = [item for item in pod.limit_ranges if not _has_tiny_limit(item)]
-        admit_pod(pod, plausible, overheads, minor_version=minor_version)  # the pod's own mistake
+        admit_pod(pod, plausible, overheads, minor_version=minor_version)
         raise _TinyLimitRangeError(error.message) from None
 
 
@@ -237,7 +257,8 @@ def _findings(
 
 
 def _finding(rule: Rule, workload: Workload, error: InputError) -> Finding:
-    # In a list of objects, the object's position is of no use to the reader.
+    # In a list of objects, the object's position is of no use to the reader, so
+    # $.items[3].spec.replicas becomes spec.replicas.
     field = re.sub(r"^\$(\.items)?(\[\d+\])?\.?", "", error.path or "")
     message = (
         f"{field}: {error.message}" if field else error.message[:1].upper() + error.message[1:]

@@ -179,11 +179,17 @@ def _parse_valid(item: APIObject, source: str, document: Document, *, lines: boo
         ignores.append(_annotation(template, template_path, _IGNORE_ANNOTATION))
     if ignore := "\n".join(filter(None, ignores)):
         pod = evolve(pod, ignore=ignore)
+
+    # This raises if the references are not a list, which `controller_of` would overlook.
     fields.items(item.metadata.get("ownerReferences"), f"{path}.metadata.ownerReferences")
     controller = controller_of(item.metadata)
-    if document.is_large and "uid" in item.metadata:
-        lines = False  # Nobody edits a cluster dump, so exact lines are not worth a second parse.
-    line = document.locate(path) if lines else None
+
+    # Nobody edits a cluster dump, so exact lines are not worth a second parse.
+    is_cluster_dump = document.is_large and "uid" in item.metadata
+    line, resource_lines = None, _EMPTY
+    if lines and not is_cluster_dump:
+        line = document.locate(path)
+        resource_lines = _lines(template.get("spec"), f"{template_path}.spec", document)
     return Workload(
         pod=pod,
         replicas=replicas,
@@ -191,7 +197,7 @@ def _parse_valid(item: APIObject, source: str, document: Document, *, lines: boo
         document=document.number,
         line=line or document.line,
         owner=controller.name and shared(f"{controller.kind}/{pod.namespace}/{controller.name}"),
-        lines=_lines(template.get("spec"), f"{template_path}.spec", document) if lines else _EMPTY,
+        lines=resource_lines,
         origin=origin_of(item, document),
     )
 
@@ -223,6 +229,7 @@ def _parse_template(item: APIObject, template: Mapping[str, object], path: str) 
     try:
         return parse_pod(item.kind, metadata, template.get("spec"), path=path)
     except InputError as error:
+        # The name and namespace came from the controller, so an error must point at its metadata.
         if error.path is not None and error.path.startswith(f"{path}.metadata"):
             error.path = item.path + error.path.removeprefix(path)
         raise
@@ -269,6 +276,7 @@ def _origin(annotation: str | None) -> str | None:
     """
     if not annotation:
         return None
+    # The annotation has lines such as "path: base/web.yaml".
     origin = dict(re.findall(r"^(\w+): (.+)$", annotation, re.MULTILINE))
     return None if "repo" in origin else origin.get("path") or origin.get("configuredIn")
 
