@@ -12,7 +12,7 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.pod import to_bytes
 from memqos.manifests.pod_spec import parse_pod
-from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
+from memqos.manifests.reader import Entry, ReadOptions, Role, read_argument, read_manifests
 from memqos.manifests.resolve import admit, admit_valid
 
 
@@ -472,3 +472,23 @@ def test_template_never_marks_a_static_pod(name: str) -> None:
     marked = deployment({}, {"annotations": {name: "file"}})
 
     assert admit(read(marked), NodeFacts()) == admit(read(deployment({}, {})), NodeFacts())
+
+
+@pytest.mark.parametrize(("count", "rest"), [(5, []), (7, [(2, "more unknown field")])])
+def test_five_unknown_fields_are_listed_and_the_rest_counted(
+    count: int, rest: list[tuple[int, str]]
+) -> None:
+    pod = {**POD, **{f"extra{number}": 1 for number in range(count)}}
+
+    notes = read_argument(pod, "pods").unknown_fields
+
+    assert [note.skipped for note in notes] == [None] * 5 + rest
+
+
+def test_pod_that_is_listed_again_with_the_same_uid_replaces_the_earlier_one() -> None:
+    running = {**POD, "metadata": {"name": "p", "uid": "1"}}
+
+    manifests = read_argument([running, {**running, "status": {"phase": "Failed"}}], "pods")
+
+    assert manifests.superseded == ("Pod/default/p",)
+    assert [item.pod.active for item in manifests.definitions.values()] == [False]

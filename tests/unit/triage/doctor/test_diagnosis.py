@@ -155,3 +155,25 @@ def test_only_the_statuses_of_the_nodes_own_pods_are_analyzed(
 
     assert (analysis is not None) is is_own
     assert list(gaps.skipped) == ([] if is_own else [NO_PODS_OF_NODE])
+
+
+def test_summary_of_the_cgroups_does_not_describe_a_rejected_setting() -> None:
+    audit = evolve(audit_cgroups(tree({"/kubepods": {}})), report=error(FACTOR_RANGE))
+
+    assert cgroups_area(audit, None, STARTED).summary == "kubelet rejects the configuration."
+
+
+def test_summary_names_three_raised_limits_and_counts_the_rest() -> None:
+    raised = Finding(
+        rule=rules.OOM_KILL,
+        message="",
+        predicate="has a higher limit",
+        evidence={"change": "limit-raised"},
+    )
+    findings = tuple(evolve(raised, pod=f"Pod/shop/{name}") for name in "abcde")
+    analysis = evolve(explain_text(log_text(cgroup_report(POD))), node_findings=findings)
+
+    area = oom_area(analysis, Report(), None, node=None, names=None, now=None, uptime=None)
+
+    assert area.summary.count("has a higher limit") == 3
+    assert "2 more raised limits" in area.summary
