@@ -16,10 +16,13 @@ from memqos.adapters.node.checkpoint.reader import (
     read_node_inputs,
     read_validation_input,
 )
+from memqos.adapters.node.checkpoint.reservation_input import read_reservation_input
+from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.memory import CHECKPOINT
-from memqos.errors import InputError
+from memqos.errors import HostIOError, InputError
 from memqos.memory_manager.reports.validation import validate_checkpoint
 from memqos.memory_manager.startup.prediction import OtherMachineError
+from memqos.reporting.advice import MissingInput
 from tests.support.processes import add_process
 
 
@@ -117,3 +120,38 @@ def test_origin_says_whether_the_machine_is_the_node(
     found = find_origin(Host(root), checkpoint, **{"machine_info": None, **options})
 
     assert [name for name, value in found._asdict().items() if value] == origin.split()
+
+
+def test_log_gets_the_note_about_a_passed_iomem_without_addresses(tmp_path: Path) -> None:
+    log, iomem = tmp_path / "log", tmp_path / "iomem"
+    log.write_text("[memorymanager] you should specify the system reserved memory\n")
+    iomem.write_text("00000000-00000000 : System RAM\n  00000000-00000000 : Kernel code\n")
+    options = InputOverrides(checkpoint=str(log), iomem=str(iomem))
+
+    (note,) = read_node_inputs(Host(str(DRIFTED)), options=options).notes
+
+    assert str(iomem) in note.message
+
+
+def test_only_a_log_may_exceed_the_size_limit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("memqos.adapters.node.checkpoint.reader.MAX_INPUT_BYTES", 10)
+    host, log = Host(str(DRIFTED)), tmp_path / "log"
+    log.write_text("[memorymanager] you should specify the system reserved memory\n")
+
+    assert read_node_inputs(host, options=InputOverrides(checkpoint=str(log))).log
+    for checkpoint in (None, str(DRIFTED / CHECKPOINT)):
+        with pytest.raises(HostIOError, match="larger than 10 bytes"):
+            read_node_inputs(host, options=InputOverrides(checkpoint=checkpoint))
+
+
+def test_unreadable_checkpoint_stops_a_reservation_only_if_it_is_needed(tmp_path: Path) -> None:
+    (tmp_path / CHECKPOINT).mkdir(parents=True)
+    host = Host(str(tmp_path))
+
+    inputs, _ = read_reservation_input(host, KubeletReader(host))
+
+    assert inputs.coverage.missing_inputs == (MissingInput.CHECKPOINT,)
+    with pytest.raises(HostIOError):
+        read_reservation_input(host, KubeletReader(host), needs_checkpoint=True)

@@ -553,3 +553,17 @@ def test_instruction_is_part_of_the_fix_and_not_of_the_cause(line: str, instruct
     assert instruction in finding.advice.explanation
     assert finding.evidence["diagnosis"]
     assert instruction not in finding.evidence["diagnosis"]
+
+
+def test_loss_that_equals_the_crash_kernel_is_attributed_to_kdump() -> None:
+    image = parse_iomem("1000000-3bfffff : Kernel code\n20000000-2fffffff : Crash kernel")
+    log = HEAD + TOTAL.replace("8589930496", str((8 << 30) - (256 << 20)))
+
+    assert "kdump" in explain_startup_log(log, image).advice.explanation
+
+
+def test_error_of_an_earlier_start_does_not_explain_a_later_mismatch() -> None:
+    later = HEAD.replace("9120", "9121") + '"Invalid state, please drain node"'
+
+    with pytest.raises(InputError, match="mismatch without details"):
+        explain_startup_log(f"{HEAD}{MISMATCH}\n{later}\n")
