@@ -64,11 +64,20 @@ def make_inputs(rng: Random, minor: int = 38) -> ValidationInput:
     )
 
 
+def rebooted(inputs: ValidationInput, rng: Random) -> ValidationInput:
+    """Change the memory of each NUMA node by up to 64 MiB, as a reboot does."""
+    nodes = tuple(
+        evolve(node, memory_bytes=node.memory_bytes + rng.randint(-64, 64) * MIB)
+        for node in inputs.machine.nodes
+    )
+    return evolve(inputs, machine=evolve(inputs.machine, nodes=nodes))
+
+
 @pytest.mark.sweep(keep=2)
 @pytest.mark.parametrize("seed", range(20))
 def test_rebaselined_checkpoint_matches_exactly(seed: int) -> None:
     rng = Random(seed)
-    starts = (evolve(make_inputs(rng), drift_tolerance="64Mi") for _ in range(1000))
+    starts = (evolve(rebooted(make_inputs(rng), rng), drift_tolerance="64Mi") for _ in range(1000))
     inputs = next(inputs for inputs in starts if rebaseline(inputs).checkpoint is not None)
     repaired = rebaseline(inputs)
     after = evolve(inputs, checkpoint=repaired.checkpoint, drift_tolerance=None)
