@@ -34,6 +34,7 @@ OTHER_OPTIONS = {
     *("--as", "--context", "--field-selector", "--image", "--concurrency", "--timeout"),
     *("--container-runtime", "--fail-swap-on", "--pod-infra-container-image"),
     *("--reserved-cpus", "--cpu-manager-policy-options"),
+    *("--maxPods", "--shutdown-grace-period"),  # Examples of flags that kubelet rejects.
     "--skip-invalid-kustomization-paths",
 }
 #: Blocks that this module, test_library.py and test_expressions.py find by their language.
@@ -213,7 +214,7 @@ def test_options_named_in_prose_exist() -> None:
             options.update(parameter.opts, parameter.secondary_opts)
 
     for page in set(PAGES) - {ROOT / "CHANGELOG.md"}:
-        named = re.findall(r"`(?:[a-z]+-[a-z]+ )?(--[a-z][a-z-]+)", page.read_text("utf-8"))
+        named = re.findall(r"`(?:[a-z]+-[a-z]+ )?(--[a-z][A-Za-z-]+)", page.read_text("utf-8"))
         assert set(named) <= options, page.name
 
 
