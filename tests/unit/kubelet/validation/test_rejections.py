@@ -7,10 +7,12 @@ import pytest
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
     MEMORY_CHECKPOINT,
+    combine_stages,
     confirm_rejections,
     reject,
     state_caution,
 )
+from memqos.reporting.findings import Report
 from memqos.reporting.rules.kubelet import RESERVATION_INVALID
 from tests.support.plans import STATIC
 from tests.support.rejections import config_of
@@ -44,3 +46,14 @@ def test_only_an_unhandled_checkpoint_of_a_static_policy_needs_a_caution(
     settings: Any, handled: list[str], has_caution: bool
 ) -> None:
     assert bool(state_caution(config_of(settings), handled)) is has_caution
+
+
+def test_edit_is_withheld_if_a_later_stage_leaves_its_field_to_the_operator() -> None:
+    fields = {"kubeReserved": {"memory": "1Gi"}}
+    evident = reject(RESERVATION_INVALID, "a unit is misspelled", fields)
+    unclear = reject(RESERVATION_INVALID, "a size is wrong", fields, instruction="Choose a size.")
+
+    (finding,) = combine_stages(Report(findings=[evident]), Report(findings=[unclear])).findings
+
+    assert not finding.advice.edits
+    assert "kubeReserved" in finding.advice.explanation

@@ -9,6 +9,7 @@ from memqos.kubelet.config import parse_kubelet_config, with_source
 from memqos.kubelet.validation.rejections import UNPINNED
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.advisor import advise, advise_with_excess, complete_remedy
+from memqos.memory_manager.remediation.later_failures import later_failures
 from memqos.memory_manager.remediation.mismatch import explain_large_drift
 from memqos.memory_manager.remediation.remedy import Action, Remedy, ToleranceOutcome
 from memqos.memory_manager.remediation.resets import reset_needs_drain
@@ -391,3 +392,11 @@ def test_changed_reservation_does_not_hide_the_cause_of_a_drift(
     assert remedy.action is Action.RESET
     assert cause in remedy.explanation
     assert "reservedMemory" in remedy.explanation
+
+
+def test_excess_is_found_behind_a_misspelled_policy_and_a_rejected_checkpoint() -> None:
+    inputs = static_node(MISSPELLED | EXCESSIVE)
+
+    failures = later_failures(inputs, predict_startup(inputs), remedy_for(inputs))
+
+    assert [bool(failure.excess) for failure, _ in failures] == [False, True]
