@@ -1,19 +1,24 @@
-"""Aim the edits of advice at the place where they last."""
+"""Aim the edits of kubelet's settings at the place where they take effect and last.
+
+A rule advises new values for "the KubeletConfiguration". On a real node, that means one of several
+files or a flag. If a *platform* such as Talos, EKS, Rancher or k0s generates those, it means the
+platform's own settings instead. An `Edit.target` names the place, as a phrase that follows "in".
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from attrs import evolve
 
 from memqos.base.distributions import UPSTREAM, Distribution
 from memqos.placement.platforms import (
     K0S_PLACE,
-    RANCHER_FILE,
     RANCHER_PLACE,
     clear_k0s_presets,
     describe_unavailable,
     hints_for,
+    is_rancher_file,
     place_of_removed_gates,
     shows_k0s,
     sized_reservation,
@@ -21,11 +26,12 @@ from memqos.placement.platforms import (
 )
 from memqos.placement.precedence import (
     KUBELET_FLAGS,
+    LocatedEdit,
     fields_to_set_as_flags,
     file_and_flag_edits,
     locate_edits,
 )
-from memqos.placement.site import Site
+from memqos.placement.site import ConfigFiles, Site
 from memqos.reporting.advice import (
     KUBELET_CONFIGURATION,
     Advice,
@@ -44,129 +50,173 @@ def place_edits(advice: Advice, site: Site) -> Advice:
         The advice, with the cautions of the platform's rollout. A field that the platform does not
         offer moves from its edit to the explanation.
     """
-    fields, config, distribution = edited_fields(advice), site.config, site.distribution
-    is_stated = config and "memory" in config.kube_reserved and not site.is_generated
-    if distribution.sized_reservation == "kubeReserved" and not is_stated:
-        is_set = "kubeReserved" in fields or config is None or bool(config.kube_reserved)
-        distribution = with_kube_reserved_hint(distribution, is_set=is_set)
-    is_elsewhere = fields.keys() & {*distribution.other_places, *distribution.unavailable}
+    fields = edited_fields(advice)
+    site = with_kube_reserved_hint(site, fields)
+    # No file can take a field that the platform lacks, or keeps in a separate object.
+    special_fields = {*site.distribution.unavailable, *site.distribution.other_places}
+    may_name_files = special_fields.isdisjoint(fields)
+
     steps: list[Step] = []
     for step in advice.steps:
-        if step.edit is None or step.edit.target != KUBELET_CONFIGURATION:
-            steps.append(step)
-            continue
-        values = step.edit.fields
-        if config and config.source.is_k0s:
-            values = clear_k0s_presets(values)
-        if values.get("reservedMemory"):
-            values = {**sized_reservation(site), **values}
-        if place := place_of_removed_gates(values, site):
-            steps.append(Step(f"Remove {site.rejected_gates or 'rejected gates'} from {place}."))
-            values = {name: value for name, value in values.items() if name != "featureGates"}
-        if not is_elsewhere and (in_files := list(_file_steps(values, site, distribution))):
-            steps += in_files
-        elif distribution.generates_config:
-            for edit in file_and_flag_edits(values, config):
-                steps += _platform_steps(edit, distribution)
-        elif config and config.source.is_k0s:
-            for edit in file_and_flag_edits(values, config):
-                steps.append(evolve(step, edit=edit) if edit.as_flags else _k0s_step(edit))
-        else:
-            steps += [evolve(step, edit=edit) for edit in file_and_flag_edits(values, config)]
-    effects = list(advice.side_effects)
-    targets = {step.edit.target for step in steps if step.edit}
-    is_in_main_file = config and fields.keys() & config.source.main_file_fields
-    if distribution == UPSTREAM and is_in_main_file and K0S_PLACE not in targets:
-        effects.append(INSTALLER_CAUTION)
-    if RANCHER_PLACE in targets:
-        effects.append("Each node that gets the change from Rancher will need the same steps.")
-    if distribution.rollout_caution and any(map(distribution.can_change, fields)):
-        effects.append(distribution.rollout_caution)
+        steps += _place_step(step, site, may_name_files=may_name_files)
+
+    sentences = (advice.explanation, *describe_unavailable(fields, site.distribution))
+    effects = (*advice.side_effects, *_cautions(fields, steps, site))
     return evolve(
         advice,
-        explanation=" ".join((advice.explanation, *describe_unavailable(fields, distribution))),
+        explanation=" ".join(sentences),
         steps=tuple(steps),
         side_effects=tuple(dict.fromkeys(effects)),
     )
 
 
-def locate_field(name: str, value: object, site: Site) -> list[Edit]:
-    """Return the edits that set only this field, with the file of a flag if it is known.
+def _place_step(step: Step, site: Site, *, may_name_files: bool) -> Iterator[Step]:
+    """Replace an edit of the KubeletConfiguration with one step for each place."""
+    if step.edit is None or step.edit.target != KUBELET_CONFIGURATION:
+        yield step
+        return
 
+    fields = _adapt_to_platform(step.edit.fields, site)
+    if gate_list := place_of_removed_gates(fields, site):
+        yield Step(f"Remove {site.rejected_gates or 'rejected gates'} from {gate_list}.")
+        fields = {name: value for name, value in fields.items() if name != "featureGates"}
+
+    if may_name_files and (steps := _steps_in_files(fields, site)):
+        yield from steps
+    else:
+        yield from _steps_without_files(fields, site, template=step)
+
+
+def _adapt_to_platform(fields: Mapping[str, object], site: Site) -> Mapping[str, object]:
+    """Return the fields to set so that the platform's own defaults do not defeat the edit."""
+    if _is_k0s(site):
+        fields = clear_k0s_presets(fields)
+    if fields.get("reservedMemory"):
+        fields = {**sized_reservation(site), **fields}
+    return fields
+
+
+def _cautions(edited: Collection[str], steps: Sequence[Step], site: Site) -> Iterator[str]:
+    """Yield what can overwrite the placed edits, and what their rollout will cause."""
+    config, distribution = site.config, site.distribution
+    places = {step.edit.target for step in steps if step.edit}
+    is_edited_by_hand = distribution == UPSTREAM and K0S_PLACE not in places
+    edits_main_file = config is not None and not config.source.main_file_fields.isdisjoint(edited)
+    if is_edited_by_hand and edits_main_file:
+        yield INSTALLER_CAUTION  # An installer such as kubeadm can rewrite that file.
+    if RANCHER_PLACE in places:
+        yield "Each node that gets the change from Rancher will need the same steps."
+    if distribution.rollout_caution and any(map(distribution.can_change, edited)):
+        yield distribution.rollout_caution
+
+
+def locate_field(name: str, value: object, site: Site) -> list[Edit]:
+    """Return the edits that restore one field to an earlier value.
+
+    Unlike `place_edits`, this adds no other field, and names the file of a flag if it is known.
     The result is empty if the platform does not offer the field.
     """
-    fields, distribution, files = {name: value}, site.distribution, site.files
+    files = site.files
     flag_location = site.config.source.flag_locations.get(name) if site.config else None
     if flag_location and files and files.content and files.content.is_flags_only:
         # Several files can add to the flags, and the one that has this flag overrides the others.
         site = evolve(site, files=evolve(files, main=flag_location.file))
-    edits = [step.edit for step in _file_steps(fields, site, distribution) if step.edit]
-    if not edits:
-        edits = file_and_flag_edits(fields, site.config)
-        if distribution.generates_config:
-            steps = (step for edit in edits for step in _platform_steps(edit, distribution))
-            return [step.edit for step in steps if step.edit]
-        if site.config and site.config.source.is_k0s:
-            edits = [edit if edit.as_flags else evolve(edit, target=K0S_PLACE) for edit in edits]
-    return [
-        _with_flag_file(edit, flag_location, distribution)
-        if edit.target == KUBELET_FLAGS
-        else edit
-        for edit in edits
-    ]
+    fields = {name: value}
+    steps = _steps_in_files(fields, site) or _steps_without_files(fields, site, template=Step())
+    edits = (step.edit for step in steps if step.edit)
+    return [_with_flag_file(edit, flag_location, site.distribution) for edit in edits]
 
 
 def _with_flag_file(edit: Edit, location: Location | None, distribution: Distribution) -> Edit:
     """Aim an edit of kubelet's flags at the file that has them, if that is known."""
-    if distribution.flags_file:
+    if edit.target != KUBELET_FLAGS:
+        return edit
+    if distribution.flags_file:  # k3s and RKE2 take flags without their dashes.
         target = f"kubelet-arg of {location.file}" if location else distribution.place
         return evolve(edit, target=target, flag_prefix="")
     return evolve(edit, target=f"{KUBELET_FLAGS} in {location.file}") if location else edit
 
 
-def _file_steps(
-    fields: Mapping[str, object], site: Site, distribution: Distribution
-) -> Iterator[Step]:
-    """Yield the steps that edit the files that were read, if those are the place to edit."""
-    files = site.files
-    if files is None:
-        return
-    content, is_input = files.content, False
-    if content and files.is_given:  # The node's flags apply to a supplied file too.
-        content = evolve(content, flags=dict.fromkeys(fields_to_set_as_flags(site.config)))
-        is_input = content.is_pool or bool(content.talos_sections)
-    if distribution.generates_config and not is_input:
-        return
-    is_k0s_node = site.config and site.config.source.is_k0s and not files.is_given
-    for edit, file in locate_edits(fields, content, files.main):
-        if RANCHER_FILE.search(edit.target):
-            yield Step(introduce_edit(RANCHER_PLACE), edit=evolve(edit, target=RANCHER_PLACE))
-        elif shows_k0s(edit.target) or (is_k0s_node and edit.target == files.main):
-            yield _k0s_step(edit)
-        elif edit.target == KUBELET_FLAGS and distribution.accepts_flags:
-            yield from _platform_steps(edit, distribution)
-        elif file and files.copy_root and file.startswith(files.copy_root):
-            place = f"{edit.target} (on the node, /{file.removeprefix(files.copy_root)})"
-            yield Step(introduce_edit(place, file=file), edit=edit)
+# The choice of a place
+
+
+def _steps_in_files(fields: Mapping[str, object], site: Site) -> list[Step]:
+    """Place fields by the files that were read. Empty if those are unknown or generated."""
+    files, distribution = site.files, site.distribution
+    if files is None or (distribution.generates_config and not _is_platform_input(files)):
+        return []
+    sources = files.content
+    if sources and files.is_given:
+        # The node's flags also override a file that the user passed. Only their names matter here.
+        sources = evolve(sources, flags=dict.fromkeys(fields_to_set_as_flags(site.config)))
+    k0s_writes_main_file = _is_k0s(site) and not files.is_given
+
+    steps = []
+    for located in locate_edits(fields, sources, files.main):
+        edit = located.edit
+        if is_rancher_file(edit.target):
+            steps.append(_redirected_step(edit, RANCHER_PLACE))
+        elif shows_k0s(edit.target) or (k0s_writes_main_file and edit.target == files.main):
+            steps.append(_redirected_step(edit, K0S_PLACE))
+        elif edit.target == KUBELET_FLAGS and distribution.accepts_flags:  # as in Talos' extraArgs
+            steps += _platform_steps(edit, distribution)
         else:
-            yield Step(introduce_edit(edit.target, file=file), edit=edit)
+            steps.append(_file_step(located, files.copy_root))
+    return steps
 
 
-def _k0s_step(edit: Edit) -> Step:
-    return Step(introduce_edit(K0S_PLACE), edit=evolve(edit, target=K0S_PLACE))
+def _steps_without_files(
+    fields: Mapping[str, object], site: Site, *, template: Step
+) -> list[Step]:
+    """Place fields by the platform alone. Without one, the steps keep the text of `template`."""
+    steps: list[Step] = []
+    for edit in file_and_flag_edits(fields, site.config):
+        if site.distribution.generates_config:
+            steps += _platform_steps(edit, site.distribution)
+        elif _is_k0s(site) and not edit.as_flags:  # A worker profile has only fields.
+            steps.append(_redirected_step(edit, K0S_PLACE))
+        else:
+            steps.append(evolve(template, edit=edit))
+    return steps
+
+
+def _is_platform_input(files: ConfigFiles) -> bool:
+    """Return whether the user passed a platform's own settings, such as a Talos patch."""
+    if files.content is None or not files.is_given:
+        return False
+    return files.content.is_pool or bool(files.content.talos_sections)
+
+
+def _is_k0s(site: Site) -> bool:
+    return site.config is not None and site.config.source.is_k0s
+
+
+# The wording of a step
+
+
+def _file_step(located: LocatedEdit, copy_root: str | None) -> Step:
+    """Name the file to edit, with its path on the node if memqos read a copy in `copy_root`."""
+    edit, file = located
+    place = edit.target
+    if file and copy_root and file.startswith(copy_root):
+        place += f" (on the node, /{file.removeprefix(copy_root)})"
+    return Step(introduce_edit(place, file=file), edit=edit)
+
+
+def _redirected_step(edit: Edit, place: str) -> Step:
+    return Step(introduce_edit(place), edit=evolve(edit, target=place))
 
 
 def _platform_steps(edit: Edit, distribution: Distribution) -> Iterator[Step]:
+    """Yield a step for each of the platform's places, leaving out the fields that it lacks."""
     by_place: dict[str, dict[str, object]] = {}
     for name, value in edit.fields.items():
         if place := distribution.place_of(name, as_flag=edit.as_flags):
             by_place.setdefault(place, {})[name] = value
+    # A place that starts with the platform's key for flags already says that it takes flags.
+    must_mention_flags = edit.as_flags and not distribution.flags_key
     for place, fields in by_place.items():
-        target = (
-            f"{KUBELET_FLAGS} in {place}"
-            if edit.as_flags and not distribution.flags_key
-            else place
-        )
+        target = f"{KUBELET_FLAGS} in {place}" if must_mention_flags else place
         hints = " ".join(hints_for(fields, distribution))
         description = f"Set these values in {target}. {hints}" if hints else introduce_edit(target)
         yield Step(description, edit=evolve(edit, target=target, fields=fields))

@@ -1,10 +1,14 @@
-"""Find the file or flag from which kubelet takes a field."""
+"""Find the file or flag in which the edit of a field takes effect.
+
+Drop-ins and Talos' patches override kubelet's main file, and flags override all files. An edit
+must therefore go where the field has its value from. The exception is ``featureGates``, whose flag
+kubelet merges with the files, so both need the edit.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-
-from attrs import evolve
+from collections.abc import Mapping
+from typing import NamedTuple
 
 from memqos.kubelet.config import FIELDS, KubeletConfig
 from memqos.kubelet.sources.flags import flag_name
@@ -16,89 +20,125 @@ from memqos.reporting.advice import (
 )
 
 
+#: The `Edit.target` of flags whose file is unknown, as `KUBELET_CONFIGURATION` is for fields.
 KUBELET_FLAGS = "kubelet's flags"
 _RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHard")
 
 
-def locate_edits(
-    fields: Mapping[str, object], config: ConfigFragment | None, source: str
-) -> list[tuple[Edit, str | None]]:
-    """Return the edits that set KubeletConfiguration fields, each with its file if it is known.
+class LocatedEdit(NamedTuple):
+    """An edit, whose target is a phrase for the reader, and the path of its file if known."""
 
-    Each edit targets the file or flag from which kubelet takes the field's value.
+    edit: Edit
+    file: str | None
+
+
+def locate_edits(
+    fields: Mapping[str, object], sources: ConfigFragment | None, main_file: str
+) -> list[LocatedEdit]:
+    """Distribute new values among the files that were read and the flags.
 
     Args:
-        fields: The KubeletConfiguration fields to set.
-        config: The current configuration, or None if it is unknown.
-        source: The name of the main file, which is the default place for a new field.
+        fields: The KubeletConfiguration fields to set. None removes a field.
+        sources: What each file and flag sets now, or None if that is unknown.
+        main_file: The default place for a field that nothing sets yet.
     """
-    if config and config.is_flags_only:
-        flag_fields = [name for name in fields if flag_name(name)]
-        place = f"{config.flags_setting} of {source}" if config.flags_setting else source
-        edits = _split_file_and_flags(fields, flag_fields, "kubelet's configuration file", place)
-        if config.flags_setting:
-            edits = [evolve(edit, flag_prefix="") for edit in edits]
-        return [(edit, source if edit.as_flags else None) for edit in edits]
-    config = config or ConfigFragment()
+    if sources is None:
+        sources = ConfigFragment()
+    elif sources.is_flags_only:
+        return _locate_in_flags_file(fields, sources.flags_setting, main_file)
+
     by_file: dict[str, dict[str, object]] = {}
     for name, value in fields.items():
-        for index, file in enumerate(_files_to_edit(name, value, config, source)):
+        for index, file in enumerate(_files_to_edit(name, value, sources, main_file)):
             # Talos appends the lists of its patches, so only one file may keep a list.
-            is_repeated = index > 0 and isinstance(value, list)
-            by_file.setdefault(file, {})[name] = None if is_repeated else value
-    placed: list[tuple[Edit, str | None]] = [
-        (Edit(file, values), file) for file, values in by_file.items()
-    ]
-    if in_flags := {name: value for name, value in fields.items() if name in config.flags}:
-        placed.append((Edit(KUBELET_FLAGS, in_flags, as_flags=True), None))
-    return placed
+            would_repeat_list = index > 0 and isinstance(value, list)
+            by_file.setdefault(file, {})[name] = None if would_repeat_list else value
+    located = [LocatedEdit(Edit(file, values), file) for file, values in by_file.items()]
+    if in_flags := {name: value for name, value in fields.items() if name in sources.flags}:
+        located.append(LocatedEdit(Edit(KUBELET_FLAGS, in_flags, as_flags=True), file=None))
+    return located
 
 
-def _files_to_edit(name: str, value: object, config: ConfigFragment, default: str) -> list[str]:
+def _locate_in_flags_file(
+    fields: Mapping[str, object], flags_setting: str | None, file: str
+) -> list[LocatedEdit]:
+    """Edit a file that has only flags, either bare or in a setting such as ``kubelet-arg``."""
+    if flags_setting:  # The tool that reads this setting adds the dashes.
+        target, prefix = f"{flags_setting} of {file}", ""
+    else:
+        target, prefix = file, "--"
+    located = []
+    if without_flag := {name: value for name, value in fields.items() if not flag_name(name)}:
+        edit = Edit("kubelet's configuration file", without_flag, flag_prefix=prefix)
+        located.append(LocatedEdit(edit, file=None))
+    if with_flag := {name: value for name, value in fields.items() if flag_name(name)}:
+        edit = Edit(target, with_flag, as_flags=True, flag_prefix=prefix)
+        located.append(LocatedEdit(edit, file))
+    return located
+
+
+def _files_to_edit(name: str, value: object, sources: ConfigFragment, main_file: str) -> list[str]:
     """List the files that must be edited to change the field `name` to `value`."""
-    files = [file for file, names in config.fields_by_file.items() if name in names]
-    if name in config.flags:
-        return (files or [default]) if name in config.merged_fields else []
+    files = [file for file, names in sources.fields_by_file.items() if name in names]
+    if name in sources.merged_fields:
+        return files or [main_file]
+    if name in sources.flags:
+        return []
     if not files:
-        return [_file_for_new_field(name, config) or default]
-    if config.is_talos and (value is None or isinstance(value, list)):
-        return files  # A patch replaces no list, and cannot reset a field with null.
-    # Maps are merged by key, so the last file alone cannot drop a key of an earlier one.
-    return files if isinstance(value, Mapping) else files[-1:]
+        return [_file_for_new_field(name, sources) or main_file]
+    if sources.is_talos and (value is None or isinstance(value, list)):
+        return files  # A later patch neither replaces a list nor resets a field with null.
+    if isinstance(value, Mapping):
+        return files  # Maps are merged by key, so the last file cannot drop an earlier one's key.
+    return [files[-1]]
 
 
-def _file_for_new_field(name: str, config: ConfigFragment) -> str | None:
+def _file_for_new_field(name: str, sources: ConfigFragment) -> str | None:
     """Return the patch or drop-in that suits a field better than the main file, if any.
 
-    Tools regenerate the main file, and kubelet does not start with only part of a reservation.
+    Tools regenerate the main file. kubelet would not start if it lost a part of the reservation
+    that way, so each part goes beside the Memory Manager's settings.
     """
-    files = [file for file, names in reversed(list(config.fields_by_file.items())) if names]
+    last_to_first = [
+        file for file, names in reversed(list(sources.fields_by_file.items())) if names
+    ]
     if name in _RESERVATIONS:
         for related in ("reservedMemory", "memoryManagerPolicy"):
-            for file in files:
-                if related in config.fields_by_file[file]:
+            for file in last_to_first:
+                if related in sources.fields_by_file[file]:
                     return file
-    return files[0] if files and config.is_talos else None
+    if sources.is_talos and last_to_first:
+        return last_to_first[0]  # The last patch that has settings for kubelet.
+    return None
 
 
-def main_file_fields(config: ConfigFragment, source: str) -> frozenset[str]:
+def main_file_fields(sources: ConfigFragment, main_file: str) -> frozenset[str]:
     """Return the fields that `locate_edits` aims at the main file, not at flags or drop-ins."""
-    main_file = next(iter(config.fields_by_file), source)
-    values = {**dict.fromkeys(FIELDS), **config.document()}
-    return frozenset(
-        name
-        for edit, file in locate_edits(values, config, source)
-        if file and not edit.as_flags and not is_drop_in(file, [main_file])
-        for name in edit.fields
-    )
+    first_merged_file = next(iter(sources.fields_by_file), main_file)
+    # Try an edit of every field. The current values show which of them are maps or lists.
+    every_field = {**dict.fromkeys(FIELDS), **sources.document()}
+    names: set[str] = set()
+    for edit, file in locate_edits(every_field, sources, main_file):
+        if file and not edit.as_flags and not is_drop_in(file, [first_merged_file]):
+            names.update(edit.fields)
+    return frozenset(names)
 
 
 def file_and_flag_edits(fields: Mapping[str, object], config: KubeletConfig | None) -> list[Edit]:
-    """Split fields between the KubeletConfiguration and the flags, without naming a file."""
-    merged = config.source.merged_fields if config else ()
-    return _split_file_and_flags(
-        fields, fields_to_set_as_flags(config), KUBELET_CONFIGURATION, KUBELET_FLAGS, merged
-    )
+    """Split new values between the KubeletConfiguration and the flags.
+
+    This replaces `locate_edits` if the files are unknown, or if a platform would overwrite them.
+    """
+    flag_fields = fields_to_set_as_flags(config)
+    merged_fields = config.source.merged_fields if config else ()
+    in_file, in_flags = {}, {}
+    for name, value in fields.items():
+        if name in flag_fields:
+            in_flags[name] = value
+        if name not in flag_fields or name in merged_fields:
+            in_file[name] = value
+    edits = [Edit(KUBELET_CONFIGURATION, in_file), Edit(KUBELET_FLAGS, in_flags, as_flags=True)]
+    return [edit for edit in edits if edit.fields]
 
 
 def fields_to_set_as_flags(config: KubeletConfig | None) -> frozenset[str]:
@@ -111,20 +151,7 @@ def fields_to_set_as_flags(config: KubeletConfig | None) -> frozenset[str]:
         return frozenset()
     source = config.source
     if source.distribution.generates_config and not source.distribution.accepts_flags:
-        return frozenset()
-    return frozenset(filter(flag_name, FIELDS)) if source.is_flags_only else source.flag_fields
-
-
-def _split_file_and_flags(
-    fields: Mapping[str, object],
-    flag_fields: Collection[str],
-    file_target: str,
-    flag_target: str,
-    in_both: Collection[str] = (),
-) -> list[Edit]:
-    in_flags = {name: value for name, value in fields.items() if name in flag_fields}
-    in_file = {
-        name: value for name, value in fields.items() if name not in flag_fields or name in in_both
-    }
-    edits = [Edit(file_target, in_file), Edit(flag_target, in_flags, as_flags=True)]
-    return [edit for edit in edits if edit.fields]
+        return frozenset()  # The platform writes the flags, and lets the user set only fields.
+    if source.is_flags_only:
+        return frozenset(name for name in FIELDS if flag_name(name))
+    return source.flag_fields

@@ -1,4 +1,8 @@
-"""Say in words where a kubelet setting is changed."""
+"""Say in words where a kubelet setting is changed, for advice that has no edit.
+
+A distribution such as Talos or OpenShift generates kubelet's files, so a change lasts only in the
+distribution's own settings. A *place* names those, as a phrase that follows "in".
+"""
 
 from __future__ import annotations
 
@@ -8,8 +12,8 @@ from attrs import evolve
 
 from memqos.kubelet.sources.flags import flag_name
 from memqos.placement.platforms import (
-    RANCHER_FILE,
     RANCHER_PLACE,
+    is_rancher_file,
 )
 from memqos.placement.precedence import (
     fields_to_set_as_flags,
@@ -28,10 +32,11 @@ from memqos.reporting.rules.memory_qos import RESET_LEFTOVERS
 def place_setting(advice: Advice, setting: str, site: Site) -> Advice:
     """Say where a setting is changed, after the sentence that names it or else at the end."""
     text = advice.explanation
-    sentence = re.search(rf"{setting}.*?\.(?= )", text)
-    end = sentence.end() if sentence else len(text)
-    sentences = filter(None, (text[:end], where_to_set(setting, site), text[end:].lstrip()))
-    return evolve(advice, explanation=" ".join(sentences), setting=None)
+    # Matches "cgroupRoot." in "... you can also remove cgroupRoot. ", if more text follows.
+    rest_of_sentence = re.search(rf"{setting}.*?\.(?= )", text)
+    end = rest_of_sentence.end() if rest_of_sentence else len(text)
+    explanation = _join_sentences(text[:end], where_to_set(setting, site), text[end:].lstrip())
+    return evolve(advice, explanation=explanation, setting=None)
 
 
 def where_to_set(setting: str, site: Site) -> str:
@@ -40,41 +45,57 @@ def where_to_set(setting: str, site: Site) -> str:
     if distribution.generates_config and setting in fields_to_set_as_flags(site.config):
         place = distribution.place_of(setting, as_flag=True)
         return f"On {distribution.name}, change the --{flag} flag in {place}."
-    if distribution.flags_file:  # kubelet would reject the name of a field in that list.
+    if distribution.flags_file:  # k3s and RKE2 take a list of flags, in which a field is invalid.
         return f"On {distribution.name}, set {flag} in {distribution.place}." if flag else ""
+
     place = distribution.place_of(setting)
     if place is None:
         text = f"{distribution.name} does not offer {setting} in {distribution.place}."
-    else:
-        text = place and f"On {distribution.name}, set {setting} in {place}."
+    elif place:
+        text = f"On {distribution.name}, set {setting} in {place}."
+    else:  # The operator edits kubelet's own file, which needs no directions.
+        text = ""
     return f"{text} {distribution.hints.get(setting, '')}".rstrip()
 
 
 def place_alternative(step: Step, site: Site) -> Step | None:
-    """Complete an alternative for the whole node. Return None if the platform lacks it."""
+    """Complete an alternative that changes kubelet's Memory QoS settings for the whole node.
+
+    The first of `Step.settings` is the one that the alternative depends on. Return None if the
+    distribution does not offer it.
+    """
     distribution = site.distribution
     if not distribution.can_change(step.settings[0]):
         return None
     places = (where_to_set(setting, site) for setting in step.settings)
-    start = " ".join(filter(None, (step.description, *places)))
-    if distribution.rollout_resets_checkpoints:  # No container survives such a rollout.
+    change = _join_sentences(step.description, *places)
+    if distribution.rollout_resets_checkpoints:
+        # No container survives such a rollout, so no cgroup is left with its old values.
         check = Command(("memqos", "audit-cgroups"))
-        return Step(f"{start} {distribution.rollout_caution} Afterward, check a node:", check)
-    return Step(f"{start} {RESET_LEFTOVERS}", step.command)
+        return Step(f"{change} {distribution.rollout_caution} Afterward, check a node:", check)
+    return Step(f"{change} {RESET_LEFTOVERS}", step.command)
 
 
 def place_mistake(finding: Finding, site: Site) -> Advice:
-    """Return a finding's advice, with the platform that can have written an unreadable setting."""
+    """Return a finding's advice, with the origin of a setting that kubelet cannot decode.
+
+    The advice corrects a file on the node, which does not last if that file is generated.
+    """
     advice, distribution = finding.advice, site.distribution
-    file = finding.location.file if finding.location else ""
-    if finding.rule is FLAG_INVALID and RANCHER_FILE.search(file):
-        explanation = f"{advice.explanation} The flag comes from {RANCHER_PLACE}."
-        return evolve(advice, explanation=explanation)
-    is_fixed_flag = finding.rule is FLAG_INVALID and not distribution.accepts_flags
-    if finding.rule not in DECODING_ERRORS or not site.is_generated or is_fixed_flag:
+    if finding.rule is FLAG_INVALID:
+        if finding.location and is_rancher_file(finding.location.file):
+            explanation = f"{advice.explanation} The flag comes from {RANCHER_PLACE}."
+            return evolve(advice, explanation=explanation)
+        if not distribution.accepts_flags:
+            return advice  # The distribution's settings have no flags that the user could correct.
+    if finding.rule not in DECODING_ERRORS or not site.is_generated:
         return advice
     caution = (
         f"If {distribution.name} generated this mistake, it will return unless you correct "
         f"it in {distribution.place}."
     )
     return evolve(advice, side_effects=(*advice.side_effects, caution))
+
+
+def _join_sentences(*sentences: str) -> str:
+    return " ".join(text for text in sentences if text)
