@@ -1,4 +1,10 @@
-"""Choose the remedy for a checkpoint validation result."""
+"""Recommend one remedy that covers everything that keeps kubelet from starting.
+
+kubelet stops at its first error, and a restart with only that one fixed would stop a kubelet that
+is still running. So the *partial* remedy for the first error is *completed*: memqos applies it to
+a copy of the node, checks again, and adds whatever is still needed. A setting whose intended value
+is not evident gets no edit, but an *instruction* for the operator.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +23,7 @@ from memqos.kubelet.validation.rejections import (
 )
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.config_fixes import (
+    has_new_values,
     repair_config,
     setting_errors,
     with_fields,
@@ -81,17 +88,25 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     require_verdict(inputs)
     if decision.is_undecodable:
         return Remedy(action=Action.CONFIGURE, explanation=decision.detail)
+
     remedy = memory_remedy(inputs, decision)
     if remedy.action is Action.NONE and decision.other_failures:
         remedy = advise_failure(inputs, decision.other_failures[0])
-    elif (
-        remedy.fields
-        or decision.other_failures
-        or decision.excess
-        or (decision.rejects_config and remedy.action is Action.INVESTIGATE)
-    ):
+    elif _may_be_incomplete(remedy, decision):
         remedy = complete_remedy(inputs, remedy)
     return evolve(remedy, what_if=try_tolerances(inputs))
+
+
+def _may_be_incomplete(remedy: Remedy, decision: ValidationResult) -> bool:
+    """Return whether kubelet may need more than the Memory Manager's partial remedy."""
+    if decision.other_failures:
+        return True
+    if remedy.fields:  # A new value can expose another error, or contradict a checkpoint.
+        return True
+    # These two kinds of rejected settings have no edit here, and may need an instruction.
+    reserves_too_much = bool(decision.excess)
+    has_no_known_fix = decision.rejects_config and remedy.action is Action.INVESTIGATE
+    return reserves_too_much or has_no_known_fix
 
 
 def advise_with_excess(inputs: ValidationInput) -> Remedy:
@@ -129,74 +144,108 @@ def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
         are missing.
     """
     remedy = complete_remedy(inputs, other_failure_remedy(inputs, failure))
-    if remedy.instructions and failure.rule is CPU_MANAGER_STATE:  # No step corrects it yet.
+    if remedy.instructions and failure.rule is CPU_MANAGER_STATE:
+        # The reset of cpu_manager_state must wait for the operator's values. The remedy's other
+        # changes, such as the repair of a drift, would not fix this failure.
         return evolve(remedy, action=Action.CONFIGURE, fields={}, side_effects=())
     return remedy
 
 
 def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
-    """Extend a remedy with everything else that kubelet needs before it can start.
-
-    A corrected setting can expose another error, or a mismatch with a state file. A restart with
-    only part of the fix would stop a kubelet that is still running.
-    """
+    """Extend a partial remedy with everything else that kubelet needs before it can start."""
     errors = setting_errors(inputs, remedy.fields)
-    if any(map(placeholder_fields, errors)):
+    if any(map(_needs_operator, errors)):
         return _ask_operator(inputs, errors, remedy.explanation)
     if remedy.action in (Action.NONE, Action.INVESTIGATE):
         return remedy
-    fields, effects = dict(remedy.fields), list(remedy.side_effects)
+    # The edits come first, because the final settings decide which checkpoints are still valid.
+    edited, remaining = _add_edits(inputs, remedy)
+    return _add_checkpoint_changes(edited, remaining)
+
+
+def _add_edits(inputs: ValidationInput, remedy: Remedy) -> tuple[Remedy, list[Remedy]]:
+    """Add one correction at a time, until no check asks for another.
+
+    Returns:
+        The remedy with all edits, and the partial remedies of the checks that still fail.
+    """
+    fields, effects = dict(remedy.fields), remedy.side_effects
+    remaining: list[Remedy] = []
     for _ in range(MAX_CORRECTIONS):
         remaining = remaining_remedies(with_fields(inputs, fields))
-        correction = next(
-            (item for item in remaining if {**fields, **item.fields} != fields), None
-        )
-        if correction is None:
+        corrections = [partial for partial in remaining if has_new_values(partial.fields, fields)]
+        if not corrections:
             break
-        fields.update(correction.fields)
-        effects += correction.side_effects
-    resets = [item for item in remaining if item.action is Action.RESET]
-    rebaselines = [item for item in remaining if item.action is Action.REBASELINE]
-    unresolved = [item for item in remaining if item not in (*resets, *rebaselines)]
-    if rebaselines or resets:
-        first = (rebaselines or resets)[0]
-        remedy = evolve(remedy, action=first.action, tolerance=first.tolerance)
+        fields.update(corrections[0].fields)
+        effects += corrections[0].side_effects
+    return evolve(
+        remedy, fields=fields, side_effects=describe_changes(fields) + effects
+    ), remaining
+
+
+def _add_checkpoint_changes(remedy: Remedy, remaining: Sequence[Remedy]) -> Remedy:
+    """Add the resets and re-baselines that remain after the edits, and warn of anything else."""
+    rebaselines, resets, unresolved = [], [], []
+    for partial in remaining:
+        if partial.action is Action.REBASELINE:
+            rebaselines.append(partial)
+        elif partial.action is Action.RESET:
+            resets.append(partial)
+        else:
+            unresolved.append(partial)
+
+    if rebaselines:  # Its steps also move aside the state files of any reset.
+        remedy = evolve(remedy, action=Action.REBASELINE, tolerance=rebaselines[0].tolerance)
+    elif resets:
+        remedy = evolve(remedy, action=Action.RESET, tolerance=None)
     elif unresolved:
-        needs_recheck = any(item.needs_recheck for item in unresolved)
+        needs_recheck = any(partial.needs_recheck for partial in unresolved)
         remedy = evolve(remedy, action=Action.INVESTIGATE, needs_recheck=needs_recheck)
     else:
         remedy = evolve(remedy, action=Action.CONFIGURE)
-    effects += (effect for item in resets for effect in item.side_effects)
-    effects += (f"{_STILL_FAILS} {sentence(item.explanation)}" for item in unresolved)
+
+    effects = list(remedy.side_effects)
+    effects += (effect for reset in resets for effect in reset.side_effects)
+    effects += (f"{_STILL_FAILS} {sentence(partial.explanation)}" for partial in unresolved)
     return evolve(
         remedy,
-        fields=fields,
-        state_files=tuple(name for item in resets for name in item.state_files),
-        needs_drain=any(item.needs_drain for item in resets),
-        side_effects=tuple(dict.fromkeys((*describe_changes(fields), *effects))),
+        state_files=tuple(name for reset in resets for name in reset.state_files),
+        needs_drain=any(reset.needs_drain for reset in resets),
+        side_effects=tuple(dict.fromkeys(effects)),
     )
+
+
+def _needs_operator(error: Finding) -> bool:
+    """Return whether a rejected setting has an instruction instead of an edit."""
+    return bool(placeholder_fields(error))
 
 
 def _ask_operator(inputs: ValidationInput, errors: Sequence[Finding], explanation: str) -> Remedy:
-    """Return the remedy for `setting_errors` of which some have no edit.
+    """Return the instructions for some of the `errors`, and the changes that need not wait.
 
-    It repairs a drift if they cannot affect the checkpoint. Any reset waits for the real values.
+    Those are the edits for the other errors, and the repair of a drift. A reset must wait, because
+    the operator's values decide whether it is needed.
     """
-
-    def next_remedy(fields: Mapping[str, object]) -> Remedy:
-        corrected = for_repair(with_fields(inputs, fields))
-        return memory_remedy(corrected, evaluate(corrected))
-
     fields = combine_edits(errors)
-    calculated = next_remedy(fields).fields
-    fields |= {name: value for name, value in calculated.items() if name in MEMORY_FIELDS}
-    repair = next_remedy(fields)
-    instructions = (error.advice.explanation for error in errors if placeholder_fields(error))
+    # The errors are about single settings, so reservedMemory may still have the wrong total.
+    memory_edits = _memory_remedy_after(inputs, fields).fields
+    fields |= {name: value for name, value in memory_edits.items() if name in MEMORY_FIELDS}
+
+    # kubelet compares the checkpoint with the node only once that total is right.
+    checkpoint_remedy = _memory_remedy_after(inputs, fields)
+    can_repair_drift = checkpoint_remedy.action is Action.REBASELINE
+    instructions = (error.advice.explanation for error in errors if _needs_operator(error))
     return Remedy(
-        action=repair.action if repair.action is Action.REBASELINE else Action.CONFIGURE,
+        action=Action.REBASELINE if can_repair_drift else Action.CONFIGURE,
         explanation=explanation,
         fields=fields,
         side_effects=describe_changes(fields),
-        tolerance=repair.tolerance,
+        tolerance=checkpoint_remedy.tolerance,
         instructions=tuple(dict.fromkeys(instructions)),
     )
+
+
+def _memory_remedy_after(inputs: ValidationInput, fields: Mapping[str, object]) -> Remedy:
+    """Return the remedy once `fields` are set, past errors that cannot affect the checkpoint."""
+    corrected = for_repair(with_fields(inputs, fields))
+    return memory_remedy(corrected, evaluate(corrected))

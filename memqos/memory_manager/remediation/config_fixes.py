@@ -186,5 +186,11 @@ def with_fields(inputs: ValidationInput, fields: Mapping[str, object]) -> Valida
     """Return the node as it would be with these KubeletConfiguration fields."""
     if inputs.config is None or not fields:
         return inputs
+    # The caller's overrides would otherwise take precedence over the new gates.
     gates = {} if "featureGates" in fields else inputs.feature_gates
     return evolve(inputs, config=inputs.config.with_fields(fields), feature_gates=gates)
+
+
+def has_new_values(edits: Mapping[str, object], applied: Mapping[str, object]) -> bool:
+    """Return whether `edits` set a field that `applied` lacks, or give it another value."""
+    return {**applied, **edits} != applied

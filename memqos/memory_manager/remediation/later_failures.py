@@ -1,8 +1,13 @@
-"""Find the failures behind kubelet's first error."""
+"""Find the failures that kubelet would reach only after its first error is corrected.
+
+kubelet stops at its first error, but a remedy corrects all of them, so a report must give the
+reason for each of its changes. To find those, memqos applies the remedy to a copy of the node, one
+error at a time, and predicts the next start after each.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from attrs import evolve
 
@@ -23,6 +28,7 @@ from memqos.memory_manager.reasons import (
     Reason,
 )
 from memqos.memory_manager.remediation.config_fixes import (
+    has_new_values,
     setting_errors,
     with_fields,
 )
@@ -52,78 +58,127 @@ from memqos.reporting.rules.kubelet import RESERVATION_EXCEEDS_CAPACITY
 _RESERVATIONS = frozenset({"reservedMemory", "systemReserved", "kubeReserved", "evictionHard"})
 
 
+#: A failed start, and the remedy with an explanation of that failure.
+_ExplainedFailure = tuple[ValidationResult, Remedy]
+
+
 def later_failures(
     inputs: ValidationInput, result: ValidationResult, remedy: Remedy
-) -> Iterator[tuple[ValidationResult, Remedy]]:
-    """Yield the failures that kubelet reaches only after a rejected setting is corrected.
+) -> Iterator[_ExplainedFailure]:
+    """Yield the failures that a rejected setting hides.
 
-    kubelet stops at its first error, but `remedy` corrects all of them. To find the others, this
-    applies the remedy to one error at a time.
-
-    Yields:
-        Each failed result, and a copy of `remedy` that explains the cause of that failure.
+    Args:
+        inputs: The node as it is now.
+        result: The prediction for that node, with kubelet's first error.
+        remedy: The complete remedy for the node.
     """
     if remedy.instructions and result.reason in CONFIG_ERRORS:
-        # A reservation that is too large is a valid value, so what follows from it is no guess.
-        errors = [
-            item
-            for item in setting_errors(inputs)
-            if item.rule is not RESERVATION_EXCEEDS_CAPACITY
-        ]
-        inputs = for_repair(with_fields(inputs, combine_edits(errors)))
-        try:
-            result = predict_startup(inputs)
-        except MissingInputError:
-            return
-        is_guess = has_placeholder_memory(errors) and (
-            result.reason in CONFIG_ERRORS or result.excess
-        )
-        if result.memory_checks_pass or is_guess:
-            return
-        yield result, evolve(remedy, explanation=memory_remedy(inputs, result).explanation)
+        yield from _failures_behind_instructions(inputs, remedy)
+    else:
+        yield from _failures_behind_edits(inputs, result, remedy)
+
+
+def _failures_behind_instructions(
+    inputs: ValidationInput, remedy: Remedy
+) -> Iterator[_ExplainedFailure]:
+    """Look past the settings that have no edit, because only the operator knows their values."""
+    # A reservation that is too large is a valid value, so what follows from it is no guess.
+    errors = [
+        error for error in setting_errors(inputs) if error.rule is not RESERVATION_EXCEEDS_CAPACITY
+    ]
+    # `for_repair` makes the prediction pass over the errors that cannot affect the checkpoint.
+    corrected = for_repair(with_fields(inputs, combine_edits(errors)))
+    failure = _predict_failure(corrected)
+    if failure is None:
+        return
+    is_about_settings = failure.reason in CONFIG_ERRORS or bool(failure.excess)
+    if is_about_settings and has_placeholder_memory(errors):
+        return  # The failure depends on a memory setting that the operator has yet to correct.
+    yield failure, evolve(remedy, explanation=memory_remedy(corrected, failure).explanation)
+    yield from _failures_behind_edits(corrected, failure, remedy)
+
+
+def _failures_behind_edits(
+    inputs: ValidationInput, failure: ValidationResult, remedy: Remedy
+) -> Iterator[_ExplainedFailure]:
+    """Apply the edits for `failure`, yield the next failure, and repeat with that one.
+
+    kubelet checks last whether more memory is reserved than the node has (an *excess*), so a wrong
+    ``reservedMemory`` and a rejected checkpoint can each hide that.
+    """
     applied: dict[str, object] = {}
     for _ in range(MAX_CORRECTIONS):
-        if inputs.config is None or result.reason not in CONFIG_ERRORS:
+        if inputs.config is None or failure.reason not in CONFIG_ERRORS:
             return
-        if result.reason in RESERVATION_ERRORS and (
-            excess := excess_reservation(inputs.config, inputs.machine)
-        ):
-            yield evolve(result, excess=excess), remedy
-        fields = _own_fields(result, remedy)
-        if {**applied, **fields} == applied:
+        if failure.reason in RESERVATION_ERRORS:
+            # Look before the edits, which correct all reservations at once.
+            excess = excess_reservation(inputs.config, inputs.machine)
+            if excess:
+                yield evolve(failure, excess=excess), remedy
+
+        edits = _edits_for(failure, remedy)
+        if not has_new_values(edits, applied):
             return
-        applied.update(fields)
-        inputs = with_fields(inputs, fields)
-        try:
-            result = predict_startup(inputs)
-        except MissingInputError:  # Whether there is another failure depends on unknown data.
+        applied.update(edits)
+        inputs = with_fields(inputs, edits)
+
+        next_failure = _predict_failure(inputs)
+        if next_failure is None or _is_caused_by_edits(next_failure, applied):
             return
-        # New reservations can invalidate a checkpoint that has no error of its own.
-        is_side_effect = not _RESERVATIONS.isdisjoint(applied) and (
-            result.reason in (Reason.SYSTEM_RESERVED_DIFFERS, *ASSIGNMENTS_DIFFER)
-            or isinstance(result.cause, AssignmentFailure)
-        )
-        if result.memory_checks_pass or is_side_effect:
-            return
-        explanation = memory_remedy(inputs, result).explanation
-        quoted = _RESERVATIONS if result.reason in RESERVATION_ERRORS else {"reservedMemory"}
-        has_own_cause = explanation != NO_FURTHER_CAUSE
-        if has_own_cause and not quoted.isdisjoint(applied):
-            # The explanation has values that are not in the file.
-            explanation = f"{sentence(explanation)} This assumes the corrected settings above."
-        yield result, evolve(remedy, explanation=explanation)
-        if hidden := hidden_excess(inputs, result):
-            yield hidden, remedy
+        failure = next_failure
+        yield failure, evolve(remedy, explanation=_explain_failure(inputs, failure, applied))
+        if excess_behind_checkpoint := hidden_excess(inputs, failure):
+            yield excess_behind_checkpoint, remedy
 
 
-def _own_fields(result: ValidationResult, remedy: Remedy) -> dict[str, object]:
-    """Return the changes that correct the rejected settings of `result`, and no others."""
-    failures = result.memory_failures
-    if result.reason is Reason.CONFIG_INVALID:
-        return {
-            name: value for item in failures for name, value in edited_fields(item.advice).items()
-        }
-    names = _RESERVATIONS if result.reason in RESERVATION_ERRORS else {failures[0].setting}
-    if result.reason in OPTION_ERRORS:
-        names = {*names, "featureGates"}
+def _predict_failure(inputs: ValidationInput) -> ValidationResult | None:
+    """Return how the memory checks fail. None if they pass, or depend on unknown data."""
+    try:
+        result = predict_startup(inputs)
+    except MissingInputError:
+        return None
+    return None if result.memory_checks_pass else result
+
+
+def _edits_for(failure: ValidationResult, remedy: Remedy) -> dict[str, object]:
+    """Return the fields that correct the rejected settings of `failure`, and no others."""
+    findings = failure.memory_failures
+    if failure.reason is Reason.CONFIG_INVALID:  # These findings come with their own edits.
+        edits: dict[str, object] = {}
+        for finding in findings:
+            edits.update(edited_fields(finding.advice))
+        return edits
+
+    names: Collection[str | None]
+    if failure.reason in RESERVATION_ERRORS:
+        names = _RESERVATIONS
+    elif failure.reason in OPTION_ERRORS:  # A policy option can need a feature gate.
+        names = (findings[0].setting, "featureGates")
+    else:
+        names = (findings[0].setting,)
     return {name: value for name, value in remedy.fields.items() if name in names}
+
+
+def _is_caused_by_edits(failure: ValidationResult, edited: Collection[str]) -> bool:
+    """Return whether new reservations invalidate a checkpoint that has no error of its own."""
+    if _RESERVATIONS.isdisjoint(edited):
+        return False
+    if isinstance(failure.cause, AssignmentFailure):
+        return True
+    return failure.reason in (Reason.SYSTEM_RESERVED_DIFFERS, *ASSIGNMENTS_DIFFER)
+
+
+def _explain_failure(
+    inputs: ValidationInput, failure: ValidationResult, edited: Collection[str]
+) -> str:
+    """Explain a failure, and say so if that relies on values that are not in the file yet."""
+    explanation = memory_remedy(inputs, failure).explanation
+    if explanation == NO_FURTHER_CAUSE:  # It adds nothing to kubelet's own message.
+        return explanation
+    if failure.reason in RESERVATION_ERRORS:  # The explanation lists each part of the total.
+        relies_on_edits = not _RESERVATIONS.isdisjoint(edited)
+    else:
+        relies_on_edits = "reservedMemory" in edited
+    if relies_on_edits:
+        return f"{sentence(explanation)} This assumes the corrected settings above."
+    return explanation

@@ -1,4 +1,10 @@
-"""Choose the remedy for a checkpoint that differs from the node."""
+"""Choose the remedy for a checkpoint that loads, but does not match the node.
+
+The usual cause is *drift*: a NUMA node's size changes, because the kernel moves at each boot.
+A *re-baseline* repairs that by updating the sizes in the checkpoint. Most other differences need
+a *reset*, which discards the pods' assignments and is therefore the last resort. The ``auto``
+tolerance of KEP-6232 accepts as much drift as the kernel's size explains.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +22,7 @@ from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.policy.assignments import AssignmentFailure
 from memqos.memory_manager.policy.config import (
     POD_LEVEL_GATE,
+    Tolerance,
     ToleranceSource,
 )
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
@@ -48,6 +55,7 @@ from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_manager.state import MEMORY
 
 
+#: The reasons that mean that the pods' assignments contradict the checkpoint's totals.
 ASSIGNMENTS_DIFFER = (
     Reason.ASSIGNMENT_COUNT_DIFFERS,
     Reason.CELLS_DIFFER,
@@ -57,88 +65,111 @@ ASSIGNMENTS_DIFFER = (
 
 
 def mismatch_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
-    """Choose a remedy for a checkpoint that differs from the machine, preferably not a reset."""
+    """Return the least disruptive remedy that works, trying them in that order."""
+    configured = _without_simulated_tolerance(inputs)
+    if remedy := _rebaseline_remedy(configured, decision):
+        return remedy
+
+    with_auto = evaluate_with_tolerance(inputs, "auto")
+    starts_with_auto = with_auto.verdict in STARTING
+    kubelet_has_tolerance = configured.resolved.settings.drift_tolerance_gate
+    if starts_with_auto and kubelet_has_tolerance and inputs.config is not None:
+        return _auto_tolerance_remedy(inputs, decision, reserves_too_much=bool(with_auto.excess))
+
+    # A harmless drift gets this far if the re-baseline refused to erase fields of a newer format.
+    is_harmless = starts_with_auto or is_crash_kernel_loss(decision.drifts, inputs.kernel_image)
+    if is_harmless and (refusal := unknown_field_refusal(inputs)):
+        return reset_remedy(
+            inputs, f"{refusal}. A newer memqos may be able to keep the checkpoint"
+        )
+
+    # kubelet reports only the first difference, so a drift can hide a changed setting.
+    if with_auto.reason in (Reason.SYSTEM_RESERVED_DIFFERS, Reason.HUGEPAGES_DIFFER):
+        return _changed_node_remedy(inputs, with_auto)
+    return _changed_node_remedy(inputs, decision)
+
+
+def _without_simulated_tolerance(inputs: ValidationInput) -> ValidationInput:
+    """Drop a tolerance that the user only tries out, and that the real node does not have."""
+    if inputs.drift_tolerance is None:
+        return inputs  # A copy would parse the checkpoint again.
+    return evolve(inputs, drift_tolerance=None)
+
+
+def _rebaseline_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remedy | None:
+    """Return a re-baseline if one succeeds, with the default tolerance or a safe larger one."""
     cause = explain_drift(decision.drifts, inputs.kernel_image)
-    # Avoid a needless copy, which would parse the checkpoint again.
-    configured = inputs if inputs.drift_tolerance is None else evolve(inputs, drift_tolerance=None)
-    update = try_rebaseline(configured)
+    update = try_rebaseline(inputs)
     if update.checkpoint is not None:
         limit = update.decision.tolerance
         if limit and limit.source is ToleranceSource.KERNEL_IMAGE and decision.largest_drift_bytes:
-            margin = KernelImage.GRACE_BYTES
-            cause += (
-                f". Each NUMA node's drift is within the {format_bytes(limit.bytes)} that memqos "
-                f"can repair (a {format_bytes(limit.bytes - margin)} kernel plus a "
-                f"{format_bytes(margin)} margin)"
-            )
+            cause += f". {_describe_auto_limit(limit)}"
         return Remedy(action=Action.REBASELINE, explanation=cause)
-    is_crash_kernel = is_crash_kernel_loss(decision.drifts, inputs.kernel_image)
-    tolerance = repair_tolerance(configured)
-    why = f"The kernel's size is unknown, but a tolerance of {tolerance} is safe for any kernel"
-    if is_crash_kernel:
+
+    tolerance: str | None
+    if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):  # kdump explains the loss.
         tolerance = str(bytes_quantity(abs(decision.largest_drift_bytes)))
         why = "This is more than memqos repairs by default, so the fix raises that limit"
-    if tolerance and try_rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint:
-        return Remedy(action=Action.REBASELINE, explanation=f"{cause}. {why}", tolerance=tolerance)
-    auto = evaluate_with_tolerance(inputs, "auto")
-    has_gate = configured.resolved.settings.drift_tolerance_gate
-    if inputs.config is not None and has_gate and auto.verdict in STARTING:
-        options = {**inputs.config.memory_manager_policy_options, DRIFT_TOLERANCE: "auto"}
-        return Remedy(
-            action=Action.CONFIGURE,
-            explanation=f"the configured tolerance is too small for this drift. {sentence(cause)}",
-            fields={
-                **(repair_config(inputs) if auto.excess else {}),
-                "memoryManagerPolicyOptions": options,
-            },
+    elif tolerance := repair_tolerance(inputs):
+        why = (
+            f"The kernel's size is unknown, but a tolerance of {tolerance} is safe for any kernel"
         )
-    if (auto.verdict in STARTING or is_crash_kernel) and (
-        refusal := unknown_field_refusal(inputs)
-    ):
-        return reset_remedy(
-            inputs,
-            f"{refusal}. A newer memqos may be able to keep the checkpoint",
-        )
-    # Drift can hide a changed setting, which is then the reason that a re-baseline fails.
-    is_changed = auto.reason in (Reason.SYSTEM_RESERVED_DIFFERS, Reason.HUGEPAGES_DIFFER)
-    return _resolve_change(inputs, auto if is_changed else decision)
+    else:
+        return None
+    if try_rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint is None:
+        return None
+    return Remedy(action=Action.REBASELINE, explanation=f"{cause}. {why}", tolerance=tolerance)
 
 
-def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
-    """Choose a remedy for a change that a re-baseline cannot repair."""
+def _auto_tolerance_remedy(
+    inputs: ValidationInput, decision: ValidationResult, *, reserves_too_much: bool
+) -> Remedy:
+    """Raise kubelet's own tolerance to ``auto``, and correct an excessive reservation."""
+    fields = repair_config(inputs) if reserves_too_much else {}
+    options = inputs.resolved.config.memory_manager_policy_options
+    cause = explain_drift(decision.drifts, inputs.kernel_image)
+    return Remedy(
+        action=Action.CONFIGURE,
+        explanation=f"the configured tolerance is too small for this drift. {sentence(cause)}",
+        fields={**fields, "memoryManagerPolicyOptions": {**options, DRIFT_TOLERANCE: "auto"}},
+    )
+
+
+def _changed_node_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
+    """Choose a remedy for a change that neither a re-baseline nor a tolerance can repair."""
     cause = decision.cause
-    if not isinstance(cause, Difference):
-        return reset_remedy(inputs, _lost_assignment(cause))
-    drift_bytes = decision.largest_drift_bytes
-    too_large = ". ".join(explain_large_drift(drift_bytes, inputs.kernel_image) or ())
-    if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
-        too_large = explain_drift(decision.drifts, inputs.kernel_image)
+    if isinstance(cause, AssignmentFailure):
+        return reset_remedy(inputs, _describe_lost_assignment(cause))
+    if not isinstance(cause, Difference):  # kubelet found no machine state to compare.
+        return reset_remedy(
+            inputs, "the checkpoint has memory assignments but lists no NUMA nodes"
+        )
     if cause.reason is Reason.SYSTEM_RESERVED_DIFFERS:
-        explanation = "reservedMemory differs from the value in the checkpoint"
-        fields = repair_config(inputs)
-        if fields and not records_other_reservation(with_fields(inputs, fields)):
-            explanation += ". Restore the values that the checkpoint records"
-        if drift_bytes:  # A reservation does not change a NUMA node's total.
-            drift = too_large or explain_drift(decision.drifts, inputs.kernel_image)
-            explanation += f". Separately, {drift}"
-        if fields:
-            return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
-        return reset_remedy(inputs, explanation)
-    if cause.reason in ASSIGNMENTS_DIFFER and not any(
-        drift.drift_bytes for drift in decision.drifts
-    ):
-        return _assignments_differ(inputs)
-    auto_bytes = inputs.kernel_image.tolerance_bytes if inputs.kernel_image else None
-    is_broken = cause.reason is Reason.MEMORY_TABLE_INCONSISTENT
-    if cause.resource == MEMORY and auto_bytes is None and not is_broken and not too_large:
-        return _investigate_drift(inputs, drift_bytes)
-    if cause.resource == MEMORY and not too_large:
-        # The exact comparison stops at the drift, before it finds that a pod no longer fits.
-        later = evaluate_with_tolerance(inputs, "auto").cause
-        if isinstance(later, AssignmentFailure):
-            reason = _lost_assignment(later)
-            return reset_remedy(inputs, f"updating the sizes is not enough, because {reason}")
-    return reset_remedy(inputs, _describe_difference(cause, too_large))
+        return _changed_reservation_remedy(inputs, decision)
+    if cause.reason in ASSIGNMENTS_DIFFER and not decision.largest_drift_bytes:
+        return _miscounted_assignments_remedy(inputs)
+    unusual_drift = _explain_unusual_drift(decision, inputs.kernel_image)
+    if cause.resource == MEMORY and unusual_drift is None:
+        return _small_difference_remedy(inputs, cause, decision.largest_drift_bytes)
+    return reset_remedy(inputs, _describe_difference(cause, unusual_drift))
+
+
+def _changed_reservation_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
+    """Correct a ``reservedMemory`` that differs from the checkpoint's, or else reset."""
+    fields = repair_config(inputs)
+    restores_recorded = bool(fields) and not records_other_reservation(with_fields(inputs, fields))
+
+    explanation = "reservedMemory differs from the value in the checkpoint"
+    if restores_recorded:
+        explanation += ". Restore the values that the checkpoint records"
+    if decision.largest_drift_bytes:  # A reservation does not change a NUMA node's total.
+        image = inputs.kernel_image
+        drift = _explain_unusual_drift(decision, image) or explain_drift(decision.drifts, image)
+        explanation += f". Separately, {drift}"
+
+    if fields:
+        return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
+    return reset_remedy(inputs, explanation)
 
 
 def records_other_reservation(inputs: ValidationInput) -> bool:
@@ -146,42 +177,84 @@ def records_other_reservation(inputs: ValidationInput) -> bool:
     return evaluate_with_tolerance(inputs, "auto").reason is Reason.SYSTEM_RESERVED_DIFFERS
 
 
-def _assignments_differ(inputs: ValidationInput) -> Remedy:
-    """Choose a remedy for assignments that do not add up to the recorded machine state.
+def _miscounted_assignments_remedy(inputs: ValidationInput) -> Remedy:
+    """Choose a remedy for assignments that do not add up to the recorded totals.
 
-    Recommend toggling the PodLevelResourceManagers feature gate if that makes the memory checks
-    pass. Otherwise, recommend resetting the checkpoint, as `reset_remedy` does.
+    The PodLevelResourceManagers feature gate decides which assignments kubelet counts, so the
+    checkpoint may be valid with the other value of that gate.
     """
-    enabled = inputs.resolved.settings.pod_level_gate
-    explanation = (
-        "the assignments of the pods do not add up to the totals that the checkpoint records"
-    )
-    if inputs.resolved.content.pod_entries:
-        explanation += (
-            f". {POD_LEVEL_GATE} is {'enabled' if enabled else 'off'}, so the checkpoint's "
-            "pod-level assignments (podEntries) are "
-            f"{'counted instead of the per-container ones' if enabled else 'ignored'}"
-        )
-    gates = {**inputs.gates, POD_LEVEL_GATE: not enabled}
-    toggled = evolve(inputs, feature_gates=gates)
-    if evaluate(toggled).memory_checks_pass:
-        return Remedy(
-            action=Action.CONFIGURE, explanation=explanation, fields={"featureGates": gates}
-        )
+    explanation = _explain_miscounted_assignments(inputs)
+    toggled_gates = {**inputs.gates, POD_LEVEL_GATE: not inputs.resolved.settings.pod_level_gate}
+    if evaluate(evolve(inputs, feature_gates=toggled_gates)).memory_checks_pass:
+        fields = {"featureGates": toggled_gates}
+        return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
     return reset_remedy(inputs, explanation)
 
 
-def _investigate_drift(inputs: ValidationInput, drift_bytes: int) -> Remedy:
+def _small_difference_remedy(
+    inputs: ValidationInput, cause: Difference, drift_bytes: int
+) -> Remedy:
+    """Find out why a re-baseline failed, although a reboot could explain the difference."""
+    image = inputs.kernel_image
+    knows_kernel_size = image is not None and image.tolerance_bytes is not None
+    contradicts_itself = cause.reason is Reason.MEMORY_TABLE_INCONSISTENT
+    if not knows_kernel_size and not contradicts_itself:
+        explanation = _explain_unknown_kernel_size(inputs, drift_bytes)
+        return Remedy(action=Action.INVESTIGATE, explanation=explanation, needs_recheck=True)
+
+    # The exact comparison stops at the drift, before it finds that a pod no longer fits.
+    hidden_cause = evaluate_with_tolerance(inputs, "auto").cause
+    if isinstance(hidden_cause, AssignmentFailure):
+        reason = _describe_lost_assignment(hidden_cause)
+        return reset_remedy(inputs, f"updating the sizes is not enough, because {reason}")
+    return reset_remedy(inputs, _describe_difference(cause, unusual_drift=None))
+
+
+# The wording of the causes
+
+
+def _describe_auto_limit(limit: Tolerance) -> str:
+    margin = KernelImage.GRACE_BYTES
+    return (
+        f"Each NUMA node's drift is within the {format_bytes(limit.bytes)} that memqos can repair "
+        f"(a {format_bytes(limit.bytes - margin)} kernel plus a {format_bytes(margin)} margin)"
+    )
+
+
+def _explain_miscounted_assignments(inputs: ValidationInput) -> str:
+    problem = "the assignments of the pods do not add up to the totals that the checkpoint records"
+    if not inputs.resolved.content.pod_entries:
+        return problem
+    if inputs.resolved.settings.pod_level_gate:
+        gate_state, treatment = "enabled", "counted instead of the per-container ones"
+    else:
+        gate_state, treatment = "off", "ignored"
+    return (
+        f"{problem}. {POD_LEVEL_GATE} is {gate_state}, so the checkpoint's pod-level assignments "
+        f"(podEntries) are {treatment}"
+    )
+
+
+def _explain_unknown_kernel_size(inputs: ValidationInput, drift_bytes: int) -> str:
     explanation = (
         "memqos cannot tell why the size changed, because it could not read the kernel image size "
         "from /proc/iomem"
     )
+    # If /proc/iomem never lists the kernel, only the operator can allow more than the margin.
     if repair_tolerance(inputs) and abs(drift_bytes) > KernelImage.GRACE_BYTES:
         explanation += (
             ". If no memory has failed, run rebaseline-checkpoint with a drift tolerance that "
             "covers the change"
         )
-    return Remedy(action=Action.INVESTIGATE, explanation=explanation, needs_recheck=True)
+    return explanation
+
+
+def _explain_unusual_drift(decision: ValidationResult, image: KernelImage | None) -> str | None:
+    """Explain a drift that does not come from the kernel's move. Return None for any other."""
+    if is_crash_kernel_loss(decision.drifts, image):
+        return explain_drift(decision.drifts, image)
+    sentences = explain_large_drift(decision.largest_drift_bytes, image)
+    return ". ".join(sentences) if sentences else None
 
 
 def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> tuple[str, str] | None:
@@ -200,10 +273,8 @@ def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> tuple[st
     return text, checks
 
 
-def _lost_assignment(cause: object) -> str:
+def _describe_lost_assignment(cause: AssignmentFailure) -> str:
     """Describe an assignment that the machine can no longer satisfy."""
-    if not isinstance(cause, AssignmentFailure):
-        return "the checkpoint has memory assignments but lists no NUMA nodes"
     holder = f"container {cause.container} of pod {cause.pod}" if cause.container else cause.pod
     if cause.missing_bytes is not None:
         shortfall = format_bytes(cause.missing_bytes)
@@ -216,24 +287,34 @@ def _lost_assignment(cause: object) -> str:
     )
 
 
-def _describe_difference(cause: Difference, too_large: str) -> str:
-    old = cause.recorded
-    new = cause.expected
-    if cause.reason in (Reason.NODE_SET_DIFFERS, Reason.RESOURCE_SET_DIFFERS):
-        kind = "NUMA node " if cause.reason is Reason.NODE_SET_DIFFERS else ""
-        before, now = (item if isinstance(item, list) else [item] for item in (old, new))
-        changes = [f"{kind}{item} was added" for item in now if item not in (*before, None)]
-        changes += [f"{kind}{item} was removed" for item in before if item not in (*now, None)]
-        return f"{join_words(changes)} after the checkpoint was written"
+def _describe_difference(cause: Difference, unusual_drift: str | None) -> str:
+    """Describe the most specific cause. A changed topology also explains any drift."""
+    if cause.reason is Reason.NODE_SET_DIFFERS:
+        return _describe_added_and_removed(cause, prefix="NUMA node ")
+    if cause.reason is Reason.RESOURCE_SET_DIFFERS:
+        return _describe_added_and_removed(cause, prefix="")
     if is_hugepages(cause.resource or "") and cause.field == "total":
         return "the number of hugepages has changed"
     if cause.reason is Reason.KUBELET_WOULD_PANIC:
         return f"the checkpoint is missing an entry for NUMA node {cause.node}"
-    if too_large:
-        return too_large
+    if unusual_drift:
+        return unusual_drift
     if cause.field is not None:
         return (
             f"the recorded {cause.field} value for {cause.resource} on NUMA node {cause.node} is "
             "inconsistent with the other values in the checkpoint"
         )
     return "the memory assignments of the pinned pods no longer match this machine"
+
+
+def _describe_added_and_removed(cause: Difference, *, prefix: str) -> str:
+    before, now = _as_list(cause.recorded), _as_list(cause.expected)
+    changes = [f"{prefix}{name} was added" for name in now if name not in before]
+    changes += [f"{prefix}{name} was removed" for name in before if name not in now]
+    return f"{join_words(changes)} after the checkpoint was written"
+
+
+def _as_list(side: object) -> list[object]:
+    """Return one side of a `Difference` of sets, which is a list, a single member or None."""
+    members = side if isinstance(side, list) else [side]
+    return [member for member in members if member is not None]

@@ -1,4 +1,8 @@
-"""The paths, privileges and arguments that an advised command needs on one node."""
+"""The paths, privileges and arguments that an advised command needs on one node.
+
+memqos can check a live node, a snapshot or single files. A command that it advises must act on
+the same inputs, and a step must not assume that memqos runs on the node.
+"""
 
 from __future__ import annotations
 
@@ -51,6 +55,7 @@ class InputNames:
         Without them, an advised command would repair the wrong machine.
         """
         if self.checkpoint is not None:
+            # A name that starts with a dash would be taken for an option.
             yield f"./{self.checkpoint}" if self.checkpoint.startswith("-") else self.checkpoint
         if self.root != "/":
             yield from ("--root", self.root)
@@ -62,7 +67,7 @@ class InputNames:
             yield from ("--iomem", self.iomem)
         gates = {"featureGates": self.feature_gates} if self.feature_gates else {}
         for field, value in {**self.flags, **gates}.items():
-            yield from f"--{format_flag(field, value)}".split("=", 1)
+            yield from f"--{format_flag(field, value)}".split("=", 1)  # the option and its value
         if self.version is not None:
             yield from ("--kubelet-version", f"1.{self.version}")
 

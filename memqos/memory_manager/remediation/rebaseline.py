@@ -93,12 +93,13 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     if not is_static:  # other policies reject a tolerance
         inputs = evolve(inputs, drift_tolerance=None)
     settings = inputs.resolved.settings
-    # Here `drift_tolerance` limits the update; it does not simulate KEP-6232.
+    # `evaluate` marks a result with `drift_tolerance` as a simulation of KEP-6232. Here that value
+    # only limits the update, so only the configuration can make the result assume KEP-6232.
     decision = evolve(evaluate(inputs), assumption=inputs.configured_assumption)
-    is_unset = (
+    has_no_tolerance = (
         decision.tolerance is not None and decision.tolerance.source is ToleranceSource.UNSET
     )
-    if decision.verdict not in STARTING and is_unset and is_static:
+    if decision.verdict not in STARTING and has_no_tolerance and is_static:
         settings = settings.with_tolerance("auto")
         decision = evaluate(inputs, settings)
     if decision.verdict is Verdict.EXACT:
@@ -120,6 +121,8 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     original = _load_original_format(inputs, loaded)
     if original is None:
         return refuse("the two copies of the state in this v3 checkpoint contradict each other")
+
+    # A kubelet without any tolerance must accept the new state.
     exact = evolve(settings, policy_options={})
     content = evolve(loaded.content, machine_state=state)
     verification = check_memory_manager(
@@ -184,9 +187,11 @@ def _load_original_format(
     if checkpoint.format is Format.V3 or (
         isinstance(newest, LoadedCheckpoint) and newest.format is not Format.V3
     ):
-        return checkpoint
+        return checkpoint  # The file has no v3 data that this kubelet would overlook.
     if not isinstance(newest, LoadedCheckpoint):
+        # The newest kubelet rejects the file. That matters only if its v3 data is damaged.
         return checkpoint if newest.format is not Format.V3 else None
+    # A newer kubelet wrote the file. Format v1 has no pod entries, so compare all but those.
     copy = evolve(newest.content, pod_entries=checkpoint.content.pod_entries)
     return newest if copy == checkpoint.content else None
 

@@ -1,4 +1,8 @@
-"""What must be done so that kubelet starts."""
+"""A *remedy* says why kubelet does not start, and what must change so that it does.
+
+It has no paths or commands, so it is the same for every distribution. A *state file* is the
+checkpoint of the Memory Manager or of the CPU Manager.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,7 @@ class Action(StrEnum):
 class ToleranceOutcome:
     """The result for an alternative ``memory-drift-tolerance``."""
 
-    option: str
+    option: str  # "off", "auto" or a number of bytes
     verdict: Verdict
     reason: Reason
 
@@ -56,6 +60,9 @@ def _usual_state_files(remedy: Remedy) -> tuple[str, ...]:
 @frozen(kw_only=True)
 class Remedy:
     """A diagnosis and its recommended action. `plan_steps` expands it into steps.
+
+    One remedy can make several changes. A `RESET` can also have `fields`, and a `REBASELINE` can
+    also have `fields` and the CPU Manager's state file.
 
     Attributes:
         action: The kind of remedy.

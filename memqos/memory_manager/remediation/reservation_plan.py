@@ -174,11 +174,12 @@ def plan_reservation(
     if error := unknown_total(proposed):
         raise error
     uncertainties = _version_uncertainties(inputs, proposed)
-    has_sizes = inputs.coverage.machine_known or bool(inputs.resolved.stored_state)
+    has_sizes = _has_numa_sizes(inputs)
     if not has_sizes:
         inputs = _without_sizes(inputs, reservations or {}, numa_nodes, has_pod=bool(requests))
     reservation = None
-    if requests and not reservations and not numa_nodes:
+    only_tests_pod = requests and not reservations and not numa_nodes
+    if only_tests_pod:
         reservation = keep_reservation(inputs)
     if reservation is None:
         reservation = reserve_memory(
@@ -217,6 +218,11 @@ def plan_reservation(
         allocation=allocation,
         admission=admission,
     )
+
+
+def _has_numa_sizes(inputs: ValidationInput) -> bool:
+    """Return whether the machine or its checkpoint shows the size of each NUMA node."""
+    return inputs.coverage.machine_known or bool(inputs.resolved.stored_state)
 
 
 def _version_uncertainties(inputs: ValidationInput, config: KubeletConfig) -> tuple[Note, ...]:
@@ -301,19 +307,30 @@ def _notes(
     if uncertainty and not _version_uncertainties(inputs, reservation.config):
         message = f"{uncertainty.message}. This result is for kubelet 1.{inputs.minor_version}"
         yield evolve(uncertainty, message=message)
-    if not reservation.fields:
-        result = evaluate(inputs)
-        if result.reason is Reason.POLICY_MISMATCH:
-            yield Note(
-                f"the checkpoint has the policy {inputs.resolved.content.policy_name}, but the "
-                f"configuration has {inputs.resolved.settings.policy_name}. This result is for "
-                f"{reservation.state.policy_name}"
-            )
-        if not result.starts and inputs.coverage.machine_known:
-            yield _STALE
-        return
-    yield from _policy_notes(inputs, reservation, rollout)
-    if not inputs.coverage.machine_known and not inputs.resolved.stored_state:
+    proposes_reservation = bool(reservation.fields)
+    if proposes_reservation:
+        yield from _policy_notes(inputs, reservation, rollout)
+        yield from _size_notes(inputs, reservation)
+    else:
+        yield from _current_state_notes(inputs, reservation)
+
+
+def _current_state_notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
+    """Yield why the node's current state, which the result describes, may not last."""
+    result = evaluate(inputs)
+    if result.reason is Reason.POLICY_MISMATCH:
+        yield Note(
+            f"the checkpoint has the policy {inputs.resolved.content.policy_name}, but the "
+            f"configuration has {inputs.resolved.settings.policy_name}. This result is for "
+            f"{reservation.state.policy_name}"
+        )
+    if not result.starts and inputs.coverage.machine_known:
+        yield _STALE
+
+
+def _size_notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[Note]:
+    """Yield the assumptions behind the memory that is left for pods, if that is calculated."""
+    if not _has_numa_sizes(inputs):
         return
     if inputs.kernel_image is None or inputs.kernel_image.size_bytes is None:
         headroom = format_bytes(reservation.image_bytes)
@@ -364,6 +381,8 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
             advice = fix("For the steps, run memqos validate-checkpoint with this configuration.")
         message = f"{kubelet} rejects the configuration. {error.message}"
         errors.append(evolve(error, message=message, advice=advice))
-    unknown = new_values(config, version).values()
-    notes = [note for note in report.unchecked if note not in unknown]
-    return Report(findings=errors, unchecked=unknown, notes=notes)
+    # A value that only a newer kubelet may accept makes the result UNKNOWN. The review's other
+    # doubts, such as about a file that memqos has not seen, are only mentioned.
+    unknown_values = new_values(config, version).values()
+    other_doubts = [note for note in report.unchecked if note not in unknown_values]
+    return Report(findings=errors, unchecked=unknown_values, notes=other_doubts)

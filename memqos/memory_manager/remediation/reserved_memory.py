@@ -98,17 +98,7 @@ class Reservation:
             return None
         if self.refusal or not self.fields:
             return None
-        proposed = configured_reservations(self.config)
-        loaded = inputs.resolved.loaded
-        if isinstance(loaded, LoadedCheckpoint):
-            is_changed = nonzero_amounts(recorded_reservations(loaded)) != nonzero_amounts(
-                proposed
-            )
-        elif loaded is None and inputs.coverage.is_node and not inputs.coverage.missing_inputs:
-            is_changed = False  # The node has no checkpoint.
-        else:  # kubelet may have run with the current configuration
-            is_changed = configured_reservations(current) not in ({}, proposed)
-        if not is_changed:
+        if not self._invalidates_checkpoint(inputs, current):
             return None
         explanation = (
             "kubelet starts only if the checkpoint was written with the same policy and "
@@ -118,7 +108,9 @@ class Reservation:
         change = Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
         # The steps stop kubelet, so they must also fix whatever else keeps it from starting.
         remedy = complete_remedy(evolve(inputs, checkpoint=None), change)
-        if remedy.instructions:  # Without the reset, the edit would keep kubelet from starting.
+        if remedy.instructions:
+            # Another setting has a mistake that only the operator can correct, and the reset must
+            # wait for that. So must the new reservation, which would stop kubelet without a reset.
             return evolve(remedy, fields={}, side_effects=())
         if remedy.action is Action.INVESTIGATE:
             return remedy
@@ -129,6 +121,17 @@ class Reservation:
             needs_drain=remedy.needs_drain or reset_needs_drain(inputs),
         )
         return with_unseen_cpu_state(inputs, reset)
+
+    def _invalidates_checkpoint(self, inputs: ValidationInput, current: KubeletConfig) -> bool:
+        """Return whether the node may have a checkpoint with another ``reservedMemory``."""
+        proposed = configured_reservations(self.config)
+        loaded = inputs.resolved.loaded
+        if isinstance(loaded, LoadedCheckpoint):
+            return nonzero_amounts(recorded_reservations(loaded)) != nonzero_amounts(proposed)
+        if loaded is None and inputs.coverage.is_node and not inputs.coverage.missing_inputs:
+            return False  # The node has no checkpoint.
+        # The checkpoint is unknown, but kubelet may have run with the current configuration.
+        return configured_reservations(current) not in ({}, proposed)
 
 
 def reserve_memory(
@@ -182,33 +185,34 @@ def reserve_memory(
                 f"there is no NUMA node {numa_node}; "
                 f"the machine has only {', '.join(map(str, node_ids))}"
             )
-    total = recorded_total(recorded)
+    recorded_bytes = recorded_total(recorded)
     fields = changed_fields(
-        config, reservations or system_reserved_to_match(config, machine.capacity_bytes, total)
+        config,
+        reservations or system_reserved_to_match(config, machine.capacity_bytes, recorded_bytes),
     )
     config = config.with_fields(fields)
     proposed = split_reservation(config, machine, recorded, image_bytes, numa_nodes)
     if proposed.eviction_hard != config.eviction_hard:
         fields["evictionHard"] = proposed.eviction_hard
     fields["reservedMemory"] = [entry.document() for entry in proposed.reserved_memory]
-    reserved = configured_reservations(proposed)
-    reservation = node_reservation(proposed, machine).get(MEMORY)
-    required = reservation.value if reservation else 0
-    state = CheckpointContent("Static", default_state(machine, reserved))
+    shares = configured_reservations(proposed)
+    total = node_reservation(proposed, machine).get(MEMORY)
+    total_bytes = total.value if total else 0
+    state = CheckpointContent("Static", default_state(machine, shares))
     refusal = None
     invalid = next(reservation_errors(config, minor_version), None)
     if invalid is not None:
         refusal = invalid.message
-    elif not required and not reservations and config.memory_manager_policy == "None":
-        fields, state = {}, CheckpointContent("None")
-    elif not required:
+    elif not total_bytes and not reservations and config.memory_manager_policy == "None":
+        fields, state = {}, CheckpointContent("None")  # This policy needs no reservation.
+    elif not total_bytes:
         refusal = "nothing is reserved, but the Static policy needs some memory for the system"
-    elif reservation and not reservation.is_integer:
-        refusal = f"{reservation} is not a whole number of bytes, which reservedMemory requires"
-    elif sum(sizes.get(MEMORY, 0) for sizes in reserved.values()) < required:
+    elif total and not total.is_integer:
+        refusal = f"{total} is not a whole number of bytes, which reservedMemory requires"
+    elif sum(sizes.get(MEMORY, 0) for sizes in shares.values()) < total_bytes:
         headroom = reservable_memory(machine, image_bytes, numa_nodes)
         refusal = (
-            f"{format_bytes(required)} must be reserved, but the NUMA nodes have "
+            f"{format_bytes(total_bytes)} must be reserved, but the NUMA nodes have "
             f"{format_bytes(sum(headroom.values()))} available "
             "after subtracting the kernel image and hugepages"
         )
@@ -217,7 +221,7 @@ def reserve_memory(
     if refusal:  # A split of a rejected total is no value to set.
         del fields["reservedMemory"]
     return Reservation(
-        nodes=_node_shares(machine, reserved, image_bytes),
+        nodes=_node_shares(machine, shares, image_bytes),
         image_bytes=image_bytes,
         fields=fields,
         config=proposed,
@@ -251,9 +255,9 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
     is_static = inputs.config is not None and inputs.config.memory_manager_policy == "Static"
     is_invalid = isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
     if (is_invalid or result.excess) and not inputs.resolved.content.machine_state:
-        return None
+        return None  # No state is recorded, and kubelet would not start to create one.
     if inputs.checkpoint is None and not is_static:
-        return None
+        return None  # Only the Static policy would create a state.
     # A kubelet that is still running keeps using a state that its next start would reject.
     state = result.state_after or inputs.resolved.content.machine_state
     image_bytes = image_headroom(inputs.kernel_image)

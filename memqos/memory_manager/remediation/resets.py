@@ -1,4 +1,8 @@
-"""Decide what the reset of a checkpoint needs."""
+"""Decide whether it is safe to reset a checkpoint, and whether that needs a drain.
+
+A *reset* moves a state file aside, so that kubelet writes a new one. kubelet then no longer knows
+which CPUs or NUMA nodes it has assigned to the pods that are running.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +12,7 @@ from attrs import evolve
 
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
+    MEMORY_CHECKPOINT,
     UNPINNED,
 )
 from memqos.memory_manager.remediation.config_fixes import (
@@ -21,7 +26,8 @@ from memqos.memory_manager.remediation.remedy import (
 from memqos.memory_manager.startup.validate import ValidationInput
 
 
-# Also matches in a state file that is too damaged to parse, and in the escaped data of format v3.
+# Matches "policyName":"Static", even in a state file that is too damaged to parse.
+# Format v3 embeds its state in a string, where that reads \"policyName\":\"Static\".
 _STATIC_POLICY = re.compile(rb'policyName\\?"\s*:\s*\\?"static', re.IGNORECASE)
 
 
@@ -42,7 +48,7 @@ def reset_remedy(inputs: ValidationInput, explanation: str) -> Remedy:
     )
 
 
-def reset_needs_drain(inputs: ValidationInput, state_file: str | None = None) -> bool:
+def reset_needs_drain(inputs: ValidationInput, state_file: str = MEMORY_CHECKPOINT) -> bool:
     """Return whether the node must be drained before a state file is discarded.
 
     kubelet admits running pods again when it starts. Under a static policy, it kills the
@@ -54,7 +60,7 @@ def reset_needs_drain(inputs: ValidationInput, state_file: str | None = None) ->
 
     Args:
         inputs: The node.
-        state_file: ``cpu_manager_state``, or None for ``memory_manager_state``.
+        state_file: ``cpu_manager_state`` or ``memory_manager_state``.
     """
     config = inputs.config
     if not inputs.coverage.may_run_guaranteed_pods:
@@ -65,13 +71,19 @@ def reset_needs_drain(inputs: ValidationInput, state_file: str | None = None) ->
         policy, state = config.cpu_manager_policy, inputs.cpu_checkpoint
     else:
         policy, state = config.memory_manager_policy, inputs.checkpoint
-    return policy.lower() != "none" or _STATIC_POLICY.search(state or b"") is not None
+    will_be_static = policy.lower() != "none"  # A misspelled policy counts too.
+    return will_be_static or _records_static_policy(state)
+
+
+def _records_static_policy(state: bytes | None) -> bool:
+    return _STATIC_POLICY.search(state or b"") is not None
 
 
 def with_unseen_cpu_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:
-    """Off the node, extend a drain and reset to the state file of a static CPU policy.
+    """Also reset ``cpu_manager_state`` during a drain, if memqos could not check that file.
 
-    That policy may be new too, and kubelet would then exit on the drained node.
+    With only a configuration to check, a static CPU policy may be as new as the memory settings.
+    kubelet would then reject its old CPU checkpoint, and exit on the drained node.
 
     Source: observed with kubelet 1.34.
     """

@@ -1,4 +1,9 @@
-"""Expand a remedy into ordered steps for one node."""
+"""Expand a remedy into ordered steps for one node.
+
+The operator stops kubelet, changes its settings and checkpoints, and starts it again, unless a
+platform *rolls out* the change by draining or replacing the node. A *draft* is a configuration
+that the user passed to memqos, and that the node does not have yet.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +30,7 @@ from memqos.memory_manager.remediation.talos_steps import (
     TALOS_CONFIRM,
     TALOS_GUIDE,
     TALOS_RESTORE,
+    talos_cautions,
     talos_steps,
 )
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
@@ -67,40 +73,49 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         cautions = node.talos.static_caution(remedy.fields)
         remedy = evolve(remedy, needs_recheck=False, precautions=cautions + remedy.precautions)
         node = evolve(node, unit=None)
-    effects = remedy.precautions + remedy.side_effects
-    if remedy.instructions and (
-        remedy.action is Action.CONFIGURE or is_rolled_out(remedy, node) or node.is_talos
-    ):
-        summary = " ".join((*remedy.instructions, _CHECK_AGAIN))
-        steps = [edit_step(remedy)] if remedy.fields else []
-    elif remedy.action is Action.INVESTIGATE:
-        summary = "Confirm the cause before you change the node."
-        command = Command((*node.program, "validate-checkpoint", *node.arguments), needs_root=True)
-        recheck = Step("Run the check on the node as root.", command)
-        steps = [recheck] if remedy.needs_recheck and node.recheck_helps else []
-        if remedy.fields:
-            steps.append(edit_step(remedy))
-    elif remedy.action is Action.CONFIGURE or is_rolled_out(remedy, node):
-        return _configure(remedy, node)
-    elif node.is_talos and node.talos.method(remedy) is Method.RESTORE:
+
+    only_changes_settings = remedy.action is Action.CONFIGURE or is_rolled_out(remedy, node)
+    # Applying settings restarts kubelet in both cases, so the operator's values are checked first.
+    if remedy.instructions and (only_changes_settings or node.is_talos):
+        return _instruction_advice(remedy)
+    if remedy.action is Action.INVESTIGATE:
+        return _investigation_advice(remedy, node)
+    if only_changes_settings:
+        return _settings_advice(remedy, node)
+    if node.is_talos and node.talos.method(remedy) is Method.RESTORE:
         return Advice(AdviceType.WORKAROUND, TALOS_RESTORE)
-    else:
-        summary = _state_summary(remedy)
-        steps = [*map(Step, remedy.instructions), *_state_steps(remedy, node)]
-        if remedy.needs_drain:
-            effects += _drain_effects(node)
-        if node.is_draft and node.distribution == UPSTREAM:  # The draft replaces the main file.
-            effects += (INSTALLER_CAUTION,)
-        if node.is_talos and node.talos.method(remedy) is Method.POD:
-            race = (
-                "kubelet will write the checkpoint again if it restarts, or if a Guaranteed pod "
-                "starts or stops, before you apply the change. If the change then stops kubelet, "
-                "restore the earlier settings and start these steps again."
-            )
-            effects += (race,)
-        if node.is_talos:
-            effects += ("These steps have not been tried on Talos.",)
-    return Advice(remedy.type, summary, tuple(steps), effects)
+    return _checkpoint_advice(remedy, node)
+
+
+def _instruction_advice(remedy: Remedy) -> Advice:
+    """Ask for the values that only the operator knows, and for another check."""
+    summary = " ".join((*remedy.instructions, _CHECK_AGAIN))
+    steps = (edit_step(remedy),) if remedy.fields else ()
+    return Advice(remedy.type, summary, steps, remedy.precautions + remedy.side_effects)
+
+
+def _investigation_advice(remedy: Remedy, node: NodeAccess) -> Advice:
+    steps = []
+    if remedy.needs_recheck and node.recheck_helps:
+        command = Command((*node.program, "validate-checkpoint", *node.arguments), needs_root=True)
+        steps.append(Step("Run the check on the node as root.", command))
+    if remedy.fields:
+        steps.append(edit_step(remedy))
+    summary = "Confirm the cause before you change the node."
+    return Advice(remedy.type, summary, tuple(steps), remedy.precautions + remedy.side_effects)
+
+
+def _checkpoint_advice(remedy: Remedy, node: NodeAccess) -> Advice:
+    """Return the advice for a remedy in which the operator resets or updates a checkpoint."""
+    steps = (*map(Step, remedy.instructions), *_state_steps(remedy, node))
+    effects = [*remedy.precautions, *remedy.side_effects]
+    if remedy.needs_drain:
+        effects += _drain_effects(node)
+    if node.is_draft and node.distribution == UPSTREAM:  # The draft replaces the main file.
+        effects.append(INSTALLER_CAUTION)
+    if node.is_talos:
+        effects += talos_cautions(remedy, node)
+    return Advice(remedy.type, _state_summary(remedy), steps, tuple(effects))
 
 
 def is_rolled_out(remedy: Remedy, node: NodeAccess) -> bool:
@@ -139,33 +154,44 @@ def reboot_advice(node: NodeAccess) -> Advice:
     return Advice(AdviceType.FIX, summary, (_install_unit(node),))
 
 
-def _configure(remedy: Remedy, node: NodeAccess) -> Advice:
+def _settings_advice(remedy: Remedy, node: NodeAccess) -> Advice:
     """Return the advice for a change of settings after which the user resets no checkpoint."""
     distribution = node.distribution
-    summary = CORRECT_CONFIG
-    steps = [edit_step(remedy)]
     if remedy.fields and not any(map(distribution.can_change, remedy.fields)):
+        # Placement turns this edit into a sentence about the fields that the platform lacks.
         summary = f"{distribution.name} generates kubelet's configuration."
-        return Advice(remedy.type, summary, tuple(steps))
+        return Advice(remedy.type, summary, (edit_step(remedy),))
     if distribution.generates_config:
         summary = f"Change kubelet's settings through {distribution.name}."
-    if distribution.generates_config and not remedy.fields:
-        hint = distribution.hints.get("memoryManagerPolicy", "")
-        steps = [Step(f"Make the change in {distribution.place}. {hint}".rstrip())]
-    elif distribution.generates_config and node.is_draft:
-        others = "any other change in the settings that you passed, such as a new policy"
-        steps.append(Step(f"Make sure that {distribution.name} also gets {others}."))
-    if distribution.rollout is Rollout.MANUAL:
-        steps += _install_draft(node, has_edits=True)
-    steps += map(Step, remedy.precautions)
-    if distribution.rollout is Rollout.MANUAL:
-        steps.append(_service_step("restart", node))
-    elif distribution.rollout is Rollout.RESTART:
-        steps.append(Step(f"Apply the change. {distribution.name} then restarts kubelet."))
-    elif distribution.rollout is Rollout.NEW_NODES:
-        steps.append(Step("Replace the node through its node group or autoscaler."))
+        steps = tuple(_rollout_steps(remedy, node))
+    else:
+        summary = CORRECT_CONFIG
+        steps = (
+            edit_step(remedy),
+            *_install_draft(node, has_edits=True),
+            *map(Step, remedy.precautions),
+            _service_step("restart", node),
+        )
     effects = filter(None, (*remedy.side_effects, distribution.rollout_caution))
-    return Advice(remedy.type, summary, tuple(steps), tuple(dict.fromkeys(effects)))
+    return Advice(remedy.type, summary, steps, tuple(dict.fromkeys(effects)))
+
+
+def _rollout_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
+    """Yield the steps that change the settings from which a platform generates kubelet's."""
+    distribution = node.distribution
+    if remedy.fields:
+        yield edit_step(remedy)
+        if node.is_draft:
+            others = "any other change in the settings that you passed, such as a new policy"
+            yield Step(f"Make sure that {distribution.name} also gets {others}.")
+    else:
+        hint = distribution.hints.get("memoryManagerPolicy", "")
+        yield Step(f"Make the change in {distribution.place}. {hint}".rstrip())
+    yield from map(Step, remedy.precautions)
+    if distribution.rollout is Rollout.RESTART:
+        yield Step(f"Apply the change. {distribution.name} then restarts kubelet.")
+    elif distribution.rollout is Rollout.NEW_NODES:
+        yield Step("Replace the node through its node group or autoscaler.")
 
 
 def _state_summary(remedy: Remedy) -> str:
