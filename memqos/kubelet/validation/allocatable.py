@@ -148,6 +148,7 @@ def qos_reserved_errors(config: KubeletConfig) -> Iterator[Finding]:
     valid = {
         resource: percent
         for resource, percent in config.qos_reserved.items()
+        # Matches "0%" to "100%", but not "50", "101%" or "-1%".
         if resource == "memory" and re.fullmatch(r"(\+?0*([0-9]{1,2}|100)|-0+)%+", percent)
     }
     if valid != config.qos_reserved:

@@ -1,4 +1,8 @@
-"""Validate feature gates and the Memory QoS and swap settings that depend on them."""
+"""Validate feature gates and the Memory QoS and swap settings that depend on them.
+
+A rejected value gets an edit only if its correction is evident. Otherwise it gets an instruction,
+and the value that is passed to `reject` is only a placeholder with which later checks can run.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +29,8 @@ LIMITED_SWAP = "LimitedSwap"
 WORKLOAD_SWAP = "WorkloadControlledSwap"
 _INVALID = f"{REPORTS}invalid configuration: "
 _SWAP_BEHAVIOR = "memorySwap.swapBehavior"
+#: How much, from 0 to 1, an unknown policy must resemble a valid one to count as a misspelling.
+_MIN_SIMILARITY = 0.5
 _ENABLE_QOS = Step(f"Alternatively, enable the {QOS_GATE} feature gate.")
 # Before 1.37, the gate alone leaves Burstable pods unprotected (kubernetes/kubernetes#140267).
 _UPGRADE = Step(
@@ -81,19 +87,10 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
     factor = config.memory_throttling_factor
     if factor is None:
         return
+    lacks_gate = beta and not enabled
     if not 0 < factor <= 1:
-        # The value may be meant as a percentage, but 1.5 must not become 0.015.
-        is_percentage, is_unusable = 50 <= factor <= 100, beta and not enabled
-        usable = factor / 100 if is_percentage else ALPHA_FACTOR
-        instruction = f"Set memoryThrottlingFactor to a fraction such as {ALPHA_FACTOR}."
-        yield reject(
-            rules.FACTOR_RANGE,
-            f"{_INVALID}memoryThrottlingFactor {number_text(factor)} must be greater than 0 and "
-            "less than or equal to 1.0",
-            {"memoryThrottlingFactor": None if is_unusable else usable},
-            instruction=None if is_percentage or is_unusable or factor == 0 else instruction,
-        )
-    elif beta and not enabled and factor != ALPHA_FACTOR:
+        yield _factor_out_of_range(factor, lacks_gate=lacks_gate)
+    elif lacks_gate and factor != ALPHA_FACTOR:
         # 0.9 is accepted, so that files written for 1.36 still start.
         yield reject(
             rules.FACTOR_GATE_OFF,
@@ -103,6 +100,26 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
             unless=(f"featureGates.{QOS_GATE}",),
             alternative=_ENABLE_QOS,
         )
+
+
+def _factor_out_of_range(factor: float, *, lacks_gate: bool) -> Finding:
+    instruction = None
+    if lacks_gate:  # A factor needs the gate, so the edit removes the field.
+        corrected = None
+    elif 50 <= factor <= 100:  # This is a percentage, whereas 1.5 must not become 0.015.
+        corrected = factor / 100
+    elif factor == 0:
+        corrected = ALPHA_FACTOR
+    else:
+        corrected = ALPHA_FACTOR  # only a placeholder
+        instruction = f"Set memoryThrottlingFactor to a fraction such as {ALPHA_FACTOR}."
+    return reject(
+        rules.FACTOR_RANGE,
+        f"{_INVALID}memoryThrottlingFactor {number_text(factor)} must be greater than 0 and "
+        "less than or equal to 1.0",
+        {"memoryThrottlingFactor": corrected},
+        instruction=instruction,
+    )
 
 
 def policy_errors(
@@ -119,19 +136,24 @@ def policy_errors(
     gate = POLICY_GATE if policy in GATED_POLICIES else QOS_GATE
     if policy == ReservationPolicy.NONE or gate in gates:
         return
-    fields: dict[str, object] = {"memoryReservationPolicy": str(ReservationPolicy.NONE)}
-    if QOS_GATE in gates:
+    fields: dict[str, object]
+    if QOS_GATE in gates:  # Only the gate of Hard and Soft is missing.
+        first_missing_gate = gate
         fields = {"featureGates": {**config.feature_gates, gate: True}}
-    keep_policy = _ENABLE_QOS if kubelet_has(minor_version, Feature.MEMORY_QOS_BETA) else _UPGRADE
+        alternative = None
+    else:  # Every policy needs MemoryQoS, because the gate of Hard and Soft depends on it.
+        first_missing_gate = QOS_GATE
+        fields = {"memoryReservationPolicy": str(ReservationPolicy.NONE)}
+        is_beta = kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
+        alternative = _ENABLE_QOS if is_beta else _UPGRADE
     message = f'memoryReservationPolicy "{policy}" requires {gate} feature gate to be enabled'
     yield reject(
         rules.POLICY_GATE_OFF,
         _INVALID + message,
         fields,
         setting="memoryReservationPolicy",
-        # The gate of Hard and Soft depends on MemoryQoS.
-        unless=(f"featureGates.{gate if QOS_GATE in gates else QOS_GATE}",),
-        alternative=None if QOS_GATE in gates else keep_policy,
+        unless=(f"featureGates.{first_missing_gate}",),
+        alternative=alternative,
     )
 
 
@@ -146,15 +168,27 @@ def _unknown_policy(policy: str, gates: Collection[str], minor_version: int) -> 
     )
     if policy in GATED_POLICIES:
         message += f". {policy} requires kubelet 1.{first_kubelet(Feature.HARD_AND_SOFT)}"
-    names = {name.lower(): name for name in valid} | {"disabled": ReservationPolicy.NONE}
-    similar = nearest(policy.lower(), names, 0.5) if QOS_GATE in gates else "none"
+    corrected = _correct_policy(policy, valid, gates)
     instruction = f"Set memoryReservationPolicy to {_alternatives(valid)}."
     return reject(
         rules.POLICY_UNKNOWN,
         message,
-        {"memoryReservationPolicy": str(names[similar or "none"])},
-        instruction=None if similar or policy in GATED_POLICIES else instruction,
+        {"memoryReservationPolicy": str(corrected or ReservationPolicy.NONE)},
+        instruction=None if corrected else instruction,
     )
+
+
+def _correct_policy(
+    policy: str, valid: Iterable[ReservationPolicy], gates: Collection[str]
+) -> ReservationPolicy | None:
+    """Return the policy to set in place of an unknown one, or None if that is not evident."""
+    if QOS_GATE not in gates:
+        return ReservationPolicy.NONE  # kubelet accepts no other policy without the gate.
+    by_spelling = {name.lower(): name for name in valid} | {"disabled": ReservationPolicy.NONE}
+    if spelling := nearest(policy.lower(), by_spelling, _MIN_SIMILARITY):
+        return by_spelling[spelling]
+    is_from_newer_kubelet = policy in GATED_POLICIES
+    return ReservationPolicy.NONE if is_from_newer_kubelet else None
 
 
 def _alternatives(values: Iterable[str]) -> str:
@@ -188,12 +222,18 @@ def swap_errors(
             unless=(f"featureGates.{WORKLOAD_SWAP}",),
         )
         return
-    names = {name.lower(): name for name in usable} | {"none": "NoSwap"}
-    similar = intended_name(behavior.lower().replace("unlimited", "limited"), names)
+    by_spelling = {name.lower(): name for name in usable} | {"none": "NoSwap"}
+    # kubelet no longer has UnlimitedSwap, so that is corrected to LimitedSwap.
+    spelling = intended_name(behavior.lower().replace("unlimited", "limited"), by_spelling)
+    if spelling:
+        corrected, instruction = by_spelling[spelling], None
+    else:
+        choices = _alternatives(name for name in usable if name)
+        corrected, instruction = "NoSwap", f"Set {_SWAP_BEHAVIOR} to {choices}."
     yield reject(
         rules.SWAP_BEHAVIOR_UNKNOWN,
         f"{subject} must be one of: {_alternatives(valid)}",
-        {"memorySwap": {"swapBehavior": names[similar or "none"]}},
-        instruction=None if similar else f"Set {_SWAP_BEHAVIOR} to {_alternatives(usable[1:])}.",
+        {"memorySwap": {"swapBehavior": corrected}},
+        instruction=instruction,
         setting=_SWAP_BEHAVIOR,
     )

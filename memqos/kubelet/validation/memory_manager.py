@@ -193,32 +193,39 @@ def total_errors(
         numa_nodes: The IDs of the node's NUMA nodes, or None if they are unknown.
     """
     excess = capacity_errors(config, capacity_bytes, hugepages)
-    fixed = with_excess_removed(config, capacity_bytes, hugepages)
-    oversized = oversized_error(config, capacity_bytes)
-    error, effects = None, []
-    is_static = config.memory_manager_policy == "Static"
-    if is_static and not static_policy_uncertainty(config, capacity_bytes, hugepages):
-        is_known = capacity_bytes is not None or not config.has_relative_threshold
-        total = allocatable_reservation(config, capacity_bytes or 0, hugepages)
-        error = static_policy_error(
-            config.reserved_memory, total if is_known else None, numa_nodes
-        )
-        if (error or excess) and not oversized:
-            fixed = _with_matching_totals(fixed, capacity_bytes, hugepages, numa_nodes)
-            effects = list(map(sentence, state_caution(config)))
-    fields = (
-        placeholder_fields(oversized) if oversized else changed_reservation_fields(config, fixed)
+    checks_static_policy = config.memory_manager_policy == "Static" and not (
+        static_policy_uncertainty(config, capacity_bytes, hugepages)
     )
-    words = f"{oversized.advice.explanation} Then run memqos again." if oversized else None
-    if error:
+    static_error = None
+    if checks_static_policy:
+        # Only a percentage in evictionHard needs the capacity.
+        is_total_known = capacity_bytes is not None or not config.has_relative_threshold
+        total = allocatable_reservation(config, capacity_bytes or 0, hugepages)
+        static_error = static_policy_error(
+            config.reserved_memory, total if is_total_known else None, numa_nodes
+        )
+
+    corrected = with_excess_removed(config, capacity_bytes, hugepages)
+    instruction, effects = None, []
+    if too_much_memory := oversized_error(config, capacity_bytes):
+        # No total can be advised until the operator has chosen a smaller reservation.
+        fields = placeholder_fields(too_much_memory)
+        instruction = f"{too_much_memory.advice.explanation} Then run memqos again."
+    else:
+        if checks_static_policy and (static_error or excess):
+            corrected = _with_matching_totals(corrected, capacity_bytes, hugepages, numa_nodes)
+            effects = list(map(sentence, state_caution(config)))
+        fields = changed_reservation_fields(config, corrected)
+
+    if static_error:
         yield reject(
             rules.RESERVED_MEMORY_INVALID,
-            with_total_sources(f"{REPORTS}{error.message}", config),
+            with_total_sources(f"{REPORTS}{static_error.message}", config),
             fields,
             _MATCH_TOTALS,
             effects,
             setting="reservedMemory",
-            instruction=words,
+            instruction=instruction,
         )
     for message in excess.values():
         yield reject(
@@ -227,7 +234,7 @@ def total_errors(
             fields,
             _ADD_HUGEPAGES,
             effects,
-            instruction=words,
+            instruction=instruction,
         )
 
 
@@ -260,6 +267,7 @@ def _with_matching_totals(
     ]
     listed = sum(item.limits[_MEMORY].value for item in entries if _MEMORY in item.limits)
     config = with_matchable_total(config, capacity_bytes)
+    # Only a percentage needs the capacity. If that is unknown, the line above has replaced it.
     config = with_absolute_threshold(config, capacity_bytes or 0, [listed])
     reservation = allocatable_reservation(config, capacity_bytes or 0, hugepages)
     if static_policy_error(config.reserved_memory, reservation, numa_nodes) is None:

@@ -112,9 +112,8 @@ def _intended_tolerance(value: str) -> str | None:
     if not _tolerance_error(value):
         return value
     text = value.strip().lower()
-    size = re.fullmatch(r"(\d+)\s*([kmgt])i?b?", text)
+    size = re.fullmatch(r"(\d+)\s*([kmgt])i?b?", text)  # such as "64mb" or "128mib"
     if size and parse_int(size[1]):
         return f"{size[1]}{size[2].upper()}i"
-    return (
-        "off" if text == "off" or not text.strip("+-.0kmgtib ") else intended_name(text, ["auto"])
-    )
+    is_zero = not text.strip("+-.0kmgtib ")  # such as "0" or "0mi"
+    return "off" if text == "off" or is_zero else intended_name(text, ["auto"])

@@ -1,4 +1,9 @@
-"""Findings about rejected settings, and the side effects of correcting them."""
+"""Findings about rejected settings, and the side effects of correcting them.
+
+A *rejection* advises an edit if the intended value is evident, and otherwise an *instruction* in
+words. It then has *placeholder* values, which are never advised, but let later checks run.
+A *cure* is another setting, such as a feature gate, with which kubelet would accept the value.
+"""
 
 from __future__ import annotations
 
@@ -164,9 +169,13 @@ def needs_startup_fix(finding: Finding) -> bool:
 
 def combine_edits(errors: Sequence[Finding]) -> dict[str, object]:
     """Return the last advised value of each field, unless it has a mistake without an edit."""
-    unclear = {name for error in errors for name in placeholder_fields(error)}
-    edits = (edited_fields(error.advice) for error in errors)
-    return {name: edit[name] for edit in edits if unclear.isdisjoint(edit) for name in edit}
+    left_to_operator = {name for error in errors for name in placeholder_fields(error)}
+    combined: dict[str, object] = {}
+    for error in errors:
+        edit = edited_fields(error.advice)
+        if left_to_operator.isdisjoint(edit):
+            combined.update(edit)
+    return combined
 
 
 def combine_stages(*stages: Report) -> Report:
@@ -175,19 +184,21 @@ def combine_stages(*stages: Report) -> Report:
     Each stage must have checked the configuration with the edits of the earlier ones.
     """
     errors = [error for stage in stages for error in stage.findings]
-    final = combine_edits(errors)
+    final_values = combine_edits(errors)
 
     def combine(error: Finding) -> Advice:
         if not edited_fields(error.advice):
             return error.advice
-        # The sum keeps only the first stage's error in a setting.
-        same = (
-            item for item in errors if (item.rule, item.setting) == (error.rule, error.setting)
-        )
-        names = {name: None for item in same for name in edited_fields(item.advice)}.keys()
-        if unclear := sorted(names - final.keys()):
-            return fix(f"Correct each mistake in {join_words(unclear)}, and run memqos again.")
-        edit = Edit(KUBELET_CONFIGURATION, {name: final[name] for name in names})
+        # If several stages reject a setting by the same rule, adding their reports keeps only the
+        # first finding. Its edit must therefore also cover the fields of the dropped ones.
+        fields: dict[str, object] = {}
+        for other in errors:
+            if (other.rule, other.setting) == (error.rule, error.setting):
+                fields.update(edited_fields(other.advice))
+        if left_to_operator := sorted(fields.keys() - final_values.keys()):
+            names = join_words(left_to_operator)
+            return fix(f"Correct each mistake in {names}, and run memqos again.")
+        edit = Edit(KUBELET_CONFIGURATION, {name: final_values[name] for name in fields})
         return evolve(error.advice, steps=(Step(edit=edit),))
 
     return sum(stages, Report()).with_advice(combine)
@@ -237,7 +248,9 @@ def _name_flags(error: Finding, source: ConfigSource) -> Finding:
     flags = {name: flag for name in names if (flag := flag_name(name))}
     if not flags:
         return error
-    text, message = sentence(error.advice.explanation.partition(_FORM)[0]), error.message
+    # The example of `describe_entries`, such as "memory: 1Gi", is YAML, which no flag takes.
+    without_example, _, _ = error.advice.explanation.partition(_FORM)
+    text, message = sentence(without_example), error.message
     for name, flag in flags.items():
         text = text.replace(name, f"--{flag}")
         message = message.replace(f"{name} is invalid", f"--{flag} is invalid")

@@ -49,6 +49,8 @@ _LIMIT_FLAGS: Final = {
     "reservedMemory": "reserved-memory",
 }
 _REMOVE_LIMIT: Final = "Remove kubepods.memory.limit from the WorkloadResourceConfig"
+#: The `_NewField.first_minor` of a field that no known kubelet has.
+_AFTER_KNOWN_KUBELETS: Final = NEWEST_KUBELET + 1
 _CONSEQUENCE: Final = "kubelet will not start after the next boot"
 
 
@@ -71,7 +73,7 @@ def talos_errors(config: KubeletConfig, minor_version: int) -> Report:
     uncertainties = []
     for field in _fields_beyond_release(config):
         if field.first_minor <= max(minor_version, source.minor_version or 0):
-            continue  # See `talos_warnings`.
+            continue  # kubelet has the field, which leaves it to `talos_warnings`.
         if source.talos_version or field.first_minor > NEWEST_KUBELET:
             errors.append(_unknown_error(field))
         else:
@@ -162,7 +164,7 @@ def _new_fields(value: object, struct: str, prefix: str = "") -> Iterator[_NewFi
             continue
         if name not in known:
             similar = None if path == OPTIONS_FIELD else nearest(str(name), known, 0.8)
-            yield _NewField(path, NEWEST_KUBELET + 1, similar)
+            yield _NewField(path, _AFTER_KNOWN_KUBELETS, similar)
             continue
         go_type, first_minor = known[name]
         if first_minor > OLDEST_DECODER:

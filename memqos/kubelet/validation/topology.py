@@ -27,9 +27,10 @@ _STRATEGY_OPTION = "numa-allocation-strategy"
 _WEIGHTS_OPTION = "numa-score-weights"
 _OPTION_FORM = f'{_CLOSEST_OPTION}: "true" or {_LIMIT_OPTION}: "16"'
 _GO_BOOLEAN = "[01tTfF]|true|True|TRUE|false|False|FALSE"
+# Matches "a.io/gpu", but not "gpu" or a name in the kubernetes.io domain.
 _EXTENDED_RESOURCE = r"(?!requests\.|.*kubernetes\.io/)[a-z0-9][a-z0-9.-]*/[A-Za-z0-9][\w.-]*"
 _SCORED_RESOURCE = f"cpu|memory|hugepages-.*|{_EXTENDED_RESOURCE}"
-_WEIGHT = r"\+?0*([0-9]{1,2}|100)|-0+"
+_WEIGHT = r"\+?0*([0-9]{1,2}|100)|-0+"  # "0" to "100", but not "101" or "-1"
 
 
 def topology_errors(
@@ -93,7 +94,7 @@ def numa_limit_error(
     is_configurable = kubelet_has(minor_version, Feature.NUMA_LIMIT_OPTION)
     options = config.topology_manager_policy_options if is_configurable else {}
     limit = options.get(_LIMIT_OPTION, str(DEFAULT_NUMA_LIMIT))
-    is_number = re.fullmatch(r"\+?[0-9]{1,18}", limit)
+    is_number = re.fullmatch(r"\+?[0-9]{1,18}", limit)  # such as "16"
     if not is_number or parse_int(limit) < DEFAULT_NUMA_LIMIT:
         rule = rules.MANAGER_POLICY_INVALID
         message = f"{_LIMIT_OPTION} must be an integer of at least {DEFAULT_NUMA_LIMIT}"
