@@ -54,8 +54,9 @@ if TYPE_CHECKING:
     from memqos.memory_manager.reports.results import CheckpointValidation
     from memqos.memory_manager.reports.validation import validate_checkpoint
     from memqos.memory_manager.startup.validate import ValidationInput
-    from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
+    from memqos.memory_qos.audit.auditor import audit_cgroups
     from memqos.memory_qos.audit.pinning import NUMAAssignments
+    from memqos.memory_qos.audit.result import Audit
     from memqos.memory_qos.hierarchy import CgroupNames
     from memqos.memory_qos.model import Plan, PlannedCgroup
     from memqos.memory_qos.paths import Driver
@@ -189,8 +190,9 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "memory_manager.reports.validation": "validate_checkpoint",
             "memory_manager.policy.result": "NodeDrift ValidationResult",
             "memory_manager.startup.validate": "ValidationInput",
-            "memory_qos.audit.auditor": "Audit audit_cgroups",
+            "memory_qos.audit.auditor": "audit_cgroups",
             "memory_qos.audit.pinning": "NUMAAssignments",
+            "memory_qos.audit.result": "Audit",
             "memory_qos.hierarchy": "CgroupNames",
             "memory_qos.model": "Plan PlannedCgroup",
             "memory_qos.paths": "Driver",

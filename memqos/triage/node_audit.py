@@ -11,8 +11,9 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_manager.checkpoint.loader import LoadFailure, load
-from memqos.memory_qos.audit.auditor import Audit, draft_audit
+from memqos.memory_qos.audit.auditor import draft_audit
 from memqos.memory_qos.audit.pinning import NUMAAssignments
+from memqos.memory_qos.audit.result import Audit
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.placement.site import Site
 from memqos.placement.steps import place

@@ -5,7 +5,8 @@ from typing import Any
 
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.manifests.node import NodeFacts
-from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
+from memqos.memory_qos.audit.auditor import audit_cgroups
+from memqos.memory_qos.audit.result import Audit
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.reporting.findings import Finding, expand_findings
 

@@ -35,11 +35,8 @@ from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
-from memqos.memory_qos.audit.auditor import (
-    Audit,
-    confirm_ineffective_protection,
-    needs_second_reading,
-)
+from memqos.memory_qos.audit.auditor import confirm_ineffective_protection, needs_second_reading
+from memqos.memory_qos.audit.result import Audit
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from memqos.base._util import StrEnum
 from memqos.cgroup.paths import parent_of
-from memqos.memory_qos.audit.auditor import Audit, AuditedContainer
+from memqos.memory_qos.audit.result import Audit, AuditedContainer
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.updates import When
 from memqos.reporting.findings import Finding, Severity, expand_findings

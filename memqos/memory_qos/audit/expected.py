@@ -3,18 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
-from attrs import evolve, frozen
+from attrs import evolve
 
-from memqos.base.qos import QOSClass
-from memqos.cgroup.paths import parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
-from memqos.cgroup.values import MAX, parse_flat, parse_size
-from memqos.core.calculator import request_protection
+from memqos.cgroup.values import parse_size
 from memqos.manifests.pod import Container, ContainerRole, Pod, is_resizing
-from memqos.memory_qos.config import MemoryQOSConfig
+from memqos.memory_qos.audit.audited import PROTECTION, SIZES, AuditedCgroup
 from memqos.memory_qos.hierarchy import PARTITION, Identity, stray_containers
 from memqos.memory_qos.model import (
     BESTEFFORT,
@@ -29,238 +25,11 @@ from memqos.memory_qos.model import (
 )
 from memqos.memory_qos.paths import reserved_path
 from memqos.memory_qos.plan.values import plan_files
-from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection, protect
-
-
-PROTECTION = ("memory.min", "memory.low")
-#: Every size that kubelet or the runtime writes.
-SIZES = (*PROTECTION, "memory.high", "memory.max", "memory.swap.max")
-# Reclaim keeps the usage of a cgroup that runs into a limit somewhat below it.
-_AT_LIMIT_PERCENT = 90
-
-
-@frozen(kw_only=True)
-class AuditedCgroup:
-    """The expected and actual values of one cgroup.
-
-    Attributes:
-        path: The absolute path within the cgroup mount.
-        role: The role in the plan, such as ``kubepods``. Empty if kubelet does not manage it.
-        desired: The values that kubelet writes, or None if they are unknown.
-        actual: The file contents, or None if the cgroup is missing.
-        sizes: The actual values in bytes. A missing file has the kernel's default.
-        usage: memory.current in bytes, or None if it is unknown.
-        unchecked: The files whose expected value is unknown.
-        pod: ``Kind/namespace/name``, if the cgroup belongs to a planned pod.
-        container: The container's name, if the cgroup is a planned container.
-        qos: The QoS class that the path shows, or None outside a pod.
-    """
-
-    path: str
-    role: str
-    desired: Mapping[str, str] | None
-    actual: Mapping[str, str] | None
-    sizes: Mapping[str, int]
-    usage: int | None = None
-    unchecked: Collection[str] = ()
-    pod: str | None = None
-    container: str | None = None
-    qos: QOSClass | None = None
-
-    @property
-    def parent(self) -> str:
-        """The path of the parent cgroup."""
-        return parent_of(self.path)
-
-    @property
-    def is_at_limit(self) -> bool:
-        """Whether the usage is close to memory.high or memory.max, or above."""
-        limit = min(self.sizes["memory.high"], self.sizes["memory.max"])
-        return self.usage is not None and self.usage * 100 >= limit * _AT_LIMIT_PERCENT
-
-    def stat(self, name: str, file: str = "memory.stat") -> int:
-        """Return a counter in a flat-keyed file, or 0 if it is missing."""
-        files = CgroupFiles(self.path, 0, self.actual or {})
-        return (files.value(file, parse_flat) or {}).get(name, 0)
-
-    def is_stale(self, file: str) -> bool:
-        """Return whether a file has a value, although the kernel's default is expected."""
-        if self.desired is None or file in self.unchecked:
-            return False
-        default = KERNEL_DEFAULTS[file]
-        expects_default = self.desired.get(file, default) == default
-        return expects_default and self.sizes[file] != parse_size(default)
-
-    def is_leftover(self, file: str, config: MemoryQOSConfig) -> bool:
-        """Return whether the configuration alone shows that a value is stale."""
-        return self.is_stale(file) and file in self.unused_files(config)
-
-    def unused_files(self, config: MemoryQOSConfig) -> set[str]:
-        """Return the Memory QoS files that get no value here, whatever the pods request."""
-        if self.role in (SYSTEM_RESERVED, KUBE_RESERVED):
-            return {"memory.min"}  # unless the reservation is enforced
-        unused = set(PROTECTION) if self.role else set()
-        if config.protects:
-            only = QOSClass.BURSTABLE if self.role == BURSTABLE else self.qos
-            for qos in [only] if only else QOSClass:
-                unused -= request_protection(1, config.policy, qos, config.minor_version).keys()
-        if self.kind in ("pod", "container") and not config.throttles:
-            unused.add("memory.high")
-        return unused
-
-    @property
-    def kind(self) -> str:
-        """The kind of cgroup: ``pod``, ``container``, or a role such as ``kubepods``."""
-        return role_kind(self.role)
-
-
-Children = Mapping[str, "list[AuditedCgroup]"]
-
-
-@frozen(kw_only=True)
-class AuditedNode:
-    """The input of the audit checks: a node's cgroups, its plan and lookup tables.
-
-    Attributes:
-        tree: The cgroup tree.
-        plan: The plan for the node and the pods in the pod list. The list may be empty.
-        cgroups: All cgroups, with parents before their children.
-        by_path: The cgroups by path.
-        children: The cgroups by their parent's path.
-        claims: The total protection of a cgroup's children in bytes, by (path, file name).
-        protected: The effective protection under node-wide pressure, by path.
-        pods: The listed pods, by ``Kind/namespace/name``.
-        has_config: Whether the values can be compared with the plan's configuration.
-        is_resizing: Whether a resize is in progress. kubelet updates kubepods and the QoS class
-            cgroups before the pod's cgroup. Their protection can therefore be temporarily smaller
-            than the total protection of their pods.
-    """
-
-    tree: CgroupTree
-    plan: Plan
-    cgroups: tuple[AuditedCgroup, ...]
-    by_path: Mapping[str, AuditedCgroup]
-    children: Children
-    claims: Counter[tuple[str, str]]
-    protected: Mapping[str, EffectiveProtection]
-    pods: Mapping[str, Pod]
-    has_config: bool
-    is_resizing: bool
-
-    def lineage(self, path: str) -> Iterator[AuditedCgroup]:
-        """Yield a cgroup and then its ancestors, without the root."""
-        while path in self.by_path:
-            yield self.by_path[path]
-            path = parent_of(path)
-
-    def is_filled_by_children(self, cgroup: AuditedCgroup) -> bool:
-        """Return whether the memory.min of a cgroup's children adds up to its limit."""
-        limit = cgroup.sizes["memory.max"]
-        applies = cgroup.kind in ("pod", "container") or cgroup.sizes["memory.min"] == limit
-        if not (applies and 0 < limit < MAX):
-            return False
-        # The kernel rounds each value down, so the sum can lose a page for each further child.
-        terms = sum(child.sizes["memory.min"] > 0 for child in self.children.get(cgroup.path, ()))
-        rounding = max(terms - 1, 0) * self.plan.node.page_size
-        return self.claims[cgroup.path, "memory.min"] + rounding >= limit
-
-    def is_filled_by_itself(self, cgroup: AuditedCgroup) -> bool:
-        """Return whether memory.min equals the limit of a cgroup whose children are unknown."""
-        return (
-            cgroup.kind != "container"
-            and cgroup.path not in self.children
-            and 0 < cgroup.sizes["memory.min"] == cgroup.sizes["memory.max"] < MAX
-        )
-
-    def runtime(self, cgroup: AuditedCgroup) -> str | None:
-        """Return the name of a cgroup's container runtime, or None if it is unknown."""
-        pod = self.pods.get(cgroup.pod or "")
-        if pod is not None and pod.runtime:
-            return pod.runtime
-        if cgroup.path.rpartition("/")[2].startswith("crio-"):
-            return "cri-o"
-        return (self.plan.node.runtime or "").partition("://")[0] or None
-
-
-def audited_node(
-    tree: CgroupTree,
-    plan: Plan,
-    cgroups: Iterable[AuditedCgroup],
-    pods: Iterable[Pod],
-    *,
-    has_config: bool,
-) -> AuditedNode:
-    """Index the cgroups and calculate their effective protection."""
-    all_cgroups = tuple(cgroups)
-    pods = tuple(pods)
-    children: dict[str, list[AuditedCgroup]] = {}
-    claims: Counter[tuple[str, str]] = Counter()
-    for cgroup in all_cgroups:
-        parent = cgroup.parent
-        children.setdefault(parent, []).append(cgroup)
-        for file in PROTECTION:
-            claims[parent, file] += cgroup.sizes[file]
-    usages = _usages(all_cgroups)
-    protections = protect(
-        [
-            CgroupMemory(
-                cgroup.path,
-                usages[cgroup.path],
-                cgroup.sizes["memory.min"],
-                cgroup.sizes["memory.low"],
-            )
-            for cgroup in all_cgroups
-        ],
-        recursive=tree.recursive is not False,
-        page_size=plan.node.page_size,
-    )
-    return AuditedNode(
-        tree=tree,
-        plan=plan,
-        cgroups=all_cgroups,
-        pods={pod.path: pod for pod in pods},
-        has_config=has_config,
-        is_resizing=any(map(is_resizing, pods)),
-        by_path={cgroup.path: cgroup for cgroup in all_cgroups},
-        children=children,
-        claims=claims,
-        protected={item.cgroup.path: item for item in protections},
-    )
-
-
-def _usages(cgroups: tuple[AuditedCgroup, ...]) -> Mapping[str, int]:
-    """Return the memory usage of each cgroup.
-
-    A cgroup whose usage is unknown is assumed to use all of its protected memory.
-    """
-    usages = {}
-    child_usage: Counter[str] = Counter()
-    for cgroup in reversed(cgroups):
-        usage = cgroup.usage
-        if usage is None:
-            protected = max(cgroup.sizes[file] for file in PROTECTION)
-            usage = max(protected if protected < MAX else 0, child_usage[cgroup.path])
-        usages[cgroup.path] = usage
-        child_usage[cgroup.parent] += usage
-    return usages
 
 
 _DEFAULT_SIZES = {file: parse_size(KERNEL_DEFAULTS[file]) for file in SIZES}
 _SANDBOX = re.compile("gvisor|runsc|kata|firecracker", re.IGNORECASE)
 _RUNC = re.compile("runc|crun|youki|nvidia", re.IGNORECASE)
-
-
-def is_sandboxed(pod: Pod, identities: Mapping[str, Identity]) -> bool:
-    """Return whether a pod runs in a sandbox, such as gVisor or Kata, without container cgroups.
-
-    If the RuntimeClass name is not recognized, the pod counts as sandboxed when none of its
-    containers has a cgroup.
-    """
-    if pod.runtime_class is None or _RUNC.search(pod.runtime_class):
-        return False
-    present = {item.container_id for item in identities.values() if item.uid == pod.uid}
-    ids = {identifier for _, identifier in pod.container_ids}
-    return bool(_SANDBOX.search(pod.runtime_class)) or (bool(ids) and not ids & present)
 
 
 def expect_plan(
@@ -337,12 +106,6 @@ def expect_plan(
     return _skip_partition_totals(audited, identities)
 
 
-def has_departed_pod(pods: Iterable[Pod], cgroups: Iterable[AuditedCgroup]) -> bool:
-    """Return whether a pod that is listed as being deleted has already lost its cgroup."""
-    present = {cgroup.pod for cgroup in cgroups}
-    return any(pod.active and pod.is_being_deleted and pod.path not in present for pod in pods)
-
-
 def expect_config(
     tree: CgroupTree, identities: Mapping[str, Identity], plan: Plan, *, rollback: bool
 ) -> list[AuditedCgroup]:
@@ -370,21 +133,37 @@ def expect_config(
     return _skip_partition_totals(_with_unknown_children(cgroups, resets, plan), identities)
 
 
-def _with_unknown_children(
-    cgroups: list[AuditedCgroup], files_by_kind: Mapping[str, Mapping[str, str]], plan: Plan
+def expect_nothing(
+    tree: CgroupTree, identities: Mapping[str, Identity], plan: Plan
 ) -> list[AuditedCgroup]:
-    """Treat any direct child of a pod's cgroup as a container, if it has a leftover."""
-    pods = {cgroup.path for cgroup in cgroups if cgroup.kind == "pod"}
+    """Return a tree's cgroups without expected values.
 
-    def expect(cgroup: AuditedCgroup) -> AuditedCgroup:
-        if cgroup.role or cgroup.parent not in pods:
-            return cgroup
-        files = CgroupFiles(cgroup.path, 0, cgroup.actual or {})
-        identity = Identity(f"container:{cgroup.path}", qos=cgroup.qos)
-        container = _expect_disabled(files, identity, files_by_kind, plan)
-        return container if any(map(container.is_stale, SIZES)) else cgroup
+    This is used when the kubelet configuration is unknown.
+    """
+    return [
+        _parse_cgroup(item, identities[item.path], None, plan)
+        for item in tree.cgroups
+        if item.path != "/"
+    ]
 
-    return list(map(expect, cgroups))
+
+def is_sandboxed(pod: Pod, identities: Mapping[str, Identity]) -> bool:
+    """Return whether a pod runs in a sandbox, such as gVisor or Kata, without container cgroups.
+
+    If the RuntimeClass name is not recognized, the pod counts as sandboxed when none of its
+    containers has a cgroup.
+    """
+    if pod.runtime_class is None or _RUNC.search(pod.runtime_class):
+        return False
+    present = {item.container_id for item in identities.values() if item.uid == pod.uid}
+    ids = {identifier for _, identifier in pod.container_ids}
+    return bool(_SANDBOX.search(pod.runtime_class)) or (bool(ids) and not ids & present)
+
+
+def has_departed_pod(pods: Iterable[Pod], cgroups: Iterable[AuditedCgroup]) -> bool:
+    """Return whether a pod that is listed as being deleted has already lost its cgroup."""
+    present = {cgroup.pod for cgroup in cgroups}
+    return any(pod.active and pod.is_being_deleted and pod.path not in present for pod in pods)
 
 
 def _files_by_kind(plan: Plan) -> Mapping[str, Mapping[str, str]]:
@@ -419,6 +198,23 @@ def _expect_disabled(
     return evolve(cgroup, desired=desired, unchecked=set(SIZES) - disabled)
 
 
+def _with_unknown_children(
+    cgroups: list[AuditedCgroup], files_by_kind: Mapping[str, Mapping[str, str]], plan: Plan
+) -> list[AuditedCgroup]:
+    """Treat any direct child of a pod's cgroup as a container, if it has a leftover."""
+    pods = {cgroup.path for cgroup in cgroups if cgroup.kind == "pod"}
+
+    def expect(cgroup: AuditedCgroup) -> AuditedCgroup:
+        if cgroup.role or cgroup.parent not in pods:
+            return cgroup
+        files = CgroupFiles(cgroup.path, 0, cgroup.actual or {})
+        identity = Identity(f"container:{cgroup.path}", qos=cgroup.qos)
+        container = _expect_disabled(files, identity, files_by_kind, plan)
+        return container if any(map(container.is_stale, SIZES)) else cgroup
+
+    return list(map(expect, cgroups))
+
+
 def _skip_partition_totals(
     cgroups: list[AuditedCgroup], identities: Mapping[str, Identity]
 ) -> list[AuditedCgroup]:
@@ -435,20 +231,6 @@ def _skip_files(
     return [
         evolve(cgroup, unchecked={*cgroup.unchecked, *files}) if cgroup.role in roles else cgroup
         for cgroup in cgroups
-    ]
-
-
-def expect_nothing(
-    tree: CgroupTree, identities: Mapping[str, Identity], plan: Plan
-) -> list[AuditedCgroup]:
-    """Return a tree's cgroups without expected values.
-
-    This is used when the kubelet configuration is unknown.
-    """
-    return [
-        _parse_cgroup(item, identities[item.path], None, plan)
-        for item in tree.cgroups
-        if item.path != "/"
     ]
 
 

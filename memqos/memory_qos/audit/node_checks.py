@@ -12,7 +12,7 @@ from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import MAX
 from memqos.memory_qos.advice import enable_cgroup_v2, while_drained
-from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
+from memqos.memory_qos.audit.audited import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.hierarchy import stray_containers
 from memqos.memory_qos.plan.node_checks import kernel_livelock
 from memqos.memory_qos.plan.pod_edits import edit_memory

@@ -11,7 +11,7 @@ from memqos.base.arguments import plain_int, plain_scalar
 from memqos.base.qos import QOSClass
 from memqos.cgroup.values import MAX
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
-from memqos.memory_qos.audit.expected import AuditedCgroup, AuditedNode
+from memqos.memory_qos.audit.audited import AuditedCgroup, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.reporting.advice import MissingInput, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Report, Severity

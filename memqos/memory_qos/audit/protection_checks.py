@@ -11,7 +11,7 @@ from memqos.base.quantity import format_bytes
 from memqos.cgroup.values import MAX
 from memqos.manifests.pod import is_resizing
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup
-from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
+from memqos.memory_qos.audit.audited import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_delay, check_leftovers
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, role_kind
 from memqos.memory_qos.plan.min_advice import lower_min, node_wide_fix, use_soft_policy

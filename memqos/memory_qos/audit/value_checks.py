@@ -12,8 +12,8 @@ from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
 from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.advice import list_resets, with_reset
+from memqos.memory_qos.audit.audited import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.event_checks import raise_memory_high
-from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.model import (
     BESTEFFORT,
     BURSTABLE,

@@ -2,25 +2,59 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
 from memqos.base.versions import DEFAULT_KUBELET, VERIFIED_KUBELETS
 from memqos.base.wording import counted
+from memqos.memory_qos.audit.result import Audit
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BURSTABLE
-from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Severity, expand_findings
+from memqos.reporting.advice import MissingInput, SkippedCheck, fix
+from memqos.reporting.findings import Finding, Note, Report, Severity, expand_findings
 from memqos.reporting.rules import memory_qos as rules
 
 
+_VERSION_DEPENDENT = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
 _MISMATCHES = rules.STALE | {
     rules.VALUE_MISSING,
     rules.VALUE_DIFFERS,
     rules.UNEXPECTED,
 }
+
+
+def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit]) -> Audit:
+    """Repeat the audit assuming other kubelet versions, and return the best-matching result."""
+    others = map(audit_with, other_versions(assumed.config, assumed.report.findings))
+    better = [
+        audit for audit in others if matches_better(audit.report.findings, assumed.report.findings)
+    ]
+    if not better:
+        if not may_throttle_by_default(assumed.config, assumed.report.findings):
+            return assumed
+        note = (
+            "the kubelet version is unknown, and versions before 1.37 set memory.high by "
+            "default, so check the version before you reset memory.high"
+        )
+        return evolve(
+            assumed,
+            report=Report(notes=[Note(note)], skipped=[_VERSION_DEPENDENT]) + assumed.report,
+        )
+    fewest = min(count_mismatches(audit.report.findings) for audit in better)
+    matches = [audit for audit in better if count_mismatches(audit.report.findings) == fewest]
+    versions = " or ".join(f"1.{audit.config.minor_version}" for audit in matches)
+    note = (
+        f"the kubelet version is unknown, and the cgroup values match {versions}, but not "
+        f"1.{assumed.config.minor_version}"
+    )
+    audit = matches[0]
+    warnings = possibly_stale(
+        assumed.report.findings, audit.report.findings, versions, assumed.protected
+    )
+    report = Report(findings=warnings, notes=[Note(note)], skipped=[_VERSION_DEPENDENT])
+    return evolve(audit, report=report + audit.report)
 
 
 def other_versions(

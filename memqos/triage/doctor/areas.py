@@ -33,7 +33,7 @@ from memqos.reporting.rules.kubelet import NOT_RUNNING
 
 if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.
     from memqos.memory_manager.reports.results import CheckpointValidation
-    from memqos.memory_qos.audit.auditor import Audit
+    from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.explanations import KillExplanation
 
 

@@ -17,7 +17,7 @@ from memqos.base.quantity import format_bytes
 from memqos.base.wording import sentence
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.memory_qos.audit.event_checks import kernel_log_advice
-from memqos.memory_qos.audit.headroom import NodeMemory
+from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import (
     Finding,
@@ -32,7 +32,7 @@ from memqos.triage.doctor.urgency import urgency
 
 
 if TYPE_CHECKING:  # A healthy node needs few of these.
-    from memqos.memory_qos.audit.auditor import Audit
+    from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.explanations import KillExplanation
 

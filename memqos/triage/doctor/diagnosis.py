@@ -9,7 +9,7 @@ from attrs import evolve, frozen
 
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted, format_names
-from memqos.memory_qos.audit.headroom import NodeMemory
+from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Report, Severity, expand_findings
 from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX
@@ -21,7 +21,7 @@ from memqos.triage.doctor.urgency import urgency
 
 if TYPE_CHECKING:
     from memqos.manifests.pod import Pod
-    from memqos.memory_qos.audit.auditor import Audit
+    from memqos.memory_qos.audit.result import Audit
 
 
 @frozen(kw_only=True)

@@ -17,7 +17,7 @@ from memqos.manifests.pod import (
     Pod,
     to_bytes,
 )
-from memqos.memory_qos.audit.headroom import NodeMemory
+from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, expand_findings
 from memqos.reporting.rules import memory_qos as rules

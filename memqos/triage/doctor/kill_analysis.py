@@ -14,8 +14,8 @@ from attrs import evolve
 
 from memqos.base.distributions import Distribution
 from memqos.kubelet.config import may_be_static
-from memqos.memory_qos.audit.headroom import NodeMemory
-from memqos.memory_qos.audit.usage_checks import pods_killed_from_outside
+from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
+from memqos.memory_qos.audit.kill_checks import pods_killed_from_outside
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
 from memqos.placement.site import Site, site_of
 from memqos.reporting.advice import MissingInput, SkippedCheck
@@ -26,7 +26,7 @@ from memqos.triage.doctor.memory_min import min_equals_max_fixes
 if TYPE_CHECKING:  # The postmortem package is slow to import, and a healthy node rarely needs it.
     from memqos.cgroup.tree import CgroupTree
     from memqos.manifests.pod import Pod
-    from memqos.memory_qos.audit.auditor import Audit
+    from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.causes.incident import KnownNode
     from memqos.triage.postmortem.current_node import CurrentNode

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from attrs import evolve
 
 from memqos.base.wording import counted
-from memqos.memory_qos.audit.headroom import missing_threshold
+from memqos.memory_qos.audit.headroom.shortage import missing_threshold
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import memory_qos as rules
 from memqos.triage.doctor.areas import as_warning, findings_of
@@ -23,7 +23,7 @@ from memqos.triage.doctor.memory_min import without_outdated_advice
 
 
 if TYPE_CHECKING:  # A healthy node needs few of these.
-    from memqos.memory_qos.audit.auditor import Audit
+    from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.changes import ChangeSinceKill
     from memqos.triage.postmortem.current_node import CurrentNode

@@ -31,7 +31,7 @@ from memqos.triage.doctor.workloads import Workloads
 
 if TYPE_CHECKING:  # A healthy node needs few of these.
     from memqos.manifests.pod import Pod
-    from memqos.memory_qos.audit.auditor import Audit
+    from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.current_node import CurrentNode
 

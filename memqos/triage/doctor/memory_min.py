@@ -21,7 +21,7 @@ from memqos.triage.doctor.areas import findings_of
 
 
 if TYPE_CHECKING:  # A healthy node needs few of these.
-    from memqos.memory_qos.audit.auditor import Audit
+    from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.explanations import KillExplanation
 
 

@@ -9,13 +9,14 @@ from attrs import evolve
 
 from memqos.base.wording import counted
 from memqos.manifests.pod import Pod, workloads_by_pod
-from memqos.memory_qos.audit.auditor import PREVIEW, Audit
 from memqos.memory_qos.audit.containers import (
     cleared_by,
     container_statuses,
     is_partly_active,
     without_sandboxes,
 )
+from memqos.memory_qos.audit.result import Audit
+from memqos.memory_qos.audit.rollback import PREVIEW
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.updates import When
 from memqos.reporting.findings import Finding, Severity, Status, expand_findings

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 
 from memqos.cgroup.tree import CgroupTree
-from memqos.memory_qos.audit.auditor import Audit
 from memqos.memory_qos.audit.events import pod_events
+from memqos.memory_qos.audit.result import Audit
 from memqos.memory_qos.audit.throttling import throttled_pods
 from memqos_cli.output.prometheus import counter, gauge, render
 

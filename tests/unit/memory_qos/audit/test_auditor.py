@@ -12,7 +12,8 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.memory_qos.audit.auditor import Audit, audit_cgroups, draft_audit
+from memqos.memory_qos.audit.auditor import audit_cgroups, draft_audit
+from memqos.memory_qos.audit.result import Audit
 from tests.support.audit_trees import ID, MIB, tree
 
 

@@ -10,7 +10,7 @@ import pytest
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.audit.auditor import audit_cgroups
-from memqos.memory_qos.audit.headroom import NodeMemory
+from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.reporting.advice import MissingInput
 from tests.support.audit_trees import (
     BURSTABLE,

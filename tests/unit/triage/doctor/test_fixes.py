@@ -5,7 +5,7 @@ from attrs import evolve
 
 from memqos.base.quantity import NANO
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.memory_qos.audit.headroom import NodeMemory
+from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, Severity

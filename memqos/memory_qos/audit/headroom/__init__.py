@@ -1,0 +1,1 @@
+"""Compare a node's memory usage with its eviction threshold and its reservations."""
