@@ -1,9 +1,14 @@
-"""The cgroups and the node as the checks of an audit see them."""
+"""A node's cgroups as the checks of an audit see them: with actual and expected values.
+
+A value is *stale* if its file should have the kernel's default. A stale value is a *leftover* if
+the kubelet configuration proves that without a pod list, as after Memory QoS is turned off.
+A cgroup's *role* is its place in kubelet's hierarchy, such as ``kubepods`` or ``pod:<name>``.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from attrs import frozen
 
@@ -25,6 +30,7 @@ from memqos.memory_qos.model import (
 from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection, protect
 
 
+#: The files that protect memory from reclaim.
 PROTECTION = ("memory.min", "memory.low")
 #: Every size that kubelet or the runtime writes.
 SIZES = (*PROTECTION, "memory.high", "memory.max", "memory.swap.max")
@@ -61,6 +67,11 @@ class AuditedCgroup:
     qos: QOSClass | None = None
 
     @property
+    def kind(self) -> str:
+        """The kind of cgroup: ``pod``, ``container``, or a role such as ``kubepods``."""
+        return role_kind(self.role)
+
+    @property
     def parent(self) -> str:
         """The path of the parent cgroup."""
         return parent_of(self.path)
@@ -71,10 +82,18 @@ class AuditedCgroup:
         limit = min(self.sizes["memory.high"], self.sizes["memory.max"])
         return self.usage is not None and self.usage * 100 >= limit * _AT_LIMIT_PERCENT
 
+    @property
+    def files(self) -> CgroupFiles:
+        """The `actual` files, in a form that can parse them."""
+        return CgroupFiles(self.path, inode=0, files=self.actual or {})
+
     def stat(self, name: str, file: str = "memory.stat") -> int:
         """Return a counter in a flat-keyed file, or 0 if it is missing."""
-        files = CgroupFiles(self.path, 0, self.actual or {})
-        return (files.value(file, parse_flat) or {}).get(name, 0)
+        return (self.files.value(file, parse_flat) or {}).get(name, 0)
+
+    def event_count(self, event: str) -> int:
+        """Return a counter in memory.events, or 0 if it is missing."""
+        return self.stat(event, "memory.events")
 
     def is_stale(self, file: str) -> bool:
         """Return whether a file has a value, although the kernel's default is expected."""
@@ -89,25 +108,27 @@ class AuditedCgroup:
         return self.is_stale(file) and file in self.unused_files(config)
 
     def unused_files(self, config: MemoryQOSConfig) -> set[str]:
-        """Return the Memory QoS files that get no value here, whatever the pods request."""
+        """Return the Memory QoS files in which no pod's request or limit can explain a value."""
+        if not self.role:
+            return set()
         if self.role in (SYSTEM_RESERVED, KUBE_RESERVED):
-            return {"memory.min"}  # unless the reservation is enforced
-        unused = set(PROTECTION) if self.role else set()
+            return {"memory.min"}  # Only an enforced reservation can explain it.
+        unused = set(PROTECTION)
         if config.protects:
-            only = QOSClass.BURSTABLE if self.role == BURSTABLE else self.qos
-            for qos in [only] if only else QOSClass:
-                unused -= request_protection(1, config.policy, qos, config.minor_version).keys()
+            any_request = 1  # The file does not depend on the size of the request.
+            for qos in self._possible_qos_classes():
+                protection = request_protection(
+                    any_request, config.policy, qos, config.minor_version
+                )
+                unused -= protection.keys()
         if self.kind in ("pod", "container") and not config.throttles:
             unused.add("memory.high")
         return unused
 
-    @property
-    def kind(self) -> str:
-        """The kind of cgroup: ``pod``, ``container``, or a role such as ``kubepods``."""
-        return role_kind(self.role)
-
-
-Children = Mapping[str, "list[AuditedCgroup]"]
+    def _possible_qos_classes(self) -> Iterable[QOSClass]:
+        if self.role == BURSTABLE:
+            return [QOSClass.BURSTABLE]
+        return [self.qos] if self.qos else QOSClass
 
 
 @frozen(kw_only=True)
@@ -123,7 +144,7 @@ class AuditedNode:
         claims: The total protection of a cgroup's children in bytes, by (path, file name).
         protected: The effective protection under node-wide pressure, by path.
         pods: The listed pods, by ``Kind/namespace/name``.
-        has_config: Whether the values can be compared with the plan's configuration.
+        has_usable_config: Whether the values can be compared with the plan's configuration.
         is_resizing: Whether a resize is in progress. kubelet updates kubepods and the QoS class
             cgroups before the pod's cgroup. Their protection can therefore be temporarily smaller
             than the total protection of their pods.
@@ -133,12 +154,17 @@ class AuditedNode:
     plan: Plan
     cgroups: tuple[AuditedCgroup, ...]
     by_path: Mapping[str, AuditedCgroup]
-    children: Children
+    children: Mapping[str, Sequence[AuditedCgroup]]
     claims: Counter[tuple[str, str]]
     protected: Mapping[str, EffectiveProtection]
     pods: Mapping[str, Pod]
-    has_config: bool
+    has_usable_config: bool
     is_resizing: bool
+
+    @property
+    def has_full_config(self) -> bool:
+        """Whether the configuration is also complete, so that an absent field has its default."""
+        return self.has_usable_config and not self.plan.config.kubelet.source.is_partial
 
     def lineage(self, path: str) -> Iterator[AuditedCgroup]:
         """Yield a cgroup and then its ancestors, without the root."""
@@ -146,15 +172,25 @@ class AuditedNode:
             yield self.by_path[path]
             path = parent_of(path)
 
+    def manifest(self, cgroup: AuditedCgroup) -> Pod | None:
+        """Return the listed pod that a cgroup belongs to, if any."""
+        return self.pods.get(cgroup.pod or "")
+
     def is_filled_by_children(self, cgroup: AuditedCgroup) -> bool:
-        """Return whether the memory.min of a cgroup's children adds up to its limit."""
+        """Return whether the memory.min of a cgroup's children adds up to its limit.
+
+        The kernel then cannot reclaim their page cache at that limit. Outside a pod, this is
+        checked only for a cgroup whose own memory.min equals its limit.
+        """
         limit = cgroup.sizes["memory.max"]
-        applies = cgroup.kind in ("pod", "container") or cgroup.sizes["memory.min"] == limit
-        if not (applies and 0 < limit < MAX):
+        if not 0 < limit < MAX:
+            return False
+        if cgroup.kind not in ("pod", "container") and cgroup.sizes["memory.min"] != limit:
             return False
         # The kernel rounds each value down, so the sum can lose a page for each further child.
-        terms = sum(child.sizes["memory.min"] > 0 for child in self.children.get(cgroup.path, ()))
-        rounding = max(terms - 1, 0) * self.plan.node.page_size
+        children = self.children.get(cgroup.path, ())
+        protected_children = sum(child.sizes["memory.min"] > 0 for child in children)
+        rounding = max(protected_children - 1, 0) * self.plan.node.page_size
         return self.claims[cgroup.path, "memory.min"] + rounding >= limit
 
     def is_filled_by_itself(self, cgroup: AuditedCgroup) -> bool:
@@ -167,12 +203,13 @@ class AuditedNode:
 
     def runtime(self, cgroup: AuditedCgroup) -> str | None:
         """Return the name of a cgroup's container runtime, or None if it is unknown."""
-        pod = self.pods.get(cgroup.pod or "")
+        pod = self.manifest(cgroup)
         if pod is not None and pod.runtime:
             return pod.runtime
         if cgroup.path.rpartition("/")[2].startswith("crio-"):
             return "cri-o"
-        return (self.plan.node.runtime or "").partition("://")[0] or None
+        name, _, _version = (self.plan.node.runtime or "").partition("://")
+        return name or None
 
 
 def audited_node(
@@ -181,7 +218,7 @@ def audited_node(
     cgroups: Iterable[AuditedCgroup],
     pods: Iterable[Pod],
     *,
-    has_config: bool,
+    has_usable_config: bool,
 ) -> AuditedNode:
     """Index the cgroups and calculate their effective protection."""
     all_cgroups = tuple(cgroups)
@@ -204,7 +241,7 @@ def audited_node(
             )
             for cgroup in all_cgroups
         ],
-        recursive=tree.recursive is not False,
+        recursive=tree.recursive is not False,  # memory_recursiveprot is assumed if unknown.
         page_size=plan.node.page_size,
     )
     return AuditedNode(
@@ -212,7 +249,7 @@ def audited_node(
         plan=plan,
         cgroups=all_cgroups,
         pods={pod.path: pod for pod in pods},
-        has_config=has_config,
+        has_usable_config=has_usable_config,
         is_resizing=any(map(is_resizing, pods)),
         by_path={cgroup.path: cgroup for cgroup in all_cgroups},
         children=children,
@@ -228,7 +265,7 @@ def _usages(cgroups: tuple[AuditedCgroup, ...]) -> Mapping[str, int]:
     """
     usages = {}
     child_usage: Counter[str] = Counter()
-    for cgroup in reversed(cgroups):
+    for cgroup in reversed(cgroups):  # Children come before their parents.
         usage = cgroup.usage
         if usage is None:
             protected = max(cgroup.sizes[file] for file in PROTECTION)

@@ -1,4 +1,9 @@
-"""Audit a node's cgroups against the values that kubelet should have written."""
+"""Audit a node's cgroups against the values that kubelet should have written.
+
+An audit starts as a *draft*, which has every finding. A second reading of the cgroups may have to
+confirm some of them. Then the findings that pods ignore are suppressed, and the fixes are
+*placed*: each learns where its setting is configured on this node's distribution.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +21,19 @@ from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeFacts, merge_node_facts
 from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.memory_qos.audit.audited import SIZES
-from memqos.memory_qos.audit.checks import _audit
+from memqos.memory_qos.audit.checks import audit_with_config
 from memqos.memory_qos.audit.node_checks import cgroup_v1
 from memqos.memory_qos.audit.pinning import NUMAAssignments
 from memqos.memory_qos.audit.result import Audit
-from memqos.memory_qos.audit.rollback import _rollback_or_preview
-from memqos.memory_qos.audit.survey import _survey
-from memqos.memory_qos.audit.version_match import _match_version, set_by_other_versions
-from memqos.memory_qos.config import known_minor_version, resolve_config, source_notes
+from memqos.memory_qos.audit.rollback import audit_rollback
+from memqos.memory_qos.audit.survey import Survey, survey_node
+from memqos.memory_qos.audit.version_match import audit_with_best_version, set_by_other_versions
+from memqos.memory_qos.config import (
+    MemoryQOSConfig,
+    known_minor_version,
+    resolve_config,
+    source_notes,
+)
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.protection import effective_protection
@@ -114,10 +124,12 @@ def audit_cgroups(
     require_optional(assignments, NUMAAssignments, "assignments")
     if reread is not None and not callable(reread):
         raise TypeError(f"reread is of type {type(reread).__name__}; expected a function")
+
     facts = NodeFacts() if node is None else as_node(node)
     kubelet = None if config is None else as_config(config)
     running = None if pods is None else ignore_false_mirrors(pods_to_audit(pods), facts.name)
     names = names or name_cgroups((cgroup.path for cgroup in tree.cgroups), running)
+
     draft = partial(
         draft_audit,
         tree,
@@ -134,19 +146,14 @@ def audit_cgroups(
     audit = draft()
     if reread is not None and needs_second_reading(audit):
         audit = confirm_ineffective_protection(audit, draft(second_reading=reread().ordered()))
+
     report, labels = audit.report, names.labels
     if use_ignores:
         report = suppress_for_pods(report, running or (), rules.CODES, labels=labels)
-    report = place(
-        report,
-        site_of(
-            kubelet,
-            tree.distribution,
-            facts.distribution,
-            minor_version=audit.config.minor_version,
-        ),
+    site = site_of(
+        kubelet, tree.distribution, facts.distribution, minor_version=audit.config.minor_version
     )
-    return evolve(audit, report=report, labels=labels)
+    return evolve(audit, report=place(report, site), labels=labels)
 
 
 def draft_audit(
@@ -168,51 +175,81 @@ def draft_audit(
     If there is a `second_reading`, its cgroups are audited. The facts about the node, such as its
     page size, still come from `tree`.
     """
+    node = _complete_node_facts(node, tree)
+    settings = _resolve_settings(config, tree, node, kubelet_version, rollback=rollback)
+    reclaim_root = tree.locate(reclaim_root)
+    reading = (second_reading or tree).ordered()
+    is_config_given = config is not None
+
+    if reading.version != 2:
+        report = Report(findings=[cgroup_v1(reading, node.name)])
+        audit = Audit(config=settings, report=report, protected={})
+    else:
+        survey = survey_node(reading, node, pods, names, is_config_given=is_config_given)
+        if rollback:
+            audit = audit_rollback(survey, settings)
+        else:
+            audit = _audit_all_values(survey, settings, assignments, resets=resets)
+
+    # The rest is the same for all three kinds of audit.
+    config_notes = (*source_notes(settings.kubelet, node.minor_version), *audit.config.notes)
+    misspelled_fields = misspellings(settings.kubelet, is_node=True)
+    return evolve(
+        audit,
+        report=Report(notes=config_notes) + audit.report + Report(findings=misspelled_fields),
+        effective=effective_protection(reading, node.page_size, reclaim_root),
+        reclaim_root=reclaim_root,
+        page_size=node.page_size,
+        cgroup_version=tree.version,
+        recursive=tree.recursive,
+        has_config=is_config_given and settings.is_modeled,
+        version_assumed=settings.version_assumed,
+        rollback=bool(rollback),  # A caller can pass NumPy's boolean.
+    )
+
+
+def _complete_node_facts(node: NodeFacts, tree: CgroupTree) -> NodeFacts:
+    """Add what the tree knows about the node, and drop what is only a guess."""
+    # A Node object does not report the page size.
     detected = NodeFacts(page_size=tree.page_size or DEFAULT_PAGE_SIZE, swap_bytes=tree.swap_bytes)
-    # A Node object does not report the page size, whether it is parsed or not.
     node = merge_node_facts(detected, node)
-    node = evolve(node, allocatable_bytes=None)  # An estimate cannot show that a value is wrong.
-    if node.is_assumed:
+    if node.is_assumed:  # It is one of several Node objects, and the user did not name one.
         raise MissingInputError(
             MissingInput.NODE_NAME, "cannot tell which Node these cgroups belong to"
         )
-    has_config = config is not None
+    return evolve(node, allocatable_bytes=None)  # An estimate cannot show that a value is wrong.
+
+
+def _resolve_settings(
+    config: KubeletConfig | None,
+    tree: CgroupTree,
+    node: NodeFacts,
+    kubelet_version: str | int | None,
+    *,
+    rollback: bool,
+) -> MemoryQOSConfig:
+    """Return the Memory QoS settings for the node's kubelet version and distribution."""
     if config is None:
         config = _GATE_OFF if rollback else KubeletConfig()
     minor_version = known_minor_version(kubelet_version, node)
     config = with_distribution(
         config, tree.distribution, node.distribution, minor_version=minor_version
     )
-    settings = resolve_config(config, minor_version=minor_version)
-    reclaim_root = tree.locate(reclaim_root)
+    return resolve_config(config, minor_version=minor_version)
 
-    reading = (second_reading or tree).ordered()
-    if reading.version != 2:
-        report = Report(findings=[cgroup_v1(reading, node.name)])
-        audit = Audit(config=settings, report=report, protected={})
-    else:
-        survey = _survey(reading, node, pods, names, has_config=has_config)
-        if rollback:
-            audit = _rollback_or_preview(survey, settings)
-        else:
-            files = set(SIZES).difference(set_by_other_versions(settings)) if resets else ()
-            audit_with = partial(_audit, survey, assignments=assignments, reset_files=files)
-            audit = _match_version(audit_with(settings), audit_with)
-    notes = (*source_notes(settings.kubelet, node.minor_version), *audit.config.notes)
-    return evolve(
-        audit,
-        report=Report(notes=notes)
-        + audit.report
-        + Report(findings=misspellings(settings.kubelet, is_node=True)),
-        effective=effective_protection(reading, node.page_size, reclaim_root),
-        reclaim_root=reclaim_root,
-        page_size=node.page_size,
-        cgroup_version=tree.version,
-        recursive=tree.recursive,
-        has_config=has_config and settings.is_modeled,
-        version_assumed=settings.version_assumed,
-        rollback=bool(rollback),  # It can be NumPy's boolean.
+
+def _audit_all_values(
+    survey: Survey, settings: MemoryQOSConfig, assignments: NUMAAssignments | None, *, resets: bool
+) -> Audit:
+    reset_files: set[str] = set()
+    if resets:
+        # If the kubelet version is unknown, a value that another version sets may be correct, so
+        # it gets no command that clears it.
+        reset_files = set(SIZES) - set_by_other_versions(settings)
+    audit_with = partial(
+        audit_with_config, survey, assignments=assignments, reset_files=reset_files
     )
+    return audit_with_best_version(settings, audit_with)
 
 
 def needs_second_reading(audit: Audit) -> bool:

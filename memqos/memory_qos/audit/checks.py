@@ -1,4 +1,8 @@
-"""Run every check against one configuration."""
+"""Run every check of an audit against one kubelet configuration and version.
+
+The configuration, the pod list and most cgroup files are optional. The checks use what there is,
+and the report lists each one that was *skipped*, together with the input that it needs.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +21,19 @@ from memqos.memory_qos.audit.expected import (
 )
 from memqos.memory_qos.audit.gaps import skipped_for_gaps
 from memqos.memory_qos.audit.headroom.checks import check_headroom
+from memqos.memory_qos.audit.headroom.node_memory import measure_node
 from memqos.memory_qos.audit.headroom.shortage import explain_shortage
 from memqos.memory_qos.audit.node_checks import environment_findings
 from memqos.memory_qos.audit.pinning import NUMAAssignments, check_pinning
 from memqos.memory_qos.audit.protection_checks import protection_findings
-from memqos.memory_qos.audit.result import Audit, _containers
-from memqos.memory_qos.audit.survey import _NO_CGROUPS, _OTHER_PODS, _pod_notes, _report, _Survey
+from memqos.memory_qos.audit.result import Audit, audited_containers
+from memqos.memory_qos.audit.survey import (
+    OTHER_PODS,
+    Survey,
+    as_nothing_to_audit,
+    build_report,
+    skipped_pod_notes,
+)
 from memqos.memory_qos.audit.throttling_checks import has_unexplained_stall
 from memqos.memory_qos.audit.usage_checks import usage_findings
 from memqos.memory_qos.audit.value_checks import (
@@ -33,6 +44,7 @@ from memqos.memory_qos.audit.value_checks import (
 )
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.assumed_version import soften_uncertain_refusal
 from memqos.memory_qos.plan.checks import skipped_for_allocatable
 from memqos.memory_qos.plan.resize_checks import resize_findings
@@ -51,65 +63,71 @@ _AUDIT_NEEDS = {
 }
 
 
-def _audit(
-    survey: _Survey,
+def audit_with_config(
+    survey: Survey,
     config: MemoryQOSConfig,
+    *,
     assignments: NUMAAssignments | None,
     reset_files: Collection[str],
 ) -> Audit:
-    """Run every check against a configuration. Advise resetting leftovers in `reset_files`."""
-    tree, names, pods = survey.tree, survey.names, survey.pods
+    """Audit a node. Old values in `reset_files` also get the commands that clear them."""
     plan = survey.plan(config)
-    notes: list[str] = []
-    # A kubelet cannot be running with a configuration that it rejects.
-    is_comparable = survey.has_config and plan.has_values
-    if not is_comparable:
-        cgroups = expect_nothing(tree, names.identities, plan)
-    elif survey.listed is None:
-        cgroups = expect_config(tree, names.identities, plan, rollback=False)
-    else:
-        sandboxed = [pod for pod in pods if is_sandboxed(pod, names.identities)]
-        cgroups = expect_plan(tree, names.identities, plan, pods, sandboxed)
-        if not survey.has_foreign_list:
-            notes += _pod_notes(survey.listed, pods, sandboxed, names.identities, survey.node)
-    audited = audited_node(tree, plan, cgroups, pods, has_config=is_comparable)
+    node, pod_notes = _pair_with_expected_values(survey, plan)
     findings = [
-        evolve(item, advice=reset_advice(item, audited))
-        if item.cause == LEFTOVERS and item.rule in rules.STALE and item.file in reset_files
-        else item
-        for item in _run_checks(audited, names)
+        _with_reset_command(finding, node, reset_files)
+        for finding in cgroup_findings(node, survey.names)
     ]
-    memory, resources = check_headroom(audited, names)
-    resources += check_pinning(audited, names, assignments)
-    findings += resources.findings
-    # A kill at an unknown time is the least useful warning, and the first one leads the report.
-    findings.sort(key=lambda it: it.rule is rules.OOM_KILL and it.severity is Severity.WARNING)
-    has_pods = survey.listed is not None
-    report = _report(
+    measured = measure_node(node, survey.names)
+    node_report = check_headroom(measured) + check_pinning(node, survey.names, assignments)
+    findings += node_report.findings
+    # The first warning leads the report, so the least useful ones go to the end.
+    findings.sort(key=_is_kill_at_unknown_time)
+
+    report = build_report(
         survey,
+        # If only the assumed kubelet version rejects the configuration, that is no failure.
         soften_uncertain_refusal(plan, is_running=True),
-        findings=explain_shortage(findings, memory, audited, names),
+        findings=explain_shortage(findings, measured, survey.names),
         skipped=[
-            *_skipped_checks(audited, has_config=survey.has_config, has_pods=has_pods),
-            *resources.skipped,
-            *skipped_for_gaps(_AUDIT_NEEDS, tree),
+            *_skipped_comparisons(survey, node),
+            *_skipped_kernel_checks(node),
+            *node_report.skipped,
+            *skipped_for_gaps(_AUDIT_NEEDS, survey.tree),
         ],
-        notes=map(Note, notes),
+        notes=pod_notes,
     )
     if survey.has_foreign_list:
-        report += Report(unchecked=[_OTHER_PODS])
-    if not (cgroups or report.findings):
-        report = evolve(report, skipped=()) + Report(unchecked=[_NO_CGROUPS])
+        report += Report(unchecked=[OTHER_PODS])
+    if not node.cgroups and not report.findings:
+        report = as_nothing_to_audit(report)
     return Audit(
         config=config,
         report=report,
-        protected=audited.protected,
-        containers=tuple(_containers(audited)),
-        memory=memory,
+        protected=node.protected,
+        containers=tuple(audited_containers(node)),
+        memory=measured.memory,
     )
 
 
-def _run_checks(node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:
+def _pair_with_expected_values(survey: Survey, plan: Plan) -> tuple[AuditedNode, list[Note]]:
+    """Expect as much as the inputs allow. The notes say which pods were left out."""
+    tree, identities, pods = survey.tree, survey.names.identities, survey.node_pods
+    # A kubelet cannot be running with a configuration that it rejects.
+    has_usable_config = survey.is_config_given and plan.has_values
+    notes = []
+    if not has_usable_config:
+        cgroups = expect_nothing(tree, identities)
+    elif survey.pod_list is None:
+        cgroups = expect_config(tree, identities, plan, rollback=False)
+    else:
+        sandboxed = [pod for pod in pods if is_sandboxed(pod, identities)]
+        cgroups = expect_plan(tree, identities, plan, pods, sandboxed)
+        notes = skipped_pod_notes(survey, sandboxed)
+    return audited_node(tree, plan, cgroups, pods, has_usable_config=has_usable_config), notes
+
+
+def cgroup_findings(node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:
+    """Check each cgroup's values and usage. Findings about the whole node come first."""
     findings: list[Finding] = []
     for cgroup in node.cgroups:
         findings += value_findings(cgroup, node)
@@ -124,15 +142,29 @@ def _run_checks(node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:
     yield from findings
 
 
-def _skipped_checks(
-    node: AuditedNode, *, has_config: bool, has_pods: bool
-) -> Iterator[SkippedCheck]:
-    if not has_config:
+def _with_reset_command(
+    finding: Finding, node: AuditedNode, reset_files: Collection[str]
+) -> Finding:
+    is_leftover_value = finding.cause == LEFTOVERS and finding.rule in rules.STALE
+    if is_leftover_value and finding.file in reset_files:
+        return evolve(finding, advice=reset_advice(finding, node))
+    return finding
+
+
+def _is_kill_at_unknown_time(finding: Finding) -> bool:
+    return finding.rule is rules.OOM_KILL and finding.severity is Severity.WARNING
+
+
+def _skipped_comparisons(survey: Survey, node: AuditedNode) -> Iterator[SkippedCheck]:
+    """Yield the checks whose expected values are unknown."""
+    if not survey.is_config_given:
         yield SkippedCheck("stale-values", MissingInput.KUBELET_CONFIG)
         yield SkippedCheck("pod-values", MissingInput.KUBELET_CONFIG)
-    if not has_pods:
+    if survey.pod_list is None:
         yield SkippedCheck("pod-values", MissingInput.PODS)
-    elif node.has_config and any(item.kind == "pod" and not item.pod for item in node.cgroups):
+    elif node.has_usable_config and any(
+        item.kind == "pod" and not item.pod for item in node.cgroups
+    ):
         yield SkippedCheck("unlisted-pod-values", MissingInput.CURRENT_PODS)
     if node.is_resizing:
         yield SkippedCheck("protection-totals", MissingInput.FINISHED_RESIZE)
@@ -140,6 +172,10 @@ def _skipped_checks(
     elif node.plan.config.protects and has_departed_pod(node.pods.values(), node.cgroups):
         yield SkippedCheck("protection-totals", MissingInput.CURRENT_PODS)
     yield from skipped_for_allocatable(node.plan)
+
+
+def _skipped_kernel_checks(node: AuditedNode) -> Iterator[SkippedCheck]:
+    """Yield the checks that lack the kernel's version or its statistics."""
     has_high = any(cgroup.sizes["memory.high"] < MAX for cgroup in node.cgroups)
     if (node.plan.config.throttles or has_high) and node.plan.node.kernel_version is None:
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)

@@ -1,39 +1,33 @@
-"""Report the OOM kills in the cgroups' counters."""
+"""Report the OOM kills that the cgroups' counters still show.
+
+``oom_kill`` in memory.events counts the killed processes, and ``oom`` counts how often a limit
+invoked the OOM killer. Both include a cgroup's descendants, even removed ones, unless the tree is
+mounted with memory_localevents. One kill can therefore appear at every level of the tree.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import parse_flat
 from memqos.memory_qos.audit.event_checks import kernel_log_advice
-from memqos.memory_qos.hierarchy import identify
+from memqos.memory_qos.hierarchy import Identity, identify
 from memqos.memory_qos.model import KUBEPODS
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.postmortem import OUTSIDE_POD
 
 
-def _check_kills(tree: CgroupTree) -> Iterator[Finding]:
-    """Report each cumulative OOM kill once, at the lowest cgroup that still counts it."""
+def kill_findings(tree: CgroupTree) -> Iterator[Finding]:
+    """Report each OOM kill once, at the lowest container, pod or daemon that still counts it."""
     identities = identify(cgroup.path for cgroup in tree.cgroups)
-    owners: dict[str, str] = {}
-    kills: Counter[str] = Counter()
-    for cgroup in tree.cgroups:
-        path, identity = cgroup.path, identities[cgroup.path]
-        parent = owners.get(parent_of(path))
-        # A container can create any number of cgroups, and QoS classes only count deleted pods.
-        is_nested = not identity.role if identity.uid else identity.role not in ("", KUBEPODS)
-        owners[path] = parent if parent and is_nested else path
-        count = (cgroup.value("memory.events", parse_flat) or {}).get("oom_kill", 0)
-        kills[owners[path]] += count
-        if parent and not tree.local_events:
-            kills[parent] -= count
+    kills = _count_own_kills(tree, identities)
     bystanders = pods_killed_from_outside(tree)
-    for path, count in (+kills).items():
+    for path, count in kills.items():
         identity = identities[path]
         if identity.role == KUBEPODS:  # These pods are gone, so there is nothing left to fix.
             continue
@@ -52,11 +46,40 @@ def _check_kills(tree: CgroupTree) -> Iterator[Finding]:
         )
 
 
+def _count_own_kills(tree: CgroupTree, identities: Mapping[str, Identity]) -> dict[str, int]:
+    """Return the number of kills to report at each path, without those reported further down."""
+    reported_at: dict[str, str] = {}
+    kills: Counter[str] = Counter()
+    for cgroup in tree.cgroups:  # Parents come before their children.
+        path = cgroup.path
+        ancestor = reported_at.get(parent_of(path))
+        if ancestor and _is_reported_with_parent(identities[path]):
+            reported_at[path] = ancestor
+        else:
+            reported_at[path] = path
+        count = (cgroup.value("memory.events", parse_flat) or {}).get("oom_kill", 0)
+        kills[reported_at[path]] += count
+        if ancestor and not tree.local_events:
+            kills[ancestor] -= count  # The ancestor's counter included these kills.
+    return {path: count for path, count in kills.items() if count > 0}
+
+
+def _is_reported_with_parent(identity: Identity) -> bool:
+    is_managed_by_kubelet = bool(identity.role)
+    is_in_pod = bool(identity.uid)
+    if is_in_pod:
+        # A container can create any number of cgroups, which must not each become a finding.
+        return not is_managed_by_kubelet
+    # The own kills of a QoS class cgroup are those of deleted pods, like the kills of kubepods.
+    return is_managed_by_kubelet and identity.role != KUBEPODS
+
+
 def pods_killed_from_outside(tree: CgroupTree) -> set[str]:
-    """Return the UIDs of the pods whose cgroups count OOM kills, but no OOM of their own."""
+    """Return the UIDs of the pods that had OOM kills without reaching a limit of their own."""
+    if tree.local_events:
+        return set()  # A pod's counters then do not include those of its containers.
     uids = set()
-    # With memory_localevents, a pod's counters do not include those of its containers.
-    for cgroup in () if tree.local_events else tree.cgroups:
+    for cgroup in tree.cgroups:
         if (pod := find_pod(cgroup.path)) and not pod.child:
             events = cgroup.value("memory.events", parse_flat) or {}
             if events.get("oom_kill") and events.get("oom") == 0:

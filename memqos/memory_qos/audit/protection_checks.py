@@ -111,7 +111,7 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
 
 def _protect_total(cgroup: AuditedCgroup, file: str, node: AuditedNode) -> Advice:
     """Advise on kubepods or the Burstable cgroup, where kubelet writes the sum of the requests."""
-    if not node.has_config:
+    if not node.has_usable_config:
         advice = fix(
             "Run memqos again with the kubelet configuration. Either the values are left over "
             "from a rollback, or kubelet has failed to protect the parent cgroup."
@@ -219,7 +219,7 @@ def _was_killed(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
 
     A killed container has no cgroup that would show its memory.min until it restarts.
     """
-    protects = cgroup.kind == "pod" and node.has_config and node.plan.config.protects
+    protects = cgroup.kind == "pod" and node.has_usable_config and node.plan.config.protects
     return protects and cgroup.stat("oom", "memory.events.local") > 0
 
 
@@ -235,7 +235,7 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
             for_any_pod=True,
             side_effects=_burstable_effects(node),
         )
-        if not node.has_config:
+        if not node.has_usable_config:
             return advice
         alternative = node_wide_fix(node.plan.config)
         return use_soft_policy(node.plan) or evolve(advice, alternative=alternative)
@@ -252,7 +252,7 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
 
 def _burstable_effects(node: AuditedNode) -> Iterator[str]:
     yield "If the pod is Guaranteed, this change will make it Burstable."
-    if not node.has_config:
+    if not node.has_usable_config:
         yield (
             "Depending on the kubelet configuration, the pod may then be throttled and may lose "
             "CPU and NUMA pinning."

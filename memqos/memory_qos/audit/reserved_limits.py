@@ -1,12 +1,15 @@
-"""Explain kills and stalls at an enforced reservation."""
+"""Explain a system daemon's stall or OOM kill by a reservation that kubelet enforces.
+
+If enforceNodeAllocatable includes system-reserved or kube-reserved, kubelet sets that reservation
+as the memory.max of the daemons' cgroup. A daemon can then be killed while the node has memory to
+spare, and although its own unit has no limit.
+"""
 
 from __future__ import annotations
 
 from attrs import evolve
 
 from memqos.base.quantity import format_bytes
-from memqos.cgroup.tree import CgroupFiles
-from memqos.cgroup.values import parse_flat
 from memqos.memory_qos.audit.audited import AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.headroom.daemons import FREE_SHMEM
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED
@@ -15,28 +18,47 @@ from memqos.reporting.findings import Finding
 from memqos.reporting.rules import memory_qos as rules
 
 
-def _with_enforced_limit(finding: Finding, node: AuditedNode) -> Finding:
-    """Name the cause of a daemon's kill or stall, if it is a limit from enforceNodeAllocatable."""
-    is_kill = finding.rule == rules.OOM_KILL
+def with_enforced_reservation(finding: Finding, node: AuditedNode) -> Finding:
+    """Name the cause of a kill or stall if it is such a limit. Otherwise, return it unchanged."""
+    limited = _nearest_reached_limit(finding, node)
+    if limited is None:
+        return finding
+    if limited.role == SYSTEM_RESERVED:
+        setting, reserved = "systemReserved", node.plan.config.system_reserved_bytes
+    elif limited.role == KUBE_RESERVED:
+        setting, reserved = "kubeReserved", node.plan.config.kube_reserved_bytes
+    else:
+        return finding
+    # The kernel rounds the limit down to a page.
+    is_set_by_kubelet = 0 <= reserved - limited.sizes["memory.max"] < node.plan.node.page_size
+    return _with_reservation_as_cause(finding, limited, setting) if is_set_by_kubelet else finding
+
+
+def _nearest_reached_limit(finding: Finding, node: AuditedNode) -> AuditedCgroup | None:
+    """Return the finding's cgroup or its nearest ancestor that ran into a limit of its own."""
     lineage = node.lineage(finding.path or "")
-    limited = next(
-        (item for item in lineage if (_own_ooms(item, node) if is_kill else item.is_at_limit)),
-        None,
-    )
-    if limited is None or limited.role not in (SYSTEM_RESERVED, KUBE_RESERVED):
-        return finding
-    config, limit = node.plan.config, limited.sizes["memory.max"]
-    setting, reserved = (
-        ("systemReserved", config.system_reserved_bytes)
-        if limited.role == SYSTEM_RESERVED
-        else ("kubeReserved", config.kube_reserved_bytes)
-    )
-    if not 0 <= reserved - limit < node.plan.node.page_size:  # kubelet did not set this limit.
-        return finding
-    check = "Check the daemons for a leak."
+    if finding.rule == rules.OOM_KILL:  # A kill frees memory, so only the counters still show it.
+        return next((cgroup for cgroup in lineage if _own_ooms(cgroup, node)), None)
+    return next((cgroup for cgroup in lineage if cgroup.is_at_limit), None)
+
+
+def _own_ooms(cgroup: AuditedCgroup, node: AuditedNode) -> int:
+    """Return how often the cgroup's own memory.max invoked the OOM killer."""
+    if "memory.events.local" in (cgroup.actual or {}):
+        return cgroup.stat("oom", "memory.events.local")
+    # memory.events includes the children, unless the tree is mounted with memory_localevents.
+    children = () if node.tree.local_events else node.children.get(cgroup.path, ())
+    inherited = sum(child.event_count("oom") for child in children)
+    return max(0, cgroup.event_count("oom") - inherited)
+
+
+def _with_reservation_as_cause(finding: Finding, limited: AuditedCgroup, setting: str) -> Finding:
+    limit = limited.sizes["memory.max"]
     if limited.stat("shmem") > limit / 2:
         check = f"The daemons' memory is mostly in tmpfs or shared memory. {FREE_SHMEM}"
-    effect = "had an OOM kill" if is_kill else "is stalled"
+    else:
+        check = "Check the daemons for a leak."
+    effect = "had an OOM kill" if finding.rule == rules.OOM_KILL else "is stalled"
     return evolve(
         finding,
         message=f"{finding.message} {limited.path} reached its {format_bytes(limit)} limit, which "
@@ -52,17 +74,3 @@ def _with_enforced_limit(finding: Finding, node: AuditedNode) -> Finding:
         ),
         cause=(limited.path, "limit"),
     )
-
-
-def _own_ooms(cgroup: AuditedCgroup, node: AuditedNode) -> int:
-    """Return how often the cgroup's own memory.max invoked the OOM killer."""
-
-    def count(item: AuditedCgroup, file: str) -> int:
-        files = CgroupFiles(item.path, 0, item.actual or {})
-        return (files.value(file, parse_flat) or {}).get("oom", 0)
-
-    if "memory.events.local" in (cgroup.actual or {}):
-        return count(cgroup, "memory.events.local")
-    children = () if node.tree.local_events else node.children.get(cgroup.path, ())
-    inherited = sum(count(child, "memory.events") for child in children)
-    return max(0, count(cgroup, "memory.events") - inherited)

@@ -1,4 +1,8 @@
-"""The result of an audit."""
+"""The result of an audit: its findings, and the memory figures that were read for them.
+
+*Effective protection* is the part of memory.min or memory.low that the kernel honors. A cgroup
+cannot get more than its ancestors pass down, so the value in its file can mean little.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +63,7 @@ class Audit:
         labels: ``namespace/pod`` or ``namespace/pod container``, by cgroup path.
         cgroup_version: The tree's cgroup version.
         recursive: Whether the tree is mounted with memory_recursiveprot, or None if unknown.
-        has_config: Whether the kubelet configuration was provided.
+        has_config: Whether the kubelet configuration was provided, and memqos can model it.
         version_assumed: Whether the kubelet version is an assumption instead of the node's.
         rollback: Whether this is a rollback audit.
         is_preview: Whether it shows what a future rollback would leave.
@@ -140,7 +144,8 @@ def _is_related(first: str, second: str) -> bool:
     return is_below(first, [second]) or is_below(second, [first])
 
 
-def _containers(node: AuditedNode) -> Iterator[AuditedContainer]:
+def audited_containers(node: AuditedNode) -> Iterator[AuditedContainer]:
+    """Yield the usage and settings of each container whose cgroup exists."""
     for cgroup in node.cgroups:
         if cgroup.kind == "container" and cgroup.actual is not None:
             high, limit = cgroup.sizes["memory.high"], cgroup.sizes["memory.max"]

@@ -1,8 +1,14 @@
-"""Report the cgroups that are throttled now."""
+"""Report the cgroups that the kernel is throttling at memory.high right now.
+
+Above memory.high, the kernel delays a cgroup's tasks while it reclaims their memory. If there is
+too little page cache to reclaim, they can stall for good without ever reaching the limit that
+would get them OOM-killed. KEP-2570 calls that a *livelock*, and gives the thresholds used here.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from attrs import evolve
 
@@ -26,90 +32,138 @@ from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 
 
-def _check_throttling(cgroup: CgroupFiles, node: AuditedNode) -> Iterator[Finding]:
-    """Report usage above memory.high together with pressure. The thresholds are KEP-2570's."""
-    audited = node.by_path.get(cgroup.path)
-    if audited is None or audited.usage is None or audited.usage <= audited.sizes["memory.high"]:
-        return
-    usage, high = audited.usage, audited.sizes["memory.high"]
-    pressure = cgroup.value("memory.pressure", parse_pressure)
+class _Throttling(NamedTuple):
+    """A cgroup whose usage is above memory.high, and whose tasks stall. Sizes are in bytes."""
+
+    cgroup: AuditedCgroup
+    usage: int
+    cache: int | None  # the page cache without tmpfs; None if it is unknown
+    can_reclaim: bool  # Most of the usage is cache, and the rest fits below memory.high.
+    stall_percent: float  # of the last 10 seconds
+
+
+def throttling_findings(node: AuditedNode) -> Iterator[Finding]:
+    """Report each cgroup that has both usage above memory.high and memory pressure."""
+    for files in node.tree.cgroups:
+        throttling = _measure_throttling(files, node)
+        if throttling is None:
+            continue
+        finding = _throttled_finding(throttling, node)
+        if throttling.stall_percent <= PRESSURE_SIGNIFICANT:
+            yield evolve(
+                finding, severity=Severity.INFO, advice=no_action("The stalls are short.")
+            )
+            continue
+        if throttling.stall_percent > PRESSURE_LIVELOCK and not throttling.can_reclaim:
+            # Both findings have the same cause, so a report merges them into one problem: the
+            # livelock, with the throttling as its symptom.
+            yield _as_livelock(finding)
+        yield finding
+
+
+def _measure_throttling(files: CgroupFiles, node: AuditedNode) -> _Throttling | None:
+    cgroup = node.by_path.get(files.path)
+    if cgroup is None or cgroup.usage is None or cgroup.usage <= cgroup.sizes["memory.high"]:
+        return None
+    pressure = files.value("memory.pressure", parse_pressure)
     if pressure is None:
-        return
-    stat = cgroup.value("memory.stat", parse_flat) or {}
+        return None
+    usage = cgroup.usage
+    stat = files.value("memory.stat", parse_flat) or {}
     cache = stat["file"] - stat.get("shmem", 0) if "file" in stat else None
-    # If dropping the page cache would not be enough, one stalled task is already stuck.
-    is_stuck = cache is not None and usage - cache > high
-    is_mostly_cache = cache is not None and cache > usage / 2 and not is_stuck
-    level = pressure.some.avg10 if is_stuck else pressure.full.avg10
-    if not level:
-        return
-    message = (
-        f"The kernel is throttling the cgroup because its usage ({format_bytes(usage)}) is above "
-        f"memory.high ({format_bytes(high)}). Its tasks stalled for {level:g}% of the last 10s."
-    )
-    if cache is not None:
-        amount = format_bytes(cache) if cache >= usage / 100 else "Almost none"
-        message += f" {amount} of its usage is page cache."
-    finding = Finding(
+    if cache is not None and usage - cache > cgroup.sizes["memory.high"]:
+        # Dropping the page cache would not be enough, so even one stalled task is stuck.
+        stall_percent = pressure.some.avg10
+        can_reclaim = False
+    else:
+        stall_percent = pressure.full.avg10
+        can_reclaim = cache is not None and cache > usage / 2
+    if not stall_percent:
+        return None
+    return _Throttling(cgroup, usage, cache, can_reclaim, stall_percent)
+
+
+def _throttled_finding(throttling: _Throttling, node: AuditedNode) -> Finding:
+    cgroup = throttling.cgroup
+    return Finding(
         rule=rules.THROTTLED,
         path=cgroup.path,
-        pod=audited.pod,
-        container=audited.container,
-        message=message,
+        pod=cgroup.pod,
+        container=cgroup.container,
+        message=_describe_throttling(throttling),
         summary="a cgroup is throttled at memory.high",
         predicate="is throttled at memory.high",
-        evidence={"actual": str(level)},
+        evidence={"actual": str(throttling.stall_percent)},
         advice=stop_throttling(
             cgroup.path,
-            in_kubepods=audited.qos is not None,
-            limit=_limit_for_usage(audited, node),
-            manifest=node.pods.get(audited.pod or ""),
+            in_kubepods=cgroup.qos is not None,
+            limit=_limit_for_usage(cgroup, node),
+            manifest=node.manifest(cgroup),
             distribution=node.plan.config.kubelet.source.distribution,
-            is_leftover=_never_throttles(node),
-            may_leak=not is_mostly_cache,
+            is_leftover=kubelet_never_throttles(node),
+            may_leak=not throttling.can_reclaim,
         ),
         cause=(cgroup.path, "throttling"),
     )
-    if level <= PRESSURE_SIGNIFICANT:
-        advice = no_action("The stalls are short.")
-        finding = evolve(finding, severity=Severity.INFO, advice=advice)
-    elif level > PRESSURE_LIVELOCK and not is_mostly_cache:
-        yield evolve(
-            finding,
-            rule=rules.LIVELOCK_SUSPECTED,
-            severity=Severity.ERROR,
-            summary="a cgroup is stalled by throttling at memory.high",
-            predicate="is stalled by throttling at memory.high",
-        )
-    yield finding
 
 
-def _never_throttles(node: AuditedNode) -> bool:
+def _as_livelock(throttled: Finding) -> Finding:
+    return evolve(
+        throttled,
+        rule=rules.LIVELOCK_SUSPECTED,
+        severity=Severity.ERROR,
+        summary="a cgroup is stalled by throttling at memory.high",
+        predicate="is stalled by throttling at memory.high",
+    )
+
+
+def _describe_throttling(throttling: _Throttling) -> str:
+    usage, cache, high = throttling.usage, throttling.cache, throttling.cgroup.sizes["memory.high"]
+    message = (
+        f"The kernel is throttling the cgroup because its usage ({format_bytes(usage)}) is above "
+        f"memory.high ({format_bytes(high)}). Its tasks stalled for "
+        f"{throttling.stall_percent:g}% of the last 10s."
+    )
+    if cache is None:
+        return message
+    amount = format_bytes(cache) if cache >= usage / 100 else "Almost none"
+    return f"{message} {amount} of its usage is page cache."
+
+
+def kubelet_never_throttles(node: AuditedNode) -> bool:
     """Return whether kubelet is known to set no memory.high, whichever version it may be."""
     config = node.plan.config
-    if not node.has_config or config.throttles:
+    if not node.has_usable_config or config.throttles:
         return False
     return "memory.high" not in set_by_other_versions(config)
 
 
 def _limit_for_usage(cgroup: AuditedCgroup, node: AuditedNode) -> int | None:
-    """Return the limit that lifts memory.high above the usage, which throttling holds down.
+    """Return a limit from which kubelet would derive a memory.high above the current usage.
 
-    Return None unless the request, the limit and the configured factor explain memory.high, and
-    the new limit fits on the node.
+    Return None unless the request, the limit and the configured factor explain the current
+    memory.high, and the new limit fits on the node.
     """
-    plan, sizes = node.plan, cgroup.sizes
-    if not (node.has_config and plan.config.throttles and plan.config.factor and cgroup.usage):
+    plan, factor = node.plan, node.plan.config.factor
+    if not (node.has_usable_config and plan.config.throttles and factor and cgroup.usage):
         return None
-    request = sizes["memory.min"] or sizes["memory.low"]
-    for container in node.pods[cgroup.pod].containers if cgroup.pod else ():
-        if container.name == cgroup.container:
-            request = to_bytes(container.requests.memory)
-    high = memory_high(request, sizes["memory.max"], None, plan.config.factor, plan.node.page_size)
-    if high != sizes["memory.high"]:
+    request = _request_bytes(cgroup, node)
+    expected_high = memory_high(
+        request, cgroup.sizes["memory.max"], None, factor, plan.node.page_size
+    )
+    if expected_high != cgroup.sizes["memory.high"]:
         return None
     limit = limit_with_headroom(plan, request, cgroup.usage)
     return limit if limit <= (allocatable_bytes(node) or MAX) else None
+
+
+def _request_bytes(cgroup: AuditedCgroup, node: AuditedNode) -> int:
+    """Return a container's request from the pod list, or else from the protection that it got."""
+    if pod := node.manifest(cgroup):
+        containers = {container.name: container for container in pod.containers}
+        if cgroup.container in containers:
+            return to_bytes(containers[cgroup.container].requests.memory)
+    return cgroup.sizes["memory.min"] or cgroup.sizes["memory.low"]
 
 
 def has_unexplained_stall(node: AuditedNode) -> bool:

@@ -1,25 +1,32 @@
-"""Report the throttling, stalls and OOM kills that a single reading of the cgroups proves."""
+"""Report the throttling, stalls and OOM kills that a single reading of the cgroups proves.
+
+A *stall* is time in which a cgroup's tasks waited for memory. memory.pressure shows that it
+happened, but not why, so this module looks for the memory.high or the limit that caused it.
+A container *thrashes* if it keeps rereading files that the kernel drops to stay below that bound.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
 
 from attrs import evolve
 
 from memqos.base.quantity import format_bytes
 from memqos.cgroup.paths import parent_of
 from memqos.cgroup.pressure import parse_pressure
-from memqos.cgroup.tree import CgroupFiles, CgroupTree
+from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import MAX
 from memqos.memory_qos.audit.audited import AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.event_checks import event_findings, stop_throttling
 from memqos.memory_qos.audit.events import CounterSample, event_delta
 from memqos.memory_qos.audit.headroom.signals import allocatable_bytes
-from memqos.memory_qos.audit.kill_checks import _check_kills
-from memqos.memory_qos.audit.reserved_limits import _with_enforced_limit
-from memqos.memory_qos.audit.throttling_checks import _check_throttling, _never_throttles
+from memqos.memory_qos.audit.kill_checks import kill_findings
+from memqos.memory_qos.audit.reserved_limits import with_enforced_reservation
+from memqos.memory_qos.audit.throttling_checks import kubelet_never_throttles, throttling_findings
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
+from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 
@@ -28,132 +35,182 @@ from memqos.reporting.rules import memory_qos as rules
 _THRASHING_RATIO = 3
 
 
+class _StallAtLimit(NamedTuple):
+    """A stall in a container or pod that has used up the memory that it may have."""
+
+    stalled: AuditedCgroup
+    limited: AuditedCgroup  # the cgroup that is full: `stalled`, or an ancestor within its pod
+    is_only_throttled: bool  # memory.high has kept it from reaching memory.max.
+    refaulted_bytes: int  # how much dropped page cache it has read again
+    advice: Advice
+
+    @property
+    def limit(self) -> int:
+        return self.limited.sizes["memory.max"]
+
+    @property
+    def is_thrashing(self) -> bool:
+        return self.refaulted_bytes >= _THRASHING_RATIO * self.limit
+
+
 def usage_findings(node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:
-    """Check for throttling, for stalls with other causes, and for earlier OOM kills."""
-    node_bytes = allocatable_bytes(node)
-    throttling = [
-        _with_own_limit(item, node, names, node_bytes)
-        for cgroup in node.tree.cgroups
-        for item in _check_throttling(cgroup, node)
-    ]
+    """Check for throttling, then for stalls, which it may explain, and then for OOM kills."""
+    allocatable = allocatable_bytes(node)
+
+    def with_pod_limit(finding: Finding) -> Finding:
+        at_limit = _diagnose_limit(finding, node, names, allocatable)
+        return _with_limit_as_cause(finding, at_limit) if at_limit else finding
+
+    throttling = [with_pod_limit(finding) for finding in throttling_findings(node)]
     yield from throttling
-    causes = {item.path: item for item in throttling if item.severity > Severity.INFO}
-    for stall in _pressure_findings(node.tree):
-        # The tasks of a cgroup are also throttled by the memory.high of its ancestors.
-        path = stall.path
-        while path and path not in causes:
-            path = parent_of(path)
-        cause = causes.get(path)
-        if cause:
-            yield evolve(stall, cause=cause.cause, advice=cause.advice)
-        elif not _is_released(stall.path or "", node):
-            predicate = _stall_predicate(stall, node)
-            summarized = evolve(stall, summary=f"a cgroup {predicate}", predicate=predicate)
-            yield _with_enforced_limit(_with_own_limit(summarized, node, names, node_bytes), node)
-    for kill in _check_kills(node.tree):
-        yield _with_enforced_limit(kill, node)
+
+    significant = {item.path: item for item in throttling if item.severity > Severity.INFO}
+    for stall in _find_stalls(node.tree):
+        if throttled := _nearest_throttling(stall.path, significant):
+            # A report merges the findings that have the same cause.
+            yield evolve(stall, cause=throttled.cause, advice=throttled.advice)
+        elif not _is_from_cleared_throttling(stall, node):
+            # A limit of the pod, or of the system daemons, can refine the general summary.
+            summarized = _with_general_summary(stall, node)
+            yield with_enforced_reservation(with_pod_limit(summarized), node)
+
+    for kill in kill_findings(node.tree):
+        yield with_enforced_reservation(kill, node)
 
 
-def _pressure_findings(tree: CgroupTree) -> Iterator[Finding]:
-    pressures = {item.path: item.value("memory.pressure", parse_pressure) for item in tree.cgroups}
-    deltas = {
-        path: event_delta(CounterSample(), CounterSample(pressure=pressure))
-        for path, pressure in pressures.items()
-        if path != "/" and pressure is not None and pressure.full.avg10
-    }
+def _find_stalls(tree: CgroupTree) -> Iterator[Finding]:
+    """Apply the rules for two readings to one. They then go by the kernel's 10-second average."""
+    deltas = {}
+    for cgroup in tree.cgroups:
+        pressure = cgroup.value("memory.pressure", parse_pressure)
+        if cgroup.path != "/" and pressure is not None and pressure.full.avg10:
+            deltas[cgroup.path] = event_delta(CounterSample(), CounterSample(pressure=pressure))
     return event_findings(deltas)
 
 
-def _is_released(path: str, node: AuditedNode) -> bool:
-    """Return whether a container's pressure is left over from a memory.high that was cleared."""
-    lineage = list(node.lineage(path))
-    pod = next((item for item in lineage if item.kind == "pod"), None)
-    if pod is None or pod is lineage[0] or "memory.events" not in (pod.actual or {}):
+def _nearest_throttling(
+    path: str | None, throttling_by_path: Mapping[str | None, Finding]
+) -> Finding | None:
+    """Search upward, because the memory.high of an ancestor also throttles a cgroup's tasks."""
+    while path and path not in throttling_by_path:
+        path = parent_of(path)
+    return throttling_by_path.get(path)
+
+
+def _is_from_cleared_throttling(stall: Finding, node: AuditedNode) -> bool:
+    """Return whether a container's pressure is only decaying after memory.high was cleared."""
+    lineage = list(node.lineage(stall.path or ""))
+    pod = next((cgroup for cgroup in lineage if cgroup.kind == "pod"), None)
+    if pod is None or pod.path == stall.path or "memory.events" not in (pod.actual or {}):
         return False
-    own = lineage[: lineage.index(pod)]  # crun runs a container in a child cgroup.
-    return (
-        lineage[0].stat("high", "memory.events") > 0
-        and all((item.actual or {}).get("memory.high", "").strip() == "max" for item in own)
-        and not any(item.stat("max", "memory.events") for item in (*own, pod))
-    )
+    below_pod = lineage[: lineage.index(pod)]  # crun runs a container in a child cgroup.
+    was_throttled = below_pod[0].event_count("high") > 0
+    is_cleared = all((cgroup.actual or {}).get("memory.high") == "max" for cgroup in below_pod)
+    return was_throttled and is_cleared and not _has_hit_a_limit([*below_pod, pod])
 
 
-def _stall_predicate(stall: Finding, node: AuditedNode) -> str:
+def _has_hit_a_limit(cgroups: Iterable[AuditedCgroup]) -> bool:
+    return any(cgroup.event_count("max") for cgroup in cgroups)
+
+
+def _with_general_summary(stall: Finding, node: AuditedNode) -> Finding:
     cgroup = node.by_path.get(stall.path or "")
     if cgroup is None or not cgroup.is_at_limit:
-        return "is stalled while it waits for memory"
-    if _is_only_throttled(cgroup, node):
-        return "is stalled by throttling at memory.high"
-    return "is stalled at its memory limit"
+        predicate = "is stalled while it waits for memory"
+    elif _is_only_throttled(cgroup, node):
+        predicate = "is stalled by throttling at memory.high"
+    else:
+        predicate = "is stalled at its memory limit"
+    return evolve(stall, summary=f"a cgroup {predicate}", predicate=predicate)
 
 
 def _is_only_throttled(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
     """Return whether reclaim at memory.high has kept a cgroup from every limit of its pod."""
-    full = (item for item in node.lineage(cgroup.path) if item.kind == "pod" and item.is_at_limit)
-    if any(item.stat("max", "memory.events") for item in (cgroup, *full)):
+    full_pods = [
+        item for item in node.lineage(cgroup.path) if item.kind == "pod" and item.is_at_limit
+    ]
+    if _has_hit_a_limit([cgroup, *full_pods]):
         return False
-    return cgroup.sizes["memory.high"] < MAX and cgroup.stat("high", "memory.events") > 0
+    return cgroup.sizes["memory.high"] < MAX and cgroup.event_count("high") > 0
 
 
-def _with_own_limit(
-    stall: Finding, node: AuditedNode, names: CgroupNames, node_bytes: int | None
-) -> Finding:
-    """Advise a higher limit for a container that stalls at its limit, and say if it thrashes."""
-    in_pod = [item for item in node.lineage(stall.path or "") if item.kind in ("pod", "container")]
-    full = [item for item in in_pod if item.is_at_limit and item.sizes["memory.max"] < MAX]
-    if stall.severity is not Severity.WARNING or not full:
-        return stall
-    limited = min(full, key=lambda item: item.sizes["memory.max"])
-    limit, identity = limited.sizes["memory.max"], names.identities[in_pod[0].path]
-    reached = ReachedLimit(
-        size_bytes=limit,
-        is_pod_cgroup=limited.kind == "pod",
-        pod=names.pods.get(identity.uid or ""),
-        manifest=node.pods.get(in_pod[-1].pod or ""),
-        qos=limited.qos,
-        container=names.containers.get(identity.container_id or ""),
-        node_bytes=node_bytes,
-    )
-    stall = evolve(stall, evidence={**stall.evidence, "limit_bytes": limit})
-    stalled = node.by_path[stall.path or ""]
-    refaulted = stalled.stat("workingset_refault_file") * node.plan.node.page_size
-    bound, sized_bound = "its memory limit", f"its {format_bytes(limit)} limit"
-    advice = double_limit(reached)
-    if _is_only_throttled(limited, node):
-        if _never_throttles(node):
-            advice = stop_throttling(limited.path, in_kubepods=True, is_leftover=True)
-        bound = "memory.high"
-        high = format_bytes(limited.sizes[bound])
-        sized_bound = f"memory.high ({high}), where the kernel throttles it below its limit"
-    if refaulted >= _THRASHING_RATIO * limit:
-        return evolve(
-            stall,
-            summary=f"a container is thrashing at {bound}",
-            predicate=f"is thrashing at {bound}",
-            message=f"{stall.message} The cgroup is thrashing at {sized_bound}, and has reread "
-            f"{format_bytes(refaulted)} of files that the kernel had dropped from the page cache.",
-            evidence={
-                **stall.evidence,
-                "refaulted_bytes": refaulted,
-                "thrashing_stall_percent": _sustained_stall_percent(stalled),
-            },
-            advice=advice,
+def _diagnose_limit(
+    finding: Finding, node: AuditedNode, names: CgroupNames, allocatable: int | None
+) -> _StallAtLimit | None:
+    """Find the limit of a container or pod that explains a stall or throttling, if any."""
+    if finding.severity is not Severity.WARNING:
+        return None  # Short stalls need no fix, and a suspected livelock keeps its workaround.
+    path = finding.path or ""
+    in_pod = [cgroup for cgroup in node.lineage(path) if cgroup.kind in ("pod", "container")]
+    full = [cgroup for cgroup in in_pod if cgroup.is_at_limit and cgroup.sizes["memory.max"] < MAX]
+    if not full:
+        return None
+    stalled = node.by_path[path]
+    refaulted_bytes = stalled.stat("workingset_refault_file") * node.plan.node.page_size
+    limited = min(full, key=lambda cgroup: cgroup.sizes["memory.max"])
+    is_only_throttled = _is_only_throttled(limited, node)
+
+    if is_only_throttled and kubelet_never_throttles(node):
+        advice = stop_throttling(limited.path, in_kubepods=True, is_leftover=True)
+    else:
+        innermost, pod = in_pod[0], in_pod[-1]
+        identity = names.identities[innermost.path]
+        reached = ReachedLimit(
+            size_bytes=limited.sizes["memory.max"],
+            is_pod_cgroup=limited.kind == "pod",
+            pod=names.pods.get(identity.uid or ""),
+            manifest=node.manifest(pod),
+            qos=limited.qos,
+            container=names.containers.get(identity.container_id or ""),
+            node_bytes=allocatable,
         )
-    if stall.rule == rules.THROTTLED:  # Its advice already includes a higher limit.
-        return stall
+        advice = double_limit(reached)
+    return _StallAtLimit(stalled, limited, is_only_throttled, refaulted_bytes, advice)
+
+
+def _with_limit_as_cause(finding: Finding, stall: _StallAtLimit) -> Finding:
+    finding = evolve(finding, evidence={**finding.evidence, "limit_bytes": stall.limit})
+    if stall.is_thrashing:
+        return _as_thrashing(finding, stall)
+    if finding.rule == rules.THROTTLED:  # Its advice already includes a higher limit.
+        return finding
     condition = (
         "A container that reads or writes each file only once needs no change. If it rereads its "
         "files"
     )
     return evolve(
-        stall,
-        message=f"{stall.message} The cgroup is at {sized_bound}.",
-        advice=only_if(condition, advice),
+        finding,
+        message=f"{finding.message} The cgroup is at {_describe_bound(stall)}.",
+        advice=only_if(condition, stall.advice),
     )
+
+
+def _as_thrashing(finding: Finding, stall: _StallAtLimit) -> Finding:
+    bound = "memory.high" if stall.is_only_throttled else "its memory limit"
+    return evolve(
+        finding,
+        summary=f"a container is thrashing at {bound}",
+        predicate=f"is thrashing at {bound}",
+        message=f"{finding.message} The cgroup is thrashing at {_describe_bound(stall)}, and has "
+        f"reread {format_bytes(stall.refaulted_bytes)} of files that the kernel had dropped from "
+        "the page cache.",
+        evidence={
+            **finding.evidence,
+            "refaulted_bytes": stall.refaulted_bytes,
+            "thrashing_stall_percent": _sustained_stall_percent(stall.stalled),
+        },
+        advice=stall.advice,
+    )
+
+
+def _describe_bound(stall: _StallAtLimit) -> str:
+    if stall.is_only_throttled:
+        high = format_bytes(stall.limited.sizes["memory.high"])
+        return f"memory.high ({high}), where the kernel throttles it below its limit"
+    return f"its {format_bytes(stall.limit)} limit"
 
 
 def _sustained_stall_percent(cgroup: AuditedCgroup) -> float:
     """Return the lower of the shares of the last 10 and 60 seconds in which all tasks stalled."""
-    files = CgroupFiles(cgroup.path, 0, cgroup.actual or {})
-    pressure = files.value("memory.pressure", parse_pressure)
+    pressure = cgroup.files.value("memory.pressure", parse_pressure)
     return min(pressure.full.avg10, pressure.full.avg60) if pressure else 0

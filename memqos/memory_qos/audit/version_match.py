@@ -1,4 +1,9 @@
-"""Detect cgroup values that look wrong only because the wrong kubelet version was assumed."""
+"""Detect cgroup values that look wrong only because the wrong kubelet version was assumed.
+
+The same configuration gives different values in different versions. If the node's version is
+unknown, the audit assumes the default one. If that shows errors, it tries the others, and prefers
+the version with the fewest *mismatches*: files that do not have their expected value.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,7 @@ from memqos.reporting.findings import Finding, Note, Report, Severity, expand_fi
 from memqos.reporting.rules import memory_qos as rules
 
 
-_VERSION_DEPENDENT = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
+VERSION_DEPENDENT = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
 _MISMATCHES = rules.STALE | {
     rules.VALUE_MISSING,
     rules.VALUE_DIFFERS,
@@ -25,39 +30,47 @@ _MISMATCHES = rules.STALE | {
 }
 
 
-def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit]) -> Audit:
-    """Repeat the audit assuming other kubelet versions, and return the best-matching result."""
-    others = map(audit_with, other_versions(assumed.config, assumed.report.findings))
-    better = [
-        audit for audit in others if matches_better(audit.report.findings, assumed.report.findings)
-    ]
-    if not better:
-        if not may_throttle_by_default(assumed.config, assumed.report.findings):
-            return assumed
-        note = (
-            "the kubelet version is unknown, and versions before 1.37 set memory.high by "
-            "default, so check the version before you reset memory.high"
-        )
-        return evolve(
-            assumed,
-            report=Report(notes=[Note(note)], skipped=[_VERSION_DEPENDENT]) + assumed.report,
-        )
-    fewest = min(count_mismatches(audit.report.findings) for audit in better)
-    matches = [audit for audit in better if count_mismatches(audit.report.findings) == fewest]
+def audit_with_best_version(
+    config: MemoryQOSConfig, audit_with: Callable[[MemoryQOSConfig], Audit]
+) -> Audit:
+    """Return the audit for `config`, or for another kubelet version that matches better."""
+    assumed = audit_with(config)
+    findings = assumed.report.findings
+    others = (audit_with(other) for other in _other_versions(config, findings))
+    better = [audit for audit in others if _matches_better(audit.report.findings, findings)]
+    if better:
+        fewest = min(_count_mismatches(audit) for audit in better)
+        best = [audit for audit in better if _count_mismatches(audit) == fewest]
+        return _with_matching_versions_named(best, assumed)
+    if _may_throttle_by_default(config, findings):
+        return _with_throttling_caveat(assumed)
+    return assumed
+
+
+def _with_matching_versions_named(matches: Sequence[Audit], assumed: Audit) -> Audit:
+    """Return the first of several equally good audits, and say why it replaces `assumed`."""
     versions = " or ".join(f"1.{audit.config.minor_version}" for audit in matches)
     note = (
         f"the kubelet version is unknown, and the cgroup values match {versions}, but not "
         f"1.{assumed.config.minor_version}"
     )
     audit = matches[0]
-    warnings = possibly_stale(
+    warnings = _warn_of_possible_leftovers(
         assumed.report.findings, audit.report.findings, versions, assumed.protected
     )
-    report = Report(findings=warnings, notes=[Note(note)], skipped=[_VERSION_DEPENDENT])
+    report = Report(findings=warnings, notes=[Note(note)], skipped=[VERSION_DEPENDENT])
     return evolve(audit, report=report + audit.report)
 
 
-def other_versions(
+def _with_throttling_caveat(audit: Audit) -> Audit:
+    note = Note(
+        "the kubelet version is unknown, and versions before 1.37 set memory.high by default, so "
+        "check the version before you reset memory.high"
+    )
+    return evolve(audit, report=Report(notes=[note], skipped=[VERSION_DEPENDENT]) + audit.report)
+
+
+def _other_versions(
     config: MemoryQOSConfig, findings: Sequence[Finding]
 ) -> Iterator[MemoryQOSConfig]:
     """Yield the settings of other kubelet versions that could have written these values."""
@@ -70,13 +83,14 @@ def other_versions(
     )
     for minor_version in sorted(VERIFIED_KUBELETS.keys() - {config.minor_version}):
         other = resolve_config(config.kubelet, minor_version=minor_version)
-        # An older kubelet ignores the policy, but missing values alone do not suggest one.
+        # An older kubelet would ignore the policy and leave Memory QoS off. That would explain
+        # any missing value, so missing values alone are no sign of such a version.
         needs_policy = has_low or (config.protects and not other.enabled)
         if not other.errors and (other.has_policy or not needs_policy):
             yield evolve(other, version_assumed=True)
 
 
-def matches_better(findings: Sequence[Finding], assumed: Sequence[Finding]) -> bool:
+def _matches_better(findings: Sequence[Finding], assumed: Sequence[Finding]) -> bool:
     """Return whether another kubelet version explains the cgroup values better.
 
     `findings` are the results for the other version, and `assumed` are the results for the assumed
@@ -90,7 +104,7 @@ def matches_better(findings: Sequence[Finding], assumed: Sequence[Finding]) -> b
     return bool(resolved) and remaining <= _mismatches(assumed)
 
 
-def possibly_stale(
+def _warn_of_possible_leftovers(
     assumed: Sequence[Finding], matched: Sequence[Finding], versions: str, paths: Iterable[str]
 ) -> Iterator[Finding]:
     """Warn about values that are either stale or written by an older kubelet version.
@@ -114,7 +128,9 @@ def possibly_stale(
         identities[item.path].role for item in stale if item.path and item.file == "memory.min"
     }
     if BURSTABLE in roles:
-        return  # No configuration of the default version writes this, so it was not rolled back.
+        # The default version never sets memory.min on the Burstable cgroup, so the values come
+        # from an older kubelet and not from a rollback.
+        return
     files = ", ".join(sorted({item.file or "" for item in stale}))
     for finding in stale:
         yield evolve(
@@ -130,7 +146,7 @@ def possibly_stale(
         )
 
 
-def may_throttle_by_default(config: MemoryQOSConfig, findings: Iterable[Finding]) -> bool:
+def _may_throttle_by_default(config: MemoryQOSConfig, findings: Iterable[Finding]) -> bool:
     """Return whether an older kubelet could have set a memory.high that looks stale.
 
     Before 1.37, memoryThrottlingFactor has a default value.
@@ -141,19 +157,22 @@ def may_throttle_by_default(config: MemoryQOSConfig, findings: Iterable[Finding]
 
 def set_by_other_versions(config: MemoryQOSConfig) -> set[str]:
     """Return the files that another kubelet version may set where the assumed one does not."""
-    files: set[str] = set()
-    for minor_version in VERIFIED_KUBELETS if config.version_assumed else ():
+    if not config.version_assumed:
+        return set()
+    files = set()
+    for minor_version in VERIFIED_KUBELETS:
         other = resolve_config(config.kubelet, minor_version=minor_version)
-        if other.throttles and not (config.throttles or other.errors):
+        if other.errors:
+            continue  # That version would not start with this configuration.
+        if other.throttles and not config.throttles:
             files.add("memory.high")
-        if other.protects and not (other.has_policy or other.errors):
-            files.add("memory.min")  # in every pod, whatever the policy
+        if other.protects and not other.has_policy:
+            files.add("memory.min")  # Before memoryReservationPolicy, every request gets one.
     return files
 
 
-def count_mismatches(findings: Iterable[Finding]) -> int:
-    """Count the files that do not have their expected value."""
-    return len(_mismatches(findings))
+def _count_mismatches(audit: Audit) -> int:
+    return len(_mismatches(audit.report.findings))
 
 
 def _errors(findings: Iterable[Finding]) -> Iterator[Finding]:

@@ -1,8 +1,14 @@
-"""Report imminent evictions."""
+"""Report that kubelet is evicting pods to free memory, or soon may.
+
+kubelet evicts when a *signal*, the memory that is left for the node or for its pods, falls below
+a threshold. It counts active page cache as used, so a signal can also be low while the kernel has
+plenty to reclaim. That case gets advice of its own.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import evolve
 
@@ -10,105 +16,121 @@ from memqos.base.quantity import format_bytes
 from memqos.base.wording import join_words
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE
-from memqos.memory_qos.audit.audited import AuditedNode
-from memqos.memory_qos.audit.headroom.node_memory import NodeMemory, _spare
+from memqos.memory_qos.audit.headroom.node_memory import MeasuredNode
 from memqos.memory_qos.audit.headroom.pods import (
-    _eviction_rank,
-    _largest_pods,
-    _list_pods,
-    _pod_usages,
-    _PodUsage,
+    MAX_NAMED_PODS,
+    PodUsage,
+    describe_suspects,
+    find_suspects,
+    first_to_be_evicted,
+    list_pods,
 )
-from memqos.memory_qos.audit.headroom.remedies import _MOVE_PODS, _free_memory
-from memqos.memory_qos.audit.headroom.signals import (
-    _EXPLAINS_PERCENT,
-    _LISTED,
-    _active_file,
-    _active_kubepods,
-    _Signal,
-)
-from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.memory_qos.audit.headroom.remedies import MOVE_PODS, advise_freeing_memory
+from memqos.memory_qos.audit.headroom.signals import Signal, active_cache_bytes, active_kubepods
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.reporting.advice import Advice, Command, Step, fix, workaround
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 
 
+# A pod is told to limit its cache if it has at least this share of the largest pod cache.
+_NOTABLE_CACHE_PERCENT = 10
 _DROP_CACHE = Command(("sysctl", "vm.drop_caches=1"), needs_root=True)
 _CACHE_IS_REREAD = (
     "After the cache is dropped, every workload will read its files from disk again."
 )
 
 
-def _check_eviction(
-    signals: Iterable[_Signal], memory: NodeMemory, node: AuditedNode, names: CgroupNames
-) -> Iterator[Finding]:
-    """Report the signal that is nearer to its threshold, if it is close."""
-    signal = min(signals, key=lambda item: (not item.is_below_hard, item.headroom), default=None)
-    if signal is None or signal.headroom >= _spare(memory):
+def check_eviction(measured: MeasuredNode) -> Iterator[Finding]:
+    """Report the more urgent signal, if it is close to its threshold or below it."""
+    signal = min(measured.signals, key=_most_urgent_first, default=None)
+    if signal is None or signal.headroom >= measured.memory.margin_bytes:
         return
-    available = format_bytes(signal.available)
-    holder = "the node has" if signal.name == MEMORY_AVAILABLE else "the node's pods have"
-    message = _describe_signal(signal)
-    summary = f"{holder} only {available} of memory available"
-    if signal.threshold:
-        state = "of memory is available" if signal.name == MEMORY_AVAILABLE else "is left for pods"
-        verb = "will" if signal.is_below_hard else "may"
-        summary = f"kubelet {verb} evict pods because only {available} {state}"
-    pods = list(_pod_usages(node, names))
-    advice = _free_memory(memory, node) if signal.name == MEMORY_AVAILABLE else _MOVE_PODS
-    if cache := _active_cache(signal, memory, node):
-        if signal.threshold == 0:  # Nothing acts on the signal, and the kernel has enough memory.
-            return
-        message += (
-            f" {format_bytes(cache)} of the usage is active page cache, which kubelet counts as "
-            "used although the kernel can reclaim it."
-        )
-        summary = f"{holder} only {available} available because of page cache"
-        advice = _free_cache(cache, pods)
-    first = sorted((pod for pod in pods if pod.is_evictable), key=_eviction_rank)[:_LISTED]
-    named = first if signal.threshold != 0 else []
-    if named:
-        message += f" kubelet's eviction order starts with {_list_pods(named)}."
-        if not all(pod.is_listed for pod in named):
-            message += " This order is an estimate, because it also depends on the pod specs."
-    # A pod can cause the shortage, and yet be too important to be evicted first.
-    largest, _ = _largest_pods(pods, named)
-    message += largest
+    cache = _cache_behind_low_signal(signal, measured)
+    if cache and signal.never_evicts:
+        return  # Nothing acts on the signal, and the kernel has enough memory.
+
+    if cache:
+        advice = _advise_freeing_cache(cache, measured.pods)
+    elif signal.name == MEMORY_AVAILABLE:
+        advice = advise_freeing_memory(measured)
+    else:  # The other signal counts only the usage of pods.
+        advice = MOVE_PODS
+    eviction_order = first_to_be_evicted(measured.pods)
+    victims = [] if signal.never_evicts else eviction_order
     yield Finding(
         rule=rules.EVICTION_HEADROOM,
         severity=Severity.ERROR if signal.is_below_hard else Severity.WARNING,
-        message=message,
-        summary=summary,
+        message=_describe_eviction(signal, cache, victims, measured.pods),
+        summary=_summarize_eviction(signal, cache),
         evidence={
             "signal": signal.name,
             "actual": str(signal.available),
-            "pods": [pod.name for pod in first],
+            "pods": [pod.name for pod in eviction_order],
         },
         advice=advice,
     )
 
 
-def _active_cache(signal: _Signal, memory: NodeMemory, node: AuditedNode) -> int | None:
-    """Return the active page cache in bytes, if there would be enough memory without it."""
+def _most_urgent_first(signal: Signal) -> tuple[bool, int]:
+    return not signal.is_below_hard, signal.headroom
+
+
+def _cache_behind_low_signal(signal: Signal, measured: MeasuredNode) -> int:
+    """Return the bytes of active page cache if there would be enough memory without it, or 0."""
+    enough = (signal.threshold or 0) + measured.memory.margin_bytes
     if signal.name == ALLOCATABLE_AVAILABLE:
-        kubepods = _active_kubepods(node)
-        sizes = [_active_file(kubepods) if kubepods else None]
+        kubepods = active_kubepods(measured.node)
+        cache = active_cache_bytes(kubepods) if kubepods else None
     else:
-        names = ("Active(file)", "MemAvailable")
-        sizes = [meminfo_bytes(node.tree.meminfo, name) for name in names]
-    margin = (signal.threshold or 0) + _spare(memory)
-    return sizes[0] if all(size and size >= margin for size in sizes) else None
+        meminfo = measured.node.tree.meminfo
+        cache = meminfo_bytes(meminfo, "Active(file)")
+        kernel_available = meminfo_bytes(meminfo, "MemAvailable")
+        if not kernel_available or kernel_available < enough:
+            return 0  # The kernel does not confirm that it could reclaim enough.
+    return cache if cache and cache >= enough else 0
 
 
-def _describe_signal(signal: _Signal) -> str:
+def _summarize_eviction(signal: Signal, cache: int) -> str:
+    available = format_bytes(signal.available)
+    is_whole_node = signal.name == MEMORY_AVAILABLE
+    subject = "the node has" if is_whole_node else "the node's pods have"
+    if cache:
+        return f"{subject} only {available} available because of page cache"
+    if not signal.threshold:
+        return f"{subject} only {available} of memory available"
+    verb = "will" if signal.is_below_hard else "may"
+    if is_whole_node:
+        return f"kubelet {verb} evict pods because only {available} of memory is available"
+    return f"kubelet {verb} evict pods because only {available} is left for pods"
+
+
+def _describe_eviction(
+    signal: Signal, cache: int, victims: Sequence[PodUsage], all_pods: Sequence[PodUsage]
+) -> str:
+    sentences = [_describe_signal(signal)]
+    if cache:
+        sentences.append(
+            f"{format_bytes(cache)} of the usage is active page cache, which kubelet counts as "
+            "used although the kernel can reclaim it."
+        )
+    if victims:
+        sentences.append(f"kubelet's eviction order starts with {list_pods(victims)}.")
+    if not all(pod.is_listed for pod in victims):
+        sentences.append("This order is an estimate, because it also depends on the pod specs.")
+    # A pod can cause the shortage, and yet be too important to be evicted first.
+    sentences += describe_suspects(find_suspects(all_pods, already_named=victims))
+    return " ".join(sentences)
+
+
+def _describe_signal(signal: Signal) -> str:
     total = format_bytes(signal.capacity)
     if signal.name == ALLOCATABLE_AVAILABLE:
         total = f"the {total} that all pods may use"
     text = f"The eviction signal {signal.name} is {format_bytes(signal.available)} of {total}"
     if signal.threshold is None:
         return f"{text}. The eviction threshold is unknown."
-    if not signal.threshold:
+    if signal.never_evicts:
         return f"{text}."
     threshold = format_bytes(signal.threshold)
     if signal.is_below_hard:
@@ -122,31 +144,29 @@ def _describe_signal(signal: _Signal) -> str:
     return f"{text}, and kubelet evicts pods when it falls below {threshold}."
 
 
-def _free_cache(cache: int, pods: Sequence[_PodUsage]) -> Advice:
-    """Advise a limit only for the pods that hold the active page cache.
+def _advise_freeing_cache(cache: int, pods: Sequence[PodUsage]) -> Advice:
+    """Advise a limit only if running pods hold at least half of the active page cache.
 
     Page cache stays charged to the cgroup that read it, even after that cgroup is removed.
     """
-    held = {pod.name: pod.active_cache for pod in pods if pod.active_cache is not None}
-    if sum(held.values()) < cache / 2:
-        if any(pod.active_cache is None for pod in pods):
-            return fix(
-                "Check active_file in memory.stat to find out which cgroups hold the cache."
-            )
-        return workaround(
-            "Most of the cache belongs to deleted pods or to the node's daemons, so a limit on "
-            "the running pods will not free it. Drop the cache:",
-            Step(command=_DROP_CACHE),
-            side_effects=[_CACHE_IS_REREAD],
-        )
-    significant = max(held.values()) * _EXPLAINS_PERCENT / 100
-    holders = sorted(held, key=lambda name: -held[name])[:_LISTED]
+    cache_by_pod = {pod.name: pod.active_cache for pod in pods if pod.active_cache is not None}
+    if sum(cache_by_pod.values()) >= cache / 2:
+        return _advise_limiting_cache(cache_by_pod)
+    if any(pod.active_cache is None for pod in pods):
+        return fix("Check active_file in memory.stat to find out which cgroups hold the cache.")
+    return workaround(
+        "Most of the cache belongs to deleted pods or to the node's daemons, so a limit on "
+        "the running pods will not free it. Drop the cache:",
+        Step(command=_DROP_CACHE),
+        side_effects=[_CACHE_IS_REREAD],
+    )
+
+
+def _advise_limiting_cache(cache_by_pod: Mapping[str, int]) -> Advice:
+    notable = max(cache_by_pod.values()) * _NOTABLE_CACHE_PERCENT / 100
+    largest = Counter(cache_by_pod).most_common(MAX_NAMED_PODS)
     listed = join_words(
-        [
-            f"{name} ({format_bytes(held[name])} of cache)"
-            for name in holders
-            if held[name] >= significant
-        ]
+        [f"{name} ({format_bytes(size)} of cache)" for name, size in largest if size >= notable]
     )
     advice = edit_memory(
         None,

@@ -1,10 +1,37 @@
-"""A node's memory figures."""
+"""Measure how much memory a node has left, and whether pods or system daemons use the rest.
+
+Each has a *share* that the scheduler relies on: a pod has its request, and the daemons have
+kubeReserved plus systemReserved. Usage above a share is *excess*.
+"""
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from attrs import frozen
 
-from memqos.memory_qos.audit.headroom.pods import _FAR_ABOVE_BYTES
+from memqos.memory_qos.audit.audited import AuditedNode
+from memqos.memory_qos.audit.headroom.daemons import (
+    Daemon,
+    advise_freeing_daemon,
+    find_largest_daemons,
+    measure_daemon_subtrees,
+)
+from memqos.memory_qos.audit.headroom.pods import (
+    FAR_ABOVE_BYTES,
+    PodUsage,
+    measure_pods,
+    pods_far_above_request,
+)
+from memqos.memory_qos.audit.headroom.signals import (
+    Signal,
+    allocatable_bytes,
+    allocatable_signal,
+    counts_hugepages_as_used,
+    node_signal,
+    node_thresholds,
+)
+from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.reporting.advice import Advice
 from memqos.reporting.serialize import pick
 
@@ -47,6 +74,28 @@ class NodeMemory:
     pod_excess: tuple[tuple[str, int], ...] = ()
     daemons_fix: Advice | None = None
 
+    @property
+    def margin_bytes(self) -> int:
+        """The distance from a threshold within which the node counts as close to it."""
+        return (self.capacity_bytes or 0) * _CLOSE_PERCENT // 100
+
+    @property
+    def daemons_excess_bytes(self) -> int:
+        """How far the daemons are above their reservation. 0 if either is unknown."""
+        if self.daemons_bytes is None or self.reserved_bytes is None:
+            return 0
+        return max(0, self.daemons_bytes - self.reserved_bytes)
+
+    @property
+    def pods_excess_bytes(self) -> int:
+        """The total excess of all pods, including those whose request is only an estimate."""
+        return sum(size for _, size in self.pod_excess)
+
+    def is_low(self, available_bytes: int | None) -> bool:
+        """Return whether a figure is close to the eviction threshold or below. False for None."""
+        threshold = self.eviction_threshold_bytes or 0
+        return available_bytes is not None and available_bytes < threshold + self.margin_bytes
+
     def lacks_room_for(self, size_bytes: int) -> bool:
         """Return whether this much more usage would bring a signal close to its threshold."""
         signals = (
@@ -54,7 +103,7 @@ class NodeMemory:
             (self.allocatable_available_bytes, self.allocatable_threshold_bytes),
         )
         return any(
-            available is not None and available - size_bytes < (threshold or 0) + _spare(self)
+            available is not None and available - size_bytes < (threshold or 0) + self.margin_bytes
             for available, threshold in signals
         )
 
@@ -63,8 +112,8 @@ class NodeMemory:
         """Whether no pod or daemon is far above its request or reservation. False if unknown."""
         if self.daemons_bytes is None or self.reserved_bytes is None:
             return False
-        excess = [self.daemons_bytes - self.reserved_bytes, *(size for _, size in self.pod_excess)]
-        return max(excess) <= _FAR_ABOVE_BYTES
+        excess = [self.daemons_excess_bytes, *(size for _, size in self.pod_excess)]
+        return max(excess) <= FAR_ABOVE_BYTES
 
     def to_dict(self) -> dict[str, int | None]:
         """Convert the figures to JSON."""
@@ -75,16 +124,41 @@ class NodeMemory:
         }
 
 
-def _margin(memory: NodeMemory) -> int:
-    """Return the available bytes below which the node is close to its eviction threshold."""
-    return (memory.eviction_threshold_bytes or 0) + _spare(memory)
+class MeasuredNode(NamedTuple):
+    """A node's memory figures, with the details that only the checks need."""
+
+    node: AuditedNode
+    memory: NodeMemory
+    signals: list[Signal]  # those that are known, with memory.available first
+    pods: list[PodUsage]
+    largest_daemons: list[Daemon]  # largest first; empty only if memory.daemons_bytes is None
 
 
-def _spare(memory: NodeMemory) -> int:
-    """Return the headroom in bytes below which the node counts as close to a threshold."""
-    return (memory.capacity_bytes or 0) * _CLOSE_PERCENT // 100
-
-
-def _estimated_pods_excess(memory: NodeMemory) -> int:
-    """Return the bytes that pods use above their requests, including pods that are not listed."""
-    return sum(size for _, size in memory.pod_excess)
+def measure_node(node: AuditedNode, names: CgroupNames) -> MeasuredNode:
+    """Measure the node's memory as kubelet does."""
+    config, facts = node.plan.config, node.plan.node
+    threshold, _ = node_thresholds(node)  # It can be known even if the signal is not.
+    whole_node, allocatable = node_signal(node), allocatable_signal(node)
+    daemon_subtrees = measure_daemon_subtrees(node)
+    pods = list(measure_pods(node, names))
+    largest_daemons = find_largest_daemons(daemon_subtrees, node) if daemon_subtrees else []
+    reserved = config.kube_reserved_bytes + config.system_reserved_bytes
+    hugepages = facts.hugepage_bytes or 0
+    memory = NodeMemory(
+        capacity_bytes=facts.capacity_bytes,
+        available_bytes=whole_node.available if whole_node else None,
+        hugepage_bytes=0 if counts_hugepages_as_used(node) else hugepages,
+        eviction_threshold_bytes=threshold,
+        allocatable_available_bytes=allocatable.available if allocatable else None,
+        allocatable_threshold_bytes=allocatable.threshold if allocatable else None,
+        daemons_bytes=sum(daemon_subtrees.values()) if daemon_subtrees else None,
+        reserved_bytes=reserved if node.has_full_config else None,
+        allocatable_bytes=allocatable_bytes(node),
+        above_request=tuple(
+            (pod.name, pod.working_set, pod.request) for pod in pods_far_above_request(pods)
+        ),
+        pod_excess=tuple((pod.name, pod.excess) for pod in pods),
+        daemons_fix=advise_freeing_daemon(largest_daemons[0]) if largest_daemons else None,
+    )
+    signals = [signal for signal in (whole_node, allocatable) if signal is not None]
+    return MeasuredNode(node, memory, signals, pods, largest_daemons)

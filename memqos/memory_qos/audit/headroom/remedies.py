@@ -1,25 +1,22 @@
-"""Advise how to free memory."""
+"""Decide whether the pods or the system daemons should give up memory on a full node.
+
+Moving pods away does not cure a daemon that leaks. The advice therefore goes by who holds the
+memory, and then by *excess*: usage above the pods' requests, or above the daemons' reservation.
+"""
 
 from __future__ import annotations
 
 from attrs import evolve
 
 from memqos.base.quantity import format_bytes
-from memqos.memory_qos.audit.audited import AuditedNode
-from memqos.memory_qos.audit.headroom.daemons import (
-    FREE_SHMEM,
-    _Daemon,
-    _daemons,
-    _largest_daemons,
-    _limit_leak,
-)
-from memqos.memory_qos.audit.headroom.node_memory import NodeMemory, _estimated_pods_excess, _spare
-from memqos.memory_qos.audit.headroom.signals import _kubepods, _working_set
+from memqos.memory_qos.audit.headroom.daemons import FREE_SHMEM, advise_restart_and_limit
+from memqos.memory_qos.audit.headroom.node_memory import MeasuredNode
+from memqos.memory_qos.audit.headroom.signals import pods_working_set
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.reporting.advice import Advice, ReservationChange, fix
 
 
-_MOVE_PODS = edit_memory(
+MOVE_PODS = edit_memory(
     None,
     "Move pods to other nodes, or set resources.requests.memory and resources.limits.memory of "
     "the largest pods to match their usage.",
@@ -28,54 +25,66 @@ _MOVE_PODS = edit_memory(
 )
 
 
-def _free_memory(memory: NodeMemory, node: AuditedNode) -> Advice:
-    """Advise moving pods only if they hold most of the memory in use."""
-    sizes = [_working_set(item) for item in _kubepods(node)]
-    capacity, available = memory.capacity_bytes, memory.available_bytes
-    if not sizes or None in sizes or capacity is None or available is None:
+def advise_freeing_memory(measured: MeasuredNode) -> Advice:
+    """Advise on a node that is short of memory as a whole."""
+    memory = measured.memory
+    used_by_pods = pods_working_set(measured.node)
+    if used_by_pods is None or memory.capacity_bytes is None or memory.available_bytes is None:
         return fix("Find out whether pods or the node's daemons use the memory.")
-    used = capacity - available
-    pods = sum(filter(None, sizes))
-    if pods > used / 2:
-        return _shrink_daemons(memory, node, _estimated_pods_excess(memory)) or _MOVE_PODS
-    advice = fix("Find what uses the memory outside kubepods.")
-    if memory.daemons_fix and (memory.daemons_bytes or 0) > (used - pods) / 2:
+    used = memory.capacity_bytes - memory.available_bytes
+    if used_by_pods > used / 2:
+        return advise_on_larger_excess(measured, memory.pods_excess_bytes)
+
+    # Memory outside the pods can also be in no daemon's cgroup.
+    daemons_hold_most_of_rest = (memory.daemons_bytes or 0) > (used - used_by_pods) / 2
+    if memory.daemons_fix and daemons_hold_most_of_rest:
         advice = memory.daemons_fix
-    share = f"The pods use only {format_bytes(pods)} of the {format_bytes(used)} in use."
+    else:
+        advice = fix("Find what uses the memory outside kubepods.")
+    share = f"The pods use only {format_bytes(used_by_pods)} of the {format_bytes(used)} in use."
     return evolve(advice, explanation=f"{share} {advice.explanation}")
 
 
-def _shrink_daemons(memory: NodeMemory, node: AuditedNode, pods_excess: int) -> Advice | None:
-    """Point to the daemons if they exceed their reservation more than pods do their requests."""
-    if memory.daemons_bytes is None or memory.reserved_bytes is None:
-        return None
-    excess = memory.daemons_bytes - memory.reserved_bytes
-    daemons = _daemons(node)
-    if not daemons or excess <= pods_excess:
-        return None
-    leak = _stop_leak(_largest_daemons(daemons, node)[0], memory, node)
+def advise_on_larger_excess(measured: MeasuredNode, pods_excess: int) -> Advice:
+    """Advise moving pods, unless the daemons' excess is larger than `pods_excess` bytes."""
+    daemons_excess = measured.memory.daemons_excess_bytes
+    if daemons_excess <= pods_excess:
+        return MOVE_PODS
+    advice = advise_on_daemons_excess(measured)
     return evolve(
-        leak,
-        explanation=f"The system daemons use {format_bytes(excess)} more than is reserved for "
-        f"them. {leak.explanation} If the daemons need that memory, move pods to other nodes.",
+        advice,
+        explanation=f"The system daemons use {format_bytes(daemons_excess)} more than is reserved "
+        f"for them. {advice.explanation} If the daemons need that memory, move pods to other "
+        "nodes.",
     )
 
 
-def _stop_leak(largest: _Daemon, memory: NodeMemory, node: AuditedNode) -> Advice:
+def advise_on_daemons_excess(measured: MeasuredNode) -> Advice:
+    """Advise on daemons that are known to exceed their reservation."""
+    largest = measured.largest_daemons[0]
     if largest.is_mostly_shmem:
         return fix(FREE_SHMEM)
-    is_suspect = largest.may_restart and largest.size > _spare(memory)
-    limit = _limit_leak(largest, node) if is_suspect else None
-    return limit or fix("Check the largest daemons for a leak.")
+    is_worth_restarting = largest.size > measured.memory.margin_bytes
+    if largest.may_restart and is_worth_restarting and not largest.has_limit:
+        return advise_restart_and_limit(largest)
+    return fix("Check the largest daemons for a leak.")
 
 
-def _lower_reservation(memory: NodeMemory, node: AuditedNode) -> Advice | None:
-    """Advise a lower reservation if most of it, and a notable part of the node, is unused."""
-    config, used, reserved = node.plan.config, memory.daemons_bytes, memory.reserved_bytes
-    if used is None or reserved is None or reserved - used <= max(used, _spare(memory)):
-        return None
-    is_system = config.system_reserved_bytes >= config.kube_reserved_bytes
-    setting = "systemReserved" if is_system else "kubeReserved"
+def advise_on_full_kubepods(measured: MeasuredNode) -> Advice:
+    """Advise on pods that are at their combined limit, while the node still has memory.
+
+    That limit is the capacity minus the reservations, so an oversized reservation can be lowered.
+    """
+    memory, config = measured.memory, measured.node.plan.config
+    used, reserved = memory.daemons_bytes, memory.reserved_bytes
+    if used is None or reserved is None:
+        return MOVE_PODS
+    unused = reserved - used
+    is_oversized = unused > used and unused > memory.margin_bytes
+    if not is_oversized:
+        return MOVE_PODS
+    is_system_larger = config.system_reserved_bytes >= config.kube_reserved_bytes
+    setting = "systemReserved" if is_system_larger else "kubeReserved"
     return fix(
         f"Lower {setting}, or move pods to other nodes. The reservations keep "
         f"{format_bytes(reserved)} from the pods, but the system daemons use only "
