@@ -13,8 +13,9 @@ _TALOSCTL_COLUMNS = {
     f"Mem{name.capitalize()}": f"memory.{name}"
     for name in ("current", "peak", "low", "high", "min", "max")
 }
-# DIRECTORY/FILE:CONTENT, with an optional line number.
+# DIRECTORY/FILE:CONTENT, with an optional line number: `./kubepods/memory.max:4096`
 _GREP_LINE = r"((?:\S*/)?)(memory\.(?!numa)[\w.]+|cgroup\.events):(?:[0-9]+:)?(.*)"
+# The indentation, the name and the cells: `│   ├──besteffort      12 MiB       22 MiB`
 _TALOSCTL_ROW = r"((?:│   |    ){0,99})[├└]──(\S+)\s+(\S.*)"
 
 

@@ -17,14 +17,17 @@ MOUNT = "/sys/fs/cgroup"
 #: The parents of the containers and virtual machines that Talos runs outside Kubernetes.
 TALOS_WORKLOADS = ("/taloscontainers", "/virtualmachines.partition")
 
-# With a custom cgroupRoot, the systemd driver prefixes a name with those of its parents.
+# With a custom cgroupRoot, the systemd driver prefixes a name with those of its parents:
+# `kubelet-kubepods.slice`
 _KUBEPODS = re.compile(r"kubepods|(?:.+-)?kubepods\.slice")
+# `pod1` with the cgroupfs driver, and `kubelet-kubepods-pod1.slice` with systemd
 _POD = re.compile(
     r"(?:(?:.*-)?kubepods(?:-system)?(?:-burstable|-besteffort)?-)?"
     r"pod([0-9a-zA-Z_-]+?)(\.slice)?"
 )
 #: A UUID, or the manifest hash of a static pod (the annotation kubernetes.io/config.hash).
 POD_UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}")
+# `kubepods-burstable-poda.slice:cri-containerd:` and a container ID
 _STRAY = re.compile(r"([^:]+\.slice):[^:]+:([0-9a-f]{12,64})")
 _NAME_MAX = 255
 

@@ -13,6 +13,7 @@ from memqos.errors import InputError
 
 _DECIMAL = r"-?[0-9]{1,20}(?:\.[0-9]{1,20})?"
 # The line as the kernel writes it. Matching it at once saves time in the OOM handler's cycle.
+# `some avg10=5.24 avg60=1.47 avg300=0.37 total=955138`
 _USUAL_LINE = re.compile(
     rf"(some|full) avg10=({_DECIMAL}) avg60=({_DECIMAL}) avg300=({_DECIMAL}) total=({_DECIMAL})"
 )

@@ -56,5 +56,5 @@ def has_mglru(text: str) -> bool | None:
 
     Return None if the text is malformed.
     """
-    match = re.fullmatch(r"0x([0-9a-f]{1,8})\s*", text)
+    match = re.fullmatch(r"0x([0-9a-f]{1,8})\s*", text)  # `0x0007`; bit 0 is the main switch
     return None if match is None else bool(parse_int(match[1], 16) & 1)

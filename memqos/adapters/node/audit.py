@@ -148,12 +148,13 @@ def prepare_audit(
         HostIOError: The tree or the configuration cannot be read.
         InputError: The configuration is malformed, or `node` describes a different machine.
     """
-    has_node = cgroup_root is None
-    if has_node:
+    reads_host = cgroup_root is None
+    if reads_host:
         host.check()
     kubelet = kubelet.for_audit()
-    is_replaced = config is not None
-    config, gap = (config, None) if is_replaced else kubelet.config_or_gap()
+    is_config_replaced = config is not None
+    # The gap is a note that says why the node's configuration could not be read.
+    config, config_gap = (config, None) if is_config_replaced else kubelet.config_or_gap()
     require_settings(config, kubelet.version)
     files = {*AUDIT_FILES, *EVENT_FILES} if events else AUDIT_FILES
 
@@ -162,9 +163,9 @@ def prepare_audit(
         return tree if recursive is None else evolve(tree, recursive=recursive)
 
     tree = read_tree()
-    logs = read_log_names(host) if pods is None and has_node else ([], [])
+    logs = read_log_names(host) if pods is None and reads_host else ([], [])
     node = node or NodeChoice()
-    detected = read_facts(host) if has_node else NodeFacts()
+    detected = read_facts(host) if reads_host else NodeFacts()
     if pods is not None:
         pods = ignore_false_mirrors(pods, detected.name)
     names = name_cgroups((cgroup.path for cgroup in tree.cgroups), pods, logs)
@@ -174,12 +175,14 @@ def prepare_audit(
     if config is not None and feature_gates:
         config = config.with_fields({"featureGates": {**config.feature_gates, **feature_gates}})
 
-    is_read = kubelet.host is not None and not (is_replaced or gap)
-    signs = (read_distribution(host), tree.distribution, facts.distribution)
+    # A fix can name the node's files, and the startup checks can run, only if the audited
+    # configuration is the one that memqos read from those files.
+    is_config_from_node = kubelet.host is not None and not (is_config_replaced or config_gap)
+    distribution_signs = (read_distribution(host), tree.distribution, facts.distribution)
     site = site_of(
         config,
-        *signs,
-        files=kubelet.config_files if is_read else None,
+        *distribution_signs,
+        files=kubelet.config_files if is_config_from_node else None,
         minor_version=facts.minor_version,
     )
     reader = kubelet.with_version(facts.minor_version)
@@ -191,17 +194,20 @@ def prepare_audit(
         names=names,
         notes=notes,
         page_size_assumed=tree.page_size is None and node.page_size is None,
-        is_copy=not has_node or not host.is_local,
+        is_copy=not reads_host or not host.is_local,
         site=site,
     )
-    if gap:
-        inputs = inputs.with_config_gap(gap, is_given=bool(kubelet.files))
-    if has_node and inputs.needs_checkpoint:
+    if config_gap:
+        inputs = inputs.with_config_gap(config_gap, is_given=bool(kubelet.files))
+    if reads_host and inputs.needs_checkpoint:
         inputs = _add_checkpoint(host, inputs)
     if tree.version != 2:  # The only finding would advise draining and rebooting this machine.
         require_node(host, inputs)
     return NodeAuditor(
-        host=host, inputs=inputs, kubelet=reader if is_read else None, read_tree=read_tree
+        host=host,
+        inputs=inputs,
+        kubelet=reader if is_config_from_node else None,
+        read_tree=read_tree,
     )
 
 

@@ -141,22 +141,42 @@ def event_findings(
 def _check_tree(
     deltas: Mapping[str, EventDelta], subtrees: Collection[str], pods: Iterable[Pod]
 ) -> Iterator[Finding]:
-    manifests = {pod.uid: pod for pod in pods if pod.uid}
     children: dict[str, list[str]] = defaultdict(list)
     for path in deltas:
         children[_measured_parent(path, deltas)].append(path)
+    cgroups = _link_cgroups(deltas, children, pods)
+    for path, cgroup in cgroups.items():
+        removed = [child for child in children[path] if deltas[child].state in _REMOVED]
+        if any(is_below(item, subtrees) for item in (path, *removed)):
+            yield from _check_removed(cgroup, [deltas[child] for child in children[path]])
+        if not is_below(path, subtrees):
+            continue
+        for check in (_check_reset, _check_throttling, _check_limit_hits, _check_oom):
+            yield from check(cgroup)
+        # The kernel counts the next two at every level, so only the lowest level is reported.
+        if not any(cgroups[child].count("low") for child in children[path]):
+            yield from _check_low(cgroup)
+        if not any(_is_under_pressure(deltas[child]) for child in children[path]):
+            yield from _check_pressure(cgroup)
+
+
+def _link_cgroups(
+    deltas: Mapping[str, EventDelta], children: Mapping[str, Sequence[str]], pods: Iterable[Pod]
+) -> dict[str, _Cgroup]:
+    """Return the cgroups by path, with parents before their children."""
+    manifests = {pod.uid: pod for pod in pods if pod.uid}
     own_events = {
         path: _own_events(delta, [deltas[child] for child in children[path]])
         for path, delta in deltas.items()
     }
     kills: dict[str, int] = {}
-    for path in sorted(deltas, key=len, reverse=True):
+    for path in sorted(deltas, key=len, reverse=True):  # Children are added up first.
         total = own_events[path].get("oom_kill", 0) + sum(kills[child] for child in children[path])
         kills[path] = max(total, (deltas[path].events or {}).get("oom_kill", 0))
     identities = identify(sorted(deltas))
     cgroups: dict[str, _Cgroup] = {}
     for path in sorted(deltas, key=lambda path: path.split("/")):
-        cgroup = cgroups[path] = _Cgroup(
+        cgroups[path] = _Cgroup(
             path=path,
             delta=deltas[path],
             own_events=own_events[path],
@@ -166,18 +186,7 @@ def _check_tree(
             in_pod=identities[path].uid is not None,
             manifest=manifests.get(identities[path].uid or ""),
         )
-        removed = [child for child in children[path] if deltas[child].state in _REMOVED]
-        if any(is_below(item, subtrees) for item in (path, *removed)):
-            yield from _check_removed(cgroup, [deltas[child] for child in children[path]])
-        if not is_below(path, subtrees):
-            continue
-        for check in (_check_reset, _check_throttling, _check_limit_hits, _check_oom):
-            yield from check(cgroup)
-        # The kernel counts the next two at every level, so only the lowest level is reported.
-        if not any(own_events[child].get("low") for child in children[path]):
-            yield from _check_low(cgroup)
-        if not any(_is_under_pressure(deltas[child]) for child in children[path]):
-            yield from _check_pressure(cgroup)
+    return cgroups
 
 
 def _measured_parent(path: str, deltas: Mapping[str, EventDelta]) -> str:
@@ -208,7 +217,7 @@ def _final_avg10(delta: EventDelta) -> float:
     return delta.pressure.full.avg10 if delta.pressure else 0.0
 
 
-def _stall_level(delta: EventDelta) -> float:
+def _stall_percent_in_window(delta: EventDelta) -> float:
     """Return the percentage of time in which all of a cgroup's tasks waited for memory.
 
     Use the higher of two averages: one for the whole measurement window, and one for its last 10
@@ -221,21 +230,24 @@ def _stall_level(delta: EventDelta) -> float:
     return round(max(delta.stall_percent or 0.0, recent), 2)
 
 
-def _pressure_level(delta: EventDelta) -> float:
-    """Return `_stall_level`, or the 10-second average if there is none for the whole window."""
-    return _final_avg10(delta) if delta.stall_percent is None else _stall_level(delta)
+def _best_known_stall_percent(delta: EventDelta) -> float:
+    """Fall back to the 10-second average, which can include stalls from before the window."""
+    return _final_avg10(delta) if delta.stall_percent is None else _stall_percent_in_window(delta)
 
 
 def _is_under_pressure(delta: EventDelta) -> bool:
     if delta.stall_percent is None and (delta.stall_seconds or 0) >= _NEGLIGIBLE_SECONDS:
         return True  # Without the window's length, a long stall cannot be dismissed.
-    return _pressure_level(delta) > PRESSURE_SIGNIFICANT
+    return _best_known_stall_percent(delta) > PRESSURE_SIGNIFICANT
 
 
 def _is_negligible(delta: EventDelta) -> bool:
     if delta.stall_percent is None or delta.stall_seconds is None:
         return False
-    return _stall_level(delta) < _NEGLIGIBLE_PERCENT and delta.stall_seconds < _NEGLIGIBLE_SECONDS
+    return (
+        _stall_percent_in_window(delta) < _NEGLIGIBLE_PERCENT
+        and delta.stall_seconds < _NEGLIGIBLE_SECONDS
+    )
 
 
 def _check_reset(cgroup: _Cgroup) -> Iterator[Finding]:
@@ -257,7 +269,7 @@ def _check_throttling(cgroup: _Cgroup) -> Iterator[Finding]:
     if not _is_negligible(delta):
         message += _describe_reclaim(delta)
         advice = _stop_throttling(cgroup)
-    level = _stall_level(delta)
+    level = _stall_percent_in_window(delta)
     reached_limit = any(map(cgroup.count, ("max", "oom", "oom_kill")))
     if level > PRESSURE_LIVELOCK and not reached_limit:
         livelock = (
@@ -399,7 +411,7 @@ def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
         cause = source.limit_cause
         advice = _raise_limit(source)
     message = _describe_stall(cgroup.delta)
-    level = _pressure_level(cgroup.delta)
+    level = _best_known_stall_percent(cgroup.delta)
     yield cgroup.finding(rules.PRESSURE, message, level, advice, cause)
 
 

@@ -125,13 +125,13 @@ class EventDelta:
     """
 
     state: CgroupState
-    events: Mapping[str, int] | None
-    local: Mapping[str, int] | None
-    stall_some_us: int | None
-    stall_full_us: int | None
-    pressure: Pressure | None
-    usage: int | None
-    usage_change: int | None
+    events: Mapping[str, int] | None = None
+    local: Mapping[str, int] | None = None
+    stall_some_us: int | None = None
+    stall_full_us: int | None = None
+    pressure: Pressure | None = None
+    usage: int | None = None
+    usage_change: int | None = None
     reclaimable: int | None = None
     limit: int | None = None
     window: Window | None = None
@@ -210,14 +210,14 @@ def _parse_sample(cgroup: CgroupFiles, tree: CgroupTree) -> CounterSample:
     events = cgroup.value("memory.events", parse_flat)
     local = cgroup.value("memory.events.local", parse_flat)
     return CounterSample(
-        str(cgroup.inode) if cgroup.inode else None,
-        events,
-        events if local is None and tree.local_events else local,
-        cgroup.value("memory.pressure", parse_pressure),
-        cgroup.value("memory.current", parse_size),
-        cgroup.value("memory.stat", parse_flat),
-        0 if tree.swap_bytes == 0 else cgroup.value("memory.swap.max", parse_size),
-        cgroup.value("memory.max", parse_size),
+        id=str(cgroup.inode) if cgroup.inode else None,
+        events=events,
+        local=events if local is None and tree.local_events else local,
+        pressure=cgroup.value("memory.pressure", parse_pressure),
+        usage=cgroup.value("memory.current", parse_size),
+        stat=cgroup.value("memory.stat", parse_flat),
+        swap_max=0 if tree.swap_bytes == 0 else cgroup.value("memory.swap.max", parse_size),
+        limit=cgroup.value("memory.max", parse_size),
     )
 
 
@@ -232,29 +232,30 @@ def event_delta(
     If the ID changed or a counter decreased, the cgroup was recreated and counts start from 0.
     """
     if after is None:
-        return EventDelta(CgroupState.REMOVED, None, None, None, None, None, None, None)
+        return EventDelta(CgroupState.REMOVED)
     if before is None:
         state, old = CgroupState.NEW, _EMPTY
     elif _is_reset(before, after):
         state, old = CgroupState.RESET, _EMPTY
     else:
         state, old = CgroupState.SAME, before
-    baseline = before if state is CgroupState.SAME else None
+    # The stalls of a new cgroup count from 0, but `_EMPTY` would make them unknown.
+    stall_baseline = before if state is CgroupState.SAME else None
     usage_change = None
     if old.usage is not None and after.usage is not None:
         usage_change = after.usage - old.usage
     return EventDelta(
-        state,
-        _increase(old.events, after.events),
-        _increase(old.local, after.local),
-        _stall_delta_us(baseline, after, "some"),
-        _stall_delta_us(baseline, after, "full"),
-        after.pressure,
-        after.usage,
-        usage_change,
-        _reclaimable(after),
-        after.limit,
-        window,
+        state=state,
+        events=_increase(old.events, after.events),
+        local=_increase(old.local, after.local),
+        stall_some_us=_stall_delta_us(stall_baseline, after, "some"),
+        stall_full_us=_stall_delta_us(stall_baseline, after, "full"),
+        pressure=after.pressure,
+        usage=after.usage,
+        usage_change=usage_change,
+        reclaimable=_reclaimable(after),
+        limit=after.limit,
+        window=window,
     )
 
 

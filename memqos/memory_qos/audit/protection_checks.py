@@ -41,18 +41,21 @@ def _check_limited_by_ancestor(cgroup: AuditedCgroup, node: AuditedNode) -> Iter
     protection = node.protected[cgroup.path]
     page_size = node.plan.node.page_size
     for file in PROTECTION:
-        # Without an expected value, report only protection that has no effect at all.
-        unplanned = (cgroup.desired is None or file in cgroup.unchecked) and cgroup.role != ""
-        is_expected = cgroup.desired and cgroup.desired.get(file, "0") not in ("0", "max")
-        setting = cgroup.sizes[file] // page_size * page_size
-        if not (unplanned or is_expected):
+        is_unknown = cgroup.desired is None or file in cgroup.unchecked
+        may_be_planned = is_unknown and cgroup.role != ""  # kubelet manages this cgroup.
+        is_planned = (cgroup.desired or {}).get(file, "0") not in ("0", "max")
+        if not (is_planned or may_be_planned):
             continue
         is_min = file == "memory.min"
         effective = protection.effective_min if is_min else protection.effective_low
         claim = protection.claimed_min if is_min else protection.claimed_low
-        may_be_reduced = unplanned or (node.is_resizing and cgroup.pod is not None)
-        if effective is None or effective >= claim or (may_be_reduced and effective):
+        if effective is None or effective >= claim:
             continue
+        # Without an expected value, or during a resize, report only protection with no effect.
+        may_be_reduced = may_be_planned or (node.is_resizing and cgroup.pod is not None)
+        if may_be_reduced and effective != 0:
+            continue
+        setting = cgroup.sizes[file] // page_size * page_size
         ancestor = _limiting_ancestor(cgroup, file, claim, node)
         available = node.by_path[ancestor].sizes[file] if ancestor in node.by_path else 0
         yield Finding(
@@ -179,18 +182,13 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
     is_stale = any(
         item.is_leftover("memory.min", node.plan.config) for item in (cgroup, *children)
     )
-    severity = Severity.INFO
-    summary = "a cgroup's memory.min equals its limit"
-    message = f"memory.min equals the {format_bytes(limit)} limit."
-    advice = no_action(
-        "The kernel can reclaim page cache as long as the child cgroups protect less than the "
-        "limit."
-    )
-    if (
+    blocks_reclaim = (
         is_filled
         or node.is_filled_by_itself(cgroup)
         or (not is_stale and _was_killed(cgroup, node))
-    ):
+    )
+    message = f"memory.min equals the {format_bytes(limit)} limit."
+    if blocks_reclaim:
         severity = Severity.WARNING
         summary = rules.MIN_EQUALS_MAX.clause
         message += (
@@ -198,6 +196,13 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
             "limit can cause an OOM kill."
         )
         advice = check_leftovers(node) if is_stale else _lower_min(cgroup, node)
+    else:
+        severity = Severity.INFO
+        summary = "a cgroup's memory.min equals its limit"
+        advice = no_action(
+            "The kernel can reclaim page cache as long as the child cgroups protect less than the "
+            "limit."
+        )
     yield Finding(
         rule=rules.MIN_EQUALS_MAX,
         cause=LEFTOVERS if is_stale else None,
@@ -266,7 +271,7 @@ def _burstable_effects(node: AuditedNode) -> Iterator[str]:
 def _check_overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     if node.is_resizing and cgroup.role in (KUBEPODS, BURSTABLE):
         return
-    if (pod := node.pods.get(cgroup.pod or "")) and is_resizing(pod):
+    if (pod := node.manifest(cgroup)) and is_resizing(pod):
         return
     for file in PROTECTION:
         setting = cgroup.sizes[file]

@@ -8,7 +8,6 @@ from attrs import evolve
 
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
-from memqos.cgroup.tree import CgroupFiles
 from memqos.cgroup.values import parse_size
 from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.advice import list_resets, with_reset
@@ -163,8 +162,6 @@ def _wrong_value(
     expected_text, actual_text = _format_difference(file, expected, actual)
     if is_default:
         actual_text += " (the kernel's default)"
-    cause = (cgroup.path, file)
-    advice = _advise_new_value(cgroup, file, expected, node)
     uses_docker = cgroup.kind == "container" and node.runtime(cgroup) == "docker"
     if is_default and uses_docker and file != "memory.max":
         cause = ("node", "runtime")
@@ -172,6 +169,9 @@ def _wrong_value(
             "switch to another container runtime. cri-dockerd ignores the cgroup v2 values that "
             "kubelet sends, even for new containers (Mirantis/cri-dockerd#343)"
         )
+    else:
+        cause = (cgroup.path, file)
+        advice = _advise_new_value(cgroup, file, expected, node)
     is_limit = cgroup.pod and file == "memory.max"
     source = "the pod list calls for" if is_limit else _sources_call_for(node)
     return Finding(
@@ -263,8 +263,7 @@ def _remedy(cgroup: AuditedCgroup, node: AuditedNode) -> str:
 
 def _would_stall(cgroup: AuditedCgroup, high: int) -> bool:
     """Return whether a cgroup holds more than `high` bytes that it can neither drop nor swap."""
-    files = CgroupFiles(cgroup.path, 0, cgroup.actual or {})
-    usage = cgroup_usage(files)
+    usage = cgroup_usage(cgroup.files)
     swap = parse_size((cgroup.desired or {}).get("memory.swap.max", "0"))
     return usage is not None and usage.anon_bytes > high + swap
 
@@ -294,27 +293,23 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
     event = update_event(
         cgroup.kind, file, is_written=is_written, minor_version=node.plan.config.minor_version
     )
-    finding = Finding(
+    if cgroup.is_leftover(file, node.plan.config):
+        expectation = "the kubelet configuration does not set it"
+        advice, cause = check_leftovers(node), LEFTOVERS
+    else:  # A rollback audit does not read the pods, so it would not list this value.
+        expectation = f"{_sources_call_for(node)} no value here"
+        advice = _advise_new_value(cgroup, file, KERNEL_DEFAULTS[file], node)
+        cause = (cgroup.path, file)
+    return Finding(
         rule=rule,
         path=cgroup.path,
         severity=severity,
-        message=f"{file} is {size}, but the kubelet configuration does not set it. This value "
-        f"{effect}.",
+        message=f"{file} is {size}, but {expectation}. This value {effect}.",
         summary=f"a cgroup has a {file} value that may be left over",
         predicate=f"has a {file} value that may be left over",
         evidence={**evidence, "cleared_by": event},
-        advice=check_leftovers(node),
-        cause=LEFTOVERS,
-    )
-    if cgroup.is_leftover(file, node.plan.config):
-        return finding
-    # A rollback audit does not read the pods, so it would not list this value.
-    return evolve(
-        finding,
-        message=f"{file} is {size}, but {_sources_call_for(node)} no value here. This value "
-        f"{effect}.",
-        advice=_advise_new_value(cgroup, file, KERNEL_DEFAULTS[file], node),
-        cause=(cgroup.path, file),
+        advice=advice,
+        cause=cause,
     )
 
 

@@ -224,9 +224,9 @@ def _rates_by_container(
 def _rates(samples: Sequence[ContainerSample], minutes: float) -> ContainerRates:
     return ContainerRates(
         replicas=len(samples),
-        throttles_per_minute=_mean((sample.throttles for sample in samples), minutes),
-        limit_hits_per_minute=_mean((sample.limit_hits for sample in samples), minutes),
-        oom_kills_per_minute=_mean((sample.oom_kills for sample in samples), minutes),
+        throttles_per_minute=_mean_rate((sample.throttles for sample in samples), minutes),
+        limit_hits_per_minute=_mean_rate((sample.limit_hits for sample in samples), minutes),
+        oom_kills_per_minute=_mean_rate((sample.oom_kills for sample in samples), minutes),
         stall_percent=_mean(sample.stall_percent for sample in samples),
         usage_bytes=_mean_bytes(sample.usage_bytes for sample in samples),
         request_bytes=_mean_bytes(sample.request_bytes for sample in samples),
@@ -235,9 +235,14 @@ def _rates(samples: Sequence[ContainerSample], minutes: float) -> ContainerRates
     )
 
 
-def _mean(values: Iterable[float | None], divisor: float = 1) -> float | None:
+def _mean(values: Iterable[float | None]) -> float | None:
     known = [value for value in values if value is not None]
-    return sum(known) / len(known) / divisor if known else None
+    return sum(known) / len(known) if known else None
+
+
+def _mean_rate(counts: Iterable[int | None], minutes: float) -> float | None:
+    mean = _mean(counts)
+    return None if mean is None else mean / minutes
 
 
 def _mean_bytes(values: Iterable[int | None]) -> int | None:

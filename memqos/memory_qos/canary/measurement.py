@@ -111,14 +111,7 @@ def measure_workloads(
     deltas = event_deltas(before, after)
     window = measurement_window(before, after)
     manifests = {pod.uid: pod for pod in pods}
-    pod_paths: dict[str, str] = {}
-    container_paths: dict[str, list[str]] = defaultdict(list)
-    for path in deltas:
-        identity = names.identities[path]
-        if identity.role and identity.uid and identity.container_id:
-            container_paths[identity.uid].append(path)
-        elif identity.role and identity.uid:
-            pod_paths[identity.uid] = path
+    pod_paths, container_paths = _group_by_pod(deltas, names)
     samples = []
     for uid, pod_path in pod_paths.items():
         manifest = manifests.get(uid)
@@ -132,23 +125,49 @@ def measure_workloads(
             for sample in _pod_samples(workload, deltas[pod_path], containers, after.local_events)
             if is_below(paths.get(sample.container, pod_path), subtrees)
         ]
-    skipped = skipped_for_gaps(_NEEDS, before, after)
-    if window is None:
-        skipped.append(SkippedCheck("stall-percentage", MissingInput.CAPTURE_TIME))
-    if not any(delta.pressure for delta in deltas.values()):
-        skipped.append(SkippedCheck("stalls", MissingInput.PRESSURE))
     pod_deltas = [deltas[path] for path in pod_paths.values()]
-    if any(item.events is None and item.state != CgroupState.REMOVED for item in pod_deltas):
-        codes = (rules.THROTTLED.code, rules.OOM_KILL.code)
-        skipped += [SkippedCheck(code, MissingInput.CGROUP_FILES) for code in codes]
-    if pod_paths and not names.pods:
-        skipped.append(SkippedCheck("pod-names", MissingInput.PODS))
+    skipped = [
+        *skipped_for_gaps(_NEEDS, before, after),
+        *_skipped_checks(window, deltas.values(), pod_deltas, names),
+    ]
     return Measurement(
         window=window,
         node_stall_percent=_node_stall_percent(deltas.get("/"), pod_deltas, window),
         containers=tuple(samples),
         skipped=tuple(dict.fromkeys(skipped)),
     )
+
+
+def _group_by_pod(
+    paths: Iterable[str], names: CgroupNames
+) -> tuple[dict[str, str], dict[str, list[str]]]:
+    """Return the path of each pod, and the paths of its containers, both by the pod's UID."""
+    pod_paths: dict[str, str] = {}
+    container_paths: dict[str, list[str]] = defaultdict(list)
+    for path in paths:
+        identity = names.identities[path]
+        if identity.role and identity.uid and identity.container_id:
+            container_paths[identity.uid].append(path)
+        elif identity.role and identity.uid:
+            pod_paths[identity.uid] = path
+    return pod_paths, container_paths
+
+
+def _skipped_checks(
+    window: Window | None,
+    deltas: Iterable[EventDelta],
+    pod_deltas: Sequence[EventDelta],
+    names: CgroupNames,
+) -> Iterator[SkippedCheck]:
+    if window is None:
+        yield SkippedCheck("stall-percentage", MissingInput.CAPTURE_TIME)
+    if not any(delta.pressure for delta in deltas):
+        yield SkippedCheck("stalls", MissingInput.PRESSURE)
+    if any(item.events is None and item.state != CgroupState.REMOVED for item in pod_deltas):
+        yield SkippedCheck(rules.THROTTLED.code, MissingInput.CGROUP_FILES)
+        yield SkippedCheck(rules.OOM_KILL.code, MissingInput.CGROUP_FILES)
+    if pod_deltas and not names.pods:
+        yield SkippedCheck("pod-names", MissingInput.PODS)
 
 
 def _current_containers(
@@ -179,6 +198,9 @@ def _pod_samples(
 
     Such events have two causes. The counters of an OOM-killed container vanish with its cgroup.
     Also, a pod with one container usually reaches the pod's limit before the container's.
+
+    `local_events` means that the tree is mounted with memory_localevents. A pod's counters then
+    exclude its containers, so there is nothing to subtract, and a removed container's are lost.
     """
     remainder = {}
     for event, count in (pod.events or {}).items():
