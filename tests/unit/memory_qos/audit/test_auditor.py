@@ -451,3 +451,20 @@ def test_rollback_keeps_memory_min_of_a_burstable_pod_if_the_version_is_unknown(
     audit = audit_cgroups(burstable_tree("min"), config, rollback=True)
 
     assert (audit.report.status(), audit.report.findings) == ("UNKNOWN", ())
+
+
+@pytest.mark.parametrize("per_qos", [True, False])
+def test_qos_cgroups_are_expected_only_with_cgroups_per_qos(per_qos: bool) -> None:
+    config = {"cgroupsPerQOS": per_qos, "enforceNodeAllocatable": []}
+
+    report = audit_cgroups(tree({"/system.slice": {}}), config, pods=[]).report
+
+    assert {item.code for item in report.findings} == ({"cgroup-missing"} if per_qos else set())
+
+
+def test_object_without_a_uid_is_skipped_with_a_note() -> None:
+    template = evolve(pod("a", MIB), uid=None)
+
+    notes = draft_audit(tree({"/kubepods": {}}), TIERED, NodeFacts(), [template]).report.notes
+
+    assert any("1 object without a pod UID" in note.message for note in notes)

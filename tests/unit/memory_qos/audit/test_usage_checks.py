@@ -396,3 +396,17 @@ def test_all_file_memory_is_page_cache_if_memory_stat_has_no_shmem() -> None:
     files = throttled(110, 10, 90, 0) | {"memory.stat": flat(file=10 * MIB)}
 
     assert audit({CONTAINER: files}).report.findings == ()
+
+
+@pytest.mark.parametrize(("shmem", "is_blamed"), [(256, False), (257, True)])
+def test_tmpfs_is_blamed_above_half_of_an_enforced_limit(shmem: int, is_blamed: bool) -> None:
+    config = {
+        "kubeReserved": {"memory": "512Mi"},
+        "kubeReservedCgroup": "/kube",
+        "enforceNodeAllocatable": ["pods", "kube-reserved"],
+    }
+    files = STALL | memory(current=512, max=512) | {"memory.stat": flat(shmem=shmem * MIB)}
+
+    (finding,) = found(audit({"/kube": files}, config), "pressure")
+
+    assert ("tmpfs" in finding.advice.explanation) is is_blamed
