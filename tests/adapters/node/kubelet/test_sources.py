@@ -1,0 +1,44 @@
+"""Tests for the sources of a kubelet whose installation is only partly visible."""
+
+from pathlib import Path
+
+import pytest
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.kubelet.config import KubeletReader
+from tests.support import installations as nodes
+
+
+def system_reserved(root: Path, node: nodes.Node, *, is_audit: bool = False) -> str | None:
+    nodes.write_node(root, lambda *_: node, nodes.HEALTHY, is_running=bool(node.argv))
+    reader = KubeletReader(Host(str(root)))
+    config = (reader.for_audit() if is_audit else reader).config
+    return None if config is None else str(config.system_reserved["memory"])
+
+
+@pytest.mark.parametrize(("flag", "reserved"), [("", "512Mi"), ("--config=/absent.yaml", None)])
+def test_flags_of_a_unit_suffice_unless_they_name_a_missing_file(
+    tmp_path: Path, flag: str, reserved: str | None
+) -> None:
+    unit = nodes.service(f"ExecStart=/usr/bin/kubelet {nodes.SYSTEM} {flag}")
+
+    assert system_reserved(tmp_path, nodes.Node({nodes.UNIT: unit}, [])) == reserved
+
+
+@pytest.mark.parametrize("is_audit", [False, True])
+@pytest.mark.parametrize(
+    ("in_file", "arguments", "reserved"),
+    [
+        ([], [], None),
+        ([nodes.SYSTEM], [], "512Mi"),
+        ([nodes.SYSTEM], ["--kubelet-arg=max-pods=200"], "512Mi"),
+        ([nodes.SYSTEM], ["--kubelet-arg=system-reserved=memory=1Gi"], "1Gi"),
+    ],
+)
+def test_k3s_without_a_unit_appends_its_arguments_to_its_file(
+    tmp_path: Path, in_file: list[str], arguments: list[str], reserved: str | None, is_audit: bool
+) -> None:
+    files = {"etc/rancher/k3s/config.yaml": nodes.kubelet_arg(in_file)} if in_file else {}
+    node = nodes.Node(files, ["/usr/local/bin/k3s", "server", *arguments], "/k3s.service")
+
+    assert system_reserved(tmp_path, node, is_audit=is_audit) == reserved
