@@ -1,9 +1,15 @@
-"""Check what requests and limits prove by themselves, wherever they are stated."""
+"""Check memory requests and limits wherever a repository writes them, even outside of pods.
+
+A limit of ``512m`` is a mistake in a Helm values file or a custom resource too, although neither
+is a pod that memqos could plan. An *amount* is one request or limit, a *block* is a mapping that
+holds some, such as ``resources``, and a *target* is a chart, a kustomization or plain manifests.
+"""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import partial
 
 from attrs import evolve
 
@@ -13,78 +19,93 @@ from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.workload import Workload
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.block_checks import (
-    Problem,
-    check_block,
-    check_spelling,
-    without_rejected_edit,
-)
+from memqos.memory_qos.plan.block_checks import check_blocks, without_rejected_edit
 from memqos.memory_qos.plan.block_merger import FindingMerger
-from memqos.reporting.findings import Severity
+from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules.manifests import UNKNOWN_RESOURCES_FIELD
 
 
 def check_amounts(plan: Plan, targets: Collection[ManifestSet]) -> Plan:
-    """Return the plan with the findings about the amounts in `targets`, and with those amounts.
+    """Return the plan with the findings about the blocks in `targets`, and with those blocks.
 
     A problem that a planned pod has too is reported once: for the pod, at the line that states
     the amount. If that line of a chart's values is uncertain, the advice lists the possible ones.
     """
     if not targets:
         return plan
-    amounts = _label_owners([item for target in targets for item in target.amounts])
+    blocks = _with_distinct_owners([block for target in targets for block in target.amounts])
+    findings = _merged_findings(plan, targets, blocks)
+    if plan.config.minor_version > NEWEST_KUBELET:
+        findings = map(_tolerate_unknown_field, findings)
+    return evolve(plan, amounts=blocks, report=evolve(plan.report, findings=findings))
+
+
+def _merged_findings(
+    plan: Plan, targets: Collection[ManifestSet], blocks: Sequence[ResourcesBlock]
+) -> Iterator[Finding]:
+    """Check the source files, then what each target deploys, and merge in the plan's findings."""
     ignores_fields = any(target.validate is FieldValidation.IGNORE for target in targets)
+    find_problems = partial(check_blocks, plan=plan, checks_spelling=not ignores_fields)
+    source_problems = find_problems(block for block in blocks if not block.is_rendered)
+    merger = FindingMerger(plan.report.findings, source_problems)
 
-    def problems(items: Iterable[ResourcesBlock]) -> Iterator[Problem]:
-        for item in items:
-            yield from check_block(item, plan)
-            if not ignores_fields:
-                yield from (Problem(item, finding) for finding in check_spelling(item))
-
-    merger = FindingMerger(plan, problems(item for item in amounts if not item.is_rendered))
-    values = defaultdict(list)  # by file
-    for item in amounts:
-        if item.owner is None:
-            values[item.source].append(item)
-    planned = {pod.path for pod in plan.pods if pod.has_scheduling_gates}
+    values_by_file = _values_by_file(blocks)
+    planned_gated_pods = {pod.path for pod in plan.pods if pod.has_scheduling_gates}
     for target in targets:
-        own_values = [item for file in sorted(target.source_files) for item in values[file]]
-        for workload in _checked_workloads(target, planned):
-            for item in workload.amounts:
-                in_pod = evolve(item, owner=workload.pod, origin=workload.origin, is_workload=True)
-                for problem in problems([in_pod]):
-                    merger.add(without_rejected_edit(problem, workload, plan), target, own_values)
-                if template := target.templates.get(workload.origin or ""):
-                    merger.trace_request(in_pod, own_values, template)
+        values = [block for file in sorted(target.source_files) for block in values_by_file[file]]
+        for workload, block in _workload_blocks(target, planned_gated_pods):
+            for problem in find_problems([block]):
+                allowed = without_rejected_edit(problem, workload, plan.node.page_size)
+                merger.add(allowed, target, values)
+            if template := target.templates.get(workload.origin or ""):
+                merger.locate_large_request(block, values, template)
+        # Charts and kustomizations also render objects without pods, such as custom resources.
         if target.source_files:
-            for problem in problems(_label_owners(target.amounts)):
-                merger.add(problem, target, own_values)
-    findings = merger.findings()
-    if plan.config.minor_version > NEWEST_KUBELET:  # Its pods may have such a field.
-        findings = (
-            evolve(item, severity=Severity.WARNING)
-            if item.rule is UNKNOWN_RESOURCES_FIELD
-            else item
-            for item in findings
-        )
-    return evolve(plan, amounts=amounts, report=evolve(plan.report, findings=findings))
+            for problem in find_problems(_with_distinct_owners(target.amounts)):
+                merger.add(problem, target, values)
+    return merger.findings()
 
 
-def _checked_workloads(target: ManifestSet, planned: Collection[str]) -> Iterator[Workload]:
-    """Yield the workloads of a target, except the queued pods that the plan has skipped."""
+def _values_by_file(blocks: Iterable[ResourcesBlock]) -> defaultdict[str, list[ResourcesBlock]]:
+    """Group the blocks that are not part of a Kubernetes object, as in a Helm values file."""
+    values = defaultdict(list)
+    for block in blocks:
+        if block.owner is None:
+            values[block.source].append(block)
+    return values
+
+
+def _workload_blocks(
+    target: ManifestSet, planned_gated_pods: Collection[str]
+) -> Iterator[tuple[Workload, ResourcesBlock]]:
+    """Yield the blocks of each workload, labeled with their pod and the file it comes from."""
     for path, workload in target.definitions.items():
-        is_gated = workload.pod.has_scheduling_gates and workload.pod.is_unscheduled
-        if not is_gated or path in planned:
-            yield workload
+        pod = workload.pod
+        is_queued = pod.has_scheduling_gates and pod.is_unscheduled
+        if is_queued and path not in planned_gated_pods:
+            continue  # The plan has skipped this pod, which is not on the node.
+        for block in workload.amounts:
+            yield workload, evolve(block, owner=pod, origin=workload.origin, is_workload=True)
 
 
-def _label_owners(amounts: Sequence[ResourcesBlock]) -> tuple[ResourcesBlock, ...]:
-    """Add the file or target to the name of an object that is rendered or defined repeatedly."""
-    definitions = {(item.subject, item.source) for item in amounts if not item.is_rendered}
-    counts = Counter(subject for subject, _ in definitions)
-    return tuple(
-        evolve(item, owner=evolve(item.owner, definition=item.source))
-        if item.owner and (item.is_rendered or counts[item.subject] > 1)
-        else item
-        for item in amounts
-    )
+def _with_distinct_owners(blocks: Sequence[ResourcesBlock]) -> tuple[ResourcesBlock, ...]:
+    """Name an object ``Kind/namespace/name@source`` if it is rendered, or is in several files.
+
+    Its name alone would not tell the user which file or chart an edit is for.
+    """
+    definitions = {(block.subject, block.source) for block in blocks if not block.is_rendered}
+    file_counts = Counter(subject for subject, _ in definitions)
+    labeled = []
+    for block in blocks:
+        if block.owner and (block.is_rendered or file_counts[block.subject] > 1):
+            labeled.append(evolve(block, owner=evolve(block.owner, definition=block.source)))
+        else:
+            labeled.append(block)
+    return tuple(labeled)
+
+
+def _tolerate_unknown_field(finding: Finding) -> Finding:
+    """Make an unknown field a warning, because a Kubernetes newer than memqos may define it."""
+    if finding.rule is UNKNOWN_RESOURCES_FIELD:
+        return evolve(finding, severity=Severity.WARNING)
+    return finding

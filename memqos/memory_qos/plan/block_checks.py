@@ -1,21 +1,25 @@
-"""Check one block of requests and limits."""
+"""Find the mistakes that a ``resources`` block shows by itself, without the rest of its pod.
+
+A *block* holds requests and limits in a pod spec, a Helm values file, a patch or a LimitRange.
+Each of its quantities is an *amount*, and is on one *side*: ``requests``, ``limits`` or a
+LimitRange's ``max``. Parsed amounts are in *nanos*, 10^-9 of a byte or CPU, to keep them exact.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from functools import lru_cache
-from typing import Any, NamedTuple
 
-from attrs import evolve
+from attrs import evolve, frozen
 
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import parse_exact_quantity
 from memqos.base.wording import sentence
 from memqos.core.calculator import request_protection
-from memqos.errors import QuantityError
+from memqos.errors import InputError, QuantityError
 from memqos.manifests.admission import limit_range_violation
-from memqos.manifests.amounts import LIMIT_RANGE_KEYS, SIDES, ResourcesBlock, intended_side
+from memqos.manifests.amounts import LIMIT_RANGE_KEYS, ResourcesBlock, intended_side
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, to_bytes
 from memqos.manifests.resolve import REQUEST_WITHIN_LIMIT
 from memqos.manifests.workload import Workload, accepting_annotation
@@ -29,7 +33,7 @@ from memqos.memory_qos.plan.unit_checks import (
     implausible_request,
     in_mebibytes,
 )
-from memqos.reporting.advice import Edit, Step, fix
+from memqos.reporting.advice import Advice, Edit, Step, fix
 from memqos.reporting.findings import Evidence, Finding, Location, Rule, Severity
 from memqos.reporting.rules.manifests import (
     INVALID_EMBEDDED_YAML,
@@ -39,216 +43,265 @@ from memqos.reporting.rules.manifests import (
 from memqos.reporting.rules.memory_qos import LIMIT_FAR_ABOVE_REQUEST, MIN_EQUALS_MAX
 
 
-REQUEST, LIMIT, _MAX = ((side, "memory") for side in (*SIDES, "max"))
-_POD_RESOURCES = re.compile(r"spec\.(?:(containers|initContainers)\[\d+\]\.)?resources$")
+#: The side and the resource name of an amount.
+AmountKey = tuple[str, str]
+REQUEST = ("requests", "memory")
+LIMIT = ("limits", "memory")
+_MAX = ("max", "memory")
+# Matches "spec.template.spec.containers[0].resources", and the pod-level "spec.resources".
+_POD_RESOURCES = re.compile(r"spec\.(?:(?P<list>containers|initContainers)\[\d+\]\.)?resources$")
 
 
-class Problem(NamedTuple):
-    """A finding about a block. `conflict` has a request and its limit, if it compares them."""
+@frozen(eq=False)
+class Problem:
+    """A finding, and the block that it is about. Problems are compared and hashed by identity."""
 
-    stated: ResourcesBlock
+    block: ResourcesBlock
     finding: Finding
-    conflict: tuple[tuple[str, str], ...] = ()
+    compared_keys: tuple[AmountKey, ...] = ()  # the request and limit, if it is about both
 
     @property
-    def key(self) -> object:
-        """What stays the same when the amount is rendered into another object."""
+    def signature(self) -> Hashable:
+        """What a problem in a source file shares with its copy in a rendered object."""
         return self.finding.code, self.finding.message, self.finding.evidence.get("actual")
 
     @property
-    def needs_plan(self) -> bool:
-        """Whether it depends on the QoS class of a workload, which only the plan can tell."""
-        return self.stated.is_workload and self.finding.rule is MIN_EQUALS_MAX
+    def depends_on_qos_class(self) -> bool:
+        """Whether it holds only for some QoS classes, so the workload's plan must confirm it."""
+        return self.block.is_workload and self.finding.rule is MIN_EQUALS_MAX
 
 
-def check_block(stated: ResourcesBlock, plan: Plan) -> Iterator[Problem]:
-    """Check the amounts of a block."""
-    if stated.error:
-        reason = sentence(stated.error.message)
-        message = f"memqos did not check the requests and limits in this string. {reason}"
-        finding = _finding(stated, stated.field, stated.error.line, INVALID_EMBEDDED_YAML, message)
-        yield Problem(stated, finding)
-        return
-    nanos, invalid = _parse_amounts(stated)
-    mistakes = dict(_unit_mistakes(stated, nanos, plan))
-    yield from (Problem(stated, finding) for finding in (*invalid, *mistakes.values()))
-    tiny = {
-        key for key, finding in mistakes.items() if finding.rule is not LIMIT_FAR_ABOVE_REQUEST
+def check_blocks(
+    blocks: Iterable[ResourcesBlock], plan: Plan, *, checks_spelling: bool
+) -> Iterator[Problem]:
+    """Yield the problems of each block. `plan` supplies the page size and kubelet's settings."""
+    for block in blocks:
+        if block.error:
+            yield _unparsable_string(block, block.error)
+        else:
+            yield from _check_amounts(block, plan)
+        if checks_spelling:
+            yield from _check_spelling(block)
+
+
+def _check_amounts(block: ResourcesBlock, plan: Plan) -> Iterator[Problem]:
+    nanos, invalid = _parse_amounts(block)
+    wrong_units = _check_units(block, nanos, plan.node.page_size)
+    for finding in (*invalid, *wrong_units.values()):
+        yield Problem(block, finding)
+
+    too_small = {
+        key: finding
+        for key, finding in wrong_units.items()
+        if finding.rule is not LIMIT_FAR_ABOVE_REQUEST
     }
-    for name in ("memory", "cpu"):
-        request, limit = ("requests", name), ("limits", name)
+    for resource in ("memory", "cpu"):
+        request, limit = ("requests", resource), ("limits", resource)
         if 0 < nanos.get(limit, 0) < nanos.get(request, 0):
-            texts = amount_texts(stated)
-            message = (
-                f"The request of {texts[request]} is more than the {name} limit of {texts[limit]}."
-            )
-            finding = amount_finding(
-                stated, request, INVALID_WORKLOAD, message, advice=REQUEST_WITHIN_LIMIT
-            )
-            if limit in tiny:  # The limit is the mistake.
-                mistake = mistakes[limit]
-                finding = evolve(finding, cause=mistake.cause, location=mistake.location)
-            yield Problem(stated, finding, (request, limit))
-    is_equal = 0 < nanos.get(LIMIT, 0) == nanos.get(REQUEST)
-    if is_equal and not (tiny or stated.is_limit_range) and _sets_min(plan):
-        message = (
-            f"The memory request equals the limit. If the pod is Guaranteed, {FILE_CACHE_KILL}."
-        )
-        advice = evolve(
-            fix("If the chart or operator allows it, set the memory request below the limit."),
-            alternative=node_wide_fix(plan.config),
-        )
-        finding = amount_finding(stated, REQUEST, MIN_EQUALS_MAX, message, advice=advice)
-        summary = "cached files can cause an OOM kill if a pod is Guaranteed"
-        finding = evolve(finding, severity=Severity.INFO, summary=summary, predicate=None)
-        yield Problem(stated, finding, (REQUEST, LIMIT))
+            finding = _request_above_limit(block, resource)
+            if tiny_limit := too_small.get(limit):
+                # The limit's unit is the real mistake. A shared cause merges the two findings.
+                finding = evolve(finding, cause=tiny_limit.cause, location=tiny_limit.location)
+            yield Problem(block, finding, (request, limit))
+
+    if too_small or block.is_limit_range:
+        return
+    requests_whole_limit = 0 < nanos.get(LIMIT, 0) == nanos.get(REQUEST)
+    if requests_whole_limit and _sets_memory_min(plan):
+        yield Problem(block, _request_equals_limit(block, plan), (REQUEST, LIMIT))
 
 
-def check_spelling(stated: ResourcesBlock) -> Iterator[Finding]:
-    """Report the keys that resemble ``requests`` or ``limits``."""
-    for key, line in stated.misspelled.items():
-        message = f"The field {key} is unknown. Did you mean {intended_side(key)}?"
-        finding = _finding(stated, _field(stated, key), line, UNKNOWN_RESOURCES_FIELD, message)
-        # A chart or an operator can define such a key.
-        yield finding if stated.is_in_pod_spec else evolve(finding, severity=Severity.WARNING)
-
-
-def _parse_amounts(stated: ResourcesBlock) -> tuple[dict[tuple[str, str], int], list[Finding]]:
-    """Return the valid amounts in 10^-9 units, and a finding for each of the others."""
+def _parse_amounts(block: ResourcesBlock) -> tuple[dict[AmountKey, int], list[Finding]]:
+    """Return the valid amounts in nanos, and a finding for each of the others."""
     nanos, findings = {}, []
-    for key, amount in stated.amounts.items():
+    for key, amount in block.amounts.items():
         try:
-            nanos[key] = _nanos(amount.text)
+            nanos[key] = _parse_nanos(amount.text)
         except QuantityError as error:
-            findings.append(amount_finding(stated, key, INVALID_WORKLOAD, sentence(error.message)))
+            findings.append(amount_finding(block, key, INVALID_WORKLOAD, sentence(error.message)))
     return nanos, findings
 
 
 @lru_cache(maxsize=4096)
-def _nanos(text: str) -> int:
+def _parse_nanos(text: str) -> int:
     return parse_exact_quantity(text.strip(" ")).nanos
 
 
-def _sets_min(plan: Plan) -> bool:
+def _sets_memory_min(plan: Plan) -> bool:
     """Return whether kubelet protects the request of a Guaranteed pod with memory.min."""
     config = plan.config
     if not (config.enabled and plan.cgroups and plan.node.cgroup_version == 2):
         return False
-    files = request_protection(1, config.policy, QOSClass.GUARANTEED, config.minor_version)
+    any_request = 1
+    files = request_protection(
+        any_request, config.policy, QOSClass.GUARANTEED, config.minor_version
+    )
     return "memory.min" in files
 
 
-def _unit_mistakes(
-    stated: ResourcesBlock, nanos: Mapping[tuple[str, str], int], plan: Plan
-) -> Iterator[tuple[tuple[str, str], Finding]]:
-    """Yield each memory amount that is too small or too large to be meant, with its finding."""
-    page = plan.node.page_size
+def _check_spelling(block: ResourcesBlock) -> Iterator[Problem]:
+    for key, line in block.misspelled.items():
+        message = f"The field {key} is unknown. Did you mean {intended_side(key)}?"
+        finding = _finding(block, _field_path(block, key), line, UNKNOWN_RESOURCES_FIELD, message)
+        if not block.is_in_pod_spec:  # A chart or an operator can define such a key.
+            finding = evolve(finding, severity=Severity.WARNING)
+        yield Problem(block, finding)
+
+
+# Wrong units, and their correction
+
+
+def _check_units(
+    block: ResourcesBlock, nanos: Mapping[AmountKey, int], page_size: int
+) -> dict[AmountKey, Finding]:
+    """Return a finding for each memory amount that is too small or too large to be meant."""
     request, limit, maximum = (to_bytes(nanos.get(key)) for key in (REQUEST, LIMIT, _MAX))
-    corrections = _corrections(stated, nanos, plan)
-    for key, found in (
-        (REQUEST, implausible_request(request, limit, page)),
-        (LIMIT, implausible_limit(request, limit, page)),
-        (_MAX, implausible_limit(0, maximum, page)),
-    ):
-        if found is None:
-            continue
-        advice = found.advice
-        if text := corrections.get(key[0]):
-            edit = Edit(stated.subject, {_field(stated, *key): text})
-            advice = fix(USE_MEBIBYTES, Step(edit=edit))
-        wording = {"summary": found.summary, "predicate": found.predicate, "advice": advice}
-        finding = amount_finding(stated, key, found.rule, found.message, **wording)
-        yield key, evolve(finding, severity=found.severity)
-
-
-def _corrections(
-    stated: ResourcesBlock, nanos: Mapping[tuple[str, str], int], plan: Plan
-) -> dict[str, str]:
-    """Return the evident meaning of the memory amounts that are less than a page, by side."""
-    texts = {
-        key[0]: stated.amounts[key].text
-        for key in (REQUEST, LIMIT, _MAX)
-        if 0 < to_bytes(nanos.get(key)) < plan.node.page_size
+    corrections = _unit_corrections(block, nanos, page_size)
+    mistakes = {
+        REQUEST: implausible_request(request, limit, page_size),
+        LIMIT: implausible_limit(request, limit, page_size),
+        _MAX: implausible_limit(0, maximum, page_size),
     }
-    return in_mebibytes(texts, {side: nanos.get((side, "memory")) for side in LIMIT_RANGE_KEYS})
+    findings = {}
+    for key, mistake in mistakes.items():
+        if mistake is None:
+            continue
+        side, _ = key
+        advice = mistake.advice
+        if side in corrections:
+            edit = Edit(block.subject, {_field_path(block, *key): corrections[side]})
+            advice = fix(USE_MEBIBYTES, Step(edit=edit))
+        finding = amount_finding(block, key, mistake.rule, mistake.message, advice)
+        findings[key] = evolve(
+            finding,
+            severity=mistake.severity,
+            summary=mistake.summary,
+            predicate=mistake.predicate,
+        )
+    return findings
 
 
-def without_rejected_edit(problem: Problem, workload: Workload, plan: Plan) -> Problem:
-    """Replace the edit of a unit with the reason, if a LimitRange rejects the corrected pod."""
-    advice = problem.finding.advice
-    if not (advice.edits and _POD_RESOURCES.search(problem.stated.field)):
+def _unit_corrections(
+    block: ResourcesBlock, nanos: Mapping[AmountKey, int], page_size: int
+) -> dict[str, str]:
+    """Return what was meant by memory amounts of less than a page, as in {"limits": "512Mi"}."""
+    nanos_by_side = {side: nanos.get((side, "memory")) for side in LIMIT_RANGE_KEYS}
+    tiny_texts = {
+        side: block.amounts[side, "memory"].text
+        for side, size in nanos_by_side.items()
+        if 0 < to_bytes(size) < page_size
+    }
+    return in_mebibytes(tiny_texts, nanos_by_side)
+
+
+def without_rejected_edit(problem: Problem, workload: Workload, page_size: int) -> Problem:
+    """Withdraw the edit that corrects a unit, and say why, if a LimitRange rejects the result."""
+    edits = problem.finding.advice.edits
+    if not (edits and _POD_RESOURCES.search(problem.block.field)):
         return problem
-    pod = _with_corrected_units(workload.pod, workload.amounts, plan)
-    if violation := limit_range_violation(pod):
-        advice = with_rejection(fix(CORRECT_UNIT), advice.edits[0], violation)
-    return problem._replace(finding=evolve(problem.finding, advice=advice))
+    violation = limit_range_violation(_pod_with_corrected_units(workload, page_size))
+    if not violation:
+        return problem
+    advice = with_rejection(fix(CORRECT_UNIT), edits[0], violation)
+    return evolve(problem, finding=evolve(problem.finding, advice=advice))
 
 
-def _with_corrected_units(pod: Pod, blocks: Iterable[ResourcesBlock], plan: Plan) -> Pod:
-    """Apply the edits of all units. An invalid pod gets its containers from the blocks."""
-    containers = {item.name: item for item in pod.containers}
-    for block in blocks:
+def _pod_with_corrected_units(workload: Workload, page_size: int) -> Pod:
+    """Return a workload's pod as it would be after the user has corrected all of its units."""
+    pod = workload.pod
+    containers = {container.name: container for container in pod.containers}
+    for block in workload.amounts:
         if not (match := _POD_RESOURCES.search(block.field)):
             continue
         nanos, _ = _parse_amounts(block)
-        for side, text in _corrections(block, nanos, plan).items():
-            nanos[side, "memory"] = _nanos(text)
-        requests, limits = (
-            Resources(nanos.get((side, "cpu")), nanos.get((side, "memory"))) for side in SIDES
-        )
-        if not match[1]:
+        for side, text in _unit_corrections(block, nanos, page_size).items():
+            nanos[side, "memory"] = _parse_nanos(text)
+        requests = Resources(nanos.get(("requests", "cpu")), nanos.get(REQUEST))
+        limits = Resources(nanos.get(("limits", "cpu")), nanos.get(LIMIT))
+        if match["list"] is None:
             pod = evolve(pod, requests=requests, limits=limits)
         elif name := block.container:
-            role = ContainerRole.APP if match[1] == "containers" else ContainerRole.INIT
+            # The pod of an invalid workload lacks its containers, so the blocks supply them.
+            role = ContainerRole.APP if match["list"] == "containers" else ContainerRole.INIT
             container = containers.get(name, Container(name, role))
             containers[name] = evolve(container, requests=requests, limits=limits)
     return evolve(pod, containers=tuple(containers.values()))
 
 
-def amount_texts(stated: ResourcesBlock) -> dict[tuple[str, str], str]:
-    """Return the amounts of a block as they are written."""
-    return {key: amount.text for key, amount in stated.amounts.items()}
+# The wording and location of the findings
 
 
-def amount_finding(
-    stated: ResourcesBlock, key: tuple[str, str], rule: Rule, message: str, **attributes: Any
-) -> Finding:
-    """Build a finding at the line of one amount."""
-    amount = stated.amounts[key]
-    finding = _finding(stated, _field(stated, *key), amount.line, rule, message, **attributes)
-    evidence: Evidence = {**finding.evidence, "actual": amount.text}
+def _unparsable_string(block: ResourcesBlock, error: InputError) -> Problem:
+    reason = sentence(error.message)
+    message = f"memqos did not check the requests and limits in this string. {reason}"
+    return Problem(block, _finding(block, block.field, error.line, INVALID_EMBEDDED_YAML, message))
+
+
+def _request_above_limit(block: ResourcesBlock, resource: str) -> Finding:
+    key = ("requests", resource)
+    request, limit = block.amounts[key], block.amounts["limits", resource]
+    message = f"The request of {request.text} is more than the {resource} limit of {limit.text}."
+    return amount_finding(block, key, INVALID_WORKLOAD, message, REQUEST_WITHIN_LIMIT)
+
+
+def _request_equals_limit(block: ResourcesBlock, plan: Plan) -> Finding:
+    message = f"The memory request equals the limit. If the pod is Guaranteed, {FILE_CACHE_KILL}."
+    advice = evolve(
+        fix("If the chart or operator allows it, set the memory request below the limit."),
+        alternative=node_wide_fix(plan.config),
+    )
     return evolve(
-        finding, evidence=evidence, cause=(stated.subject, f"{amount.anchor}:{amount.line}")
+        amount_finding(block, REQUEST, MIN_EQUALS_MAX, message, advice),
+        severity=Severity.INFO,
+        summary="cached files can cause an OOM kill if a pod is Guaranteed",
+        predicate=None,
     )
 
 
+def amount_finding(
+    block: ResourcesBlock, key: AmountKey, rule: Rule, message: str, advice: Advice | None = None
+) -> Finding:
+    """Build a finding at the line of one amount. `advice` defaults to the rule's own fix."""
+    amount = block.amounts[key]
+    finding = _finding(block, _field_path(block, *key), amount.line, rule, message, advice=advice)
+    evidence: Evidence = {**finding.evidence, "actual": amount.text}
+    # YAML aliases of an amount share its anchor, so their findings are merged.
+    cause = (block.subject, f"{amount.anchor}:{amount.line}")
+    return evolve(finding, evidence=evidence, cause=cause)
+
+
 def _finding(
-    stated: ResourcesBlock,
+    block: ResourcesBlock,
     field: str,
     line: int | None,
     rule: Rule,
     message: str,
-    **attributes: Any,
+    *,
+    advice: Advice | None = None,
 ) -> Finding:
+    # Outside of a workload's container, the block's path takes the place of the container's name.
+    container = block.container if block.is_workload else None
     finding = Finding(
         rule=rule,
         message=message,
-        pod=stated.subject,
-        container=(stated.is_workload and stated.container) or stated.field or None,
-        location=Location(stated.source, line),
+        pod=block.subject,
+        container=container or block.field or None,
+        location=Location(block.source, line),
         evidence={"field": field},
-        cause=(stated.subject, f"{field}:{line}"),  # A file can have several documents.
-        **attributes,
+        cause=(block.subject, f"{field}:{line}"),  # A file can have several documents.
     )
-    if rule is INVALID_WORKLOAD:  # The subject can be a file, which the API server never sees.
-        return evolve(finding, predicate="has an invalid request or limit")
-    if stated.owner is None:
-        return finding
-    annotation = accepting_annotation(rule.code)
-    return evolve(finding, advice=evolve(finding.advice, annotation=annotation))
+    advice = advice or finding.advice
+    if rule is INVALID_WORKLOAD:
+        # The rule's own wording names the API server, which never sees a values file.
+        return evolve(finding, advice=advice, predicate="has an invalid request or limit")
+    if block.owner is not None:  # Only a Kubernetes object can have an annotation.
+        advice = evolve(advice, annotation=accepting_annotation(rule.code))
+    return evolve(finding, advice=advice)
 
 
-def _field(stated: ResourcesBlock, *keys: str) -> str:
-    if stated.is_limit_range:
-        keys = (LIMIT_RANGE_KEYS[keys[0]], *keys[1:])
-    return ".".join([stated.field, *keys[stated.implied_keys :]]).removeprefix(".")
+def _field_path(block: ResourcesBlock, side: str, *resource: str) -> str:
+    """Return the path of a side or an amount in its document, like ``resources.limits.memory``."""
+    keys = [LIMIT_RANGE_KEYS[side] if block.is_limit_range else side, *resource]
+    # A JSON patch for /resources/limits has "limits" in its path, and only "memory" in its value.
+    written_keys = keys[block.implied_keys :]
+    return ".".join([block.field, *written_keys]).removeprefix(".")

@@ -1,9 +1,19 @@
-"""Merge the findings about source files, rendered objects and planned pods."""
+"""Report a wrong request or limit once, for its pod, and at the line where the user can fix it.
+
+With ``memory: 512m`` in a chart's values, three checks find the same mistake:
+
+- The *source* problem has the line in values.yaml, but knows no pod.
+- The *rendered* problem is in Helm's output. It has the same text, and it names the pod.
+- The *planned* finding comes from the checks of the whole pod. It has no line.
+
+The rendered problem links the other two. The planned finding then takes the source's line and
+`Finding.cause`, by which a report merges findings, and the source problem is not reported again.
+"""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
@@ -11,24 +21,16 @@ from memqos.base.wording import format_names
 from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.chart import Template
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.block_checks import (
-    LIMIT,
-    REQUEST,
-    Problem,
-    amount_finding,
-    amount_texts,
-)
+from memqos.memory_qos.plan.block_checks import Problem
 from memqos.memory_qos.plan.block_sources import (
-    chart_source,
-    conflicting_overrides,
-    likeliest,
     name_match_length,
-    own_sources,
+    trace_in_chart,
+    trace_in_kustomization,
+    trace_request,
 )
 from memqos.memory_qos.plan.pod_edits import container_to_edit
 from memqos.reporting.advice import KUBELET_CONFIGURATION
-from memqos.reporting.findings import Finding, Location, expand_findings
+from memqos.reporting.findings import Finding, Location, expand_findings, object_path
 from memqos.reporting.rules.memory_qos import (
     INIT_PEAK,
     MIN_EQUALS_MAX,
@@ -38,8 +40,8 @@ from memqos.reporting.rules.memory_qos import (
 )
 
 
-# These rules depend on the whole pod or the node, so a values file alone never breaks them.
-_LOWER_REQUEST_RULES = (
+# These rules depend on the whole pod or the node, so they have no source or rendered problem.
+_LARGE_REQUEST_RULES = (
     PROTECTION_EXCEEDS_ALLOCATABLE,
     REQUEST_ABOVE_ALLOCATABLE,
     REQUEST_NEAR_LIMIT,
@@ -48,115 +50,141 @@ _LOWER_REQUEST_RULES = (
 
 
 class FindingMerger:
-    """Combines the findings about source files, rendered objects and planned pods."""
+    """Starts with the planned findings and source problems, and takes each rendered problem."""
 
-    def __init__(self, plan: Plan, sources: Iterable[Problem]) -> None:
-        self._planned = list(expand_findings(plan.report.findings))
-        self._indexes = {
-            (item.pod, item.code, item.evidence.get("field", item.container)): index
-            for index, item in enumerate(self._planned)
-        }
-        self._sources: dict[object, list[Problem]] = defaultdict(list)
-        self._stated: dict[int, Finding] = {}  # by id(), because a finding is not hashable
-        self._first_users: dict[object, str] = {}  # by cause
-        self._possible_lines: dict[int, set[Location]] = defaultdict(set)  # by index
-        for problem in sources:
-            if not problem.needs_plan:
-                self._sources[problem.key].append(problem)
-                self._stated[id(problem.finding)] = problem.finding
+    def __init__(self, planned: Iterable[Finding], source_problems: Iterable[Problem]) -> None:
+        self._planned = [_PlannedFinding(finding) for finding in expand_findings(planned)]
+        self._planned_by_key = {item.key: item for item in self._planned}
+        self._sources_by_signature: dict[Hashable, list[Problem]] = defaultdict(list)
+        # What to report for each problem that no planned finding has taken over.
+        self._unplanned: dict[Problem, Finding] = {}
+        self._first_workload_by_cause: dict[Hashable, str] = {}
+        for problem in source_problems:
+            if not problem.depends_on_qos_class:
+                self._sources_by_signature[problem.signature].append(problem)
+                self._unplanned[problem] = problem.finding
 
-    def add(self, problem: Problem, target: ManifestSet, values: Sequence[ResourcesBlock]) -> None:
-        """Add a problem of a workload or a rendered object in `target`, which has `values`."""
-        rendered = problem.stated
-        candidates = [
-            item
-            for item in self._sources[problem.key]
-            if item.stated.source in target.source_files
-            and (not item.stated.is_workload or item.stated.container == rendered.container)
-        ]
-        index = self._planned_index(problem.finding)
-        if index is None:
-            if not candidates and not problem.needs_plan:
-                self._stated[id(problem.finding)] = problem.finding
-            if problem.finding.advice.rejected_edit:
-                for key in self._stated.keys() & {id(item.finding) for item in candidates}:
-                    self._stated[key] = evolve(self._stated[key], advice=problem.finding.advice)
+    def add(
+        self, rendered: Problem, target: ManifestSet, values: Sequence[ResourcesBlock]
+    ) -> None:
+        """Merge a problem of an object in `target`, whose values files have the blocks `values`.
+
+        A plain manifest is treated as a rendered object that has no source.
+        """
+        candidates = self._candidate_sources(rendered, target)
+        planned = self._find_planned(rendered.finding)
+        if planned is None:
+            self._add_unplanned(rendered, candidates)
             return
-        if template := target.templates.get(rendered.origin or ""):
-            sources = candidates or conflicting_overrides(problem, values, template)
-            source, possible = chart_source(problem, sources, template)
-            self._add_possible_lines(index, possible)
-        else:
-            source = likeliest(rendered, own_sources(problem, candidates))
-        if source:
-            self._stated.pop(id(source.finding), None)
-            self._relocate_planned(index, self._claim(source, rendered))
-        elif not problem.needs_plan:
-            self._relocate_planned(index, problem.finding)
 
-    def trace_request(
+        if template := target.templates.get(rendered.block.origin or ""):
+            source, possible = trace_in_chart(rendered, candidates, values, template)
+            planned.add_possible_lines(possible)
+        else:
+            source = trace_in_kustomization(rendered, candidates)
+
+        if source:
+            self._unplanned.pop(source, None)
+            planned.move_to(source.finding.location, self._assign_cause(source, rendered.block))
+        elif not rendered.depends_on_qos_class:
+            planned.move_to(rendered.finding.location, rendered.finding.cause)
+
+    def locate_large_request(
         self, rendered: ResourcesBlock, values: Sequence[ResourcesBlock], template: Template
     ) -> None:
         """Point the findings that ask to lower a container's request at the chart's values."""
-        key = REQUEST if REQUEST in rendered.amounts else LIMIT  # The limit is the default.
-        for rule in _LOWER_REQUEST_RULES:
-            container = rendered.container if rule is REQUEST_NEAR_LIMIT else None
-            index = self._indexes.get((rendered.subject, rule.code, container))
-            if index is None or key not in rendered.amounts:
+        for rule in _LARGE_REQUEST_RULES:
+            is_about_container = rule is REQUEST_NEAR_LIMIT
+            container = rendered.container if is_about_container else None
+            planned = self._planned_by_key.get((rendered.subject, rule.code, container))
+            if planned is None or container_to_edit(planned.finding) != rendered.container:
                 continue
-            planned = self._planned[index]
-            if container_to_edit(planned) != rendered.container:
-                continue
-            equal = [
-                item
-                for item in values
-                if amount_texts(item).get(key) == amount_texts(rendered)[key]
-            ]
-            problem, *candidates = (
-                Problem(item, amount_finding(item, key, rule, planned.message))
-                for item in (rendered, *equal)
-            )
-            source, possible = chart_source(problem, candidates, template)
-            self._add_possible_lines(index, possible)
+            source, possible = trace_request(planned.finding, rendered, values, template)
+            planned.add_possible_lines(possible)
             if source:
-                self._planned[index] = evolve(planned, location=source.finding.location)
+                planned.finding = evolve(planned.finding, location=source.finding.location)
 
     def findings(self) -> Iterator[Finding]:
-        """Yield all findings. Of those with the same cause, the first describes the problem."""
-        for index, finding in enumerate(self._planned):
-            yield _with_possible_lines(finding, self._possible_lines[index])
-        yield from self._stated.values()
+        """Yield all findings. The planned ones come first, to lead those with the same cause."""
+        for planned in self._planned:
+            yield planned.with_possible_lines()
+        yield from self._unplanned.values()
 
-    def _add_possible_lines(self, index: int, sources: Iterable[Problem]) -> None:
-        self._possible_lines[index].update(filter(None, (it.finding.location for it in sources)))
+    def _candidate_sources(self, rendered: Problem, target: ManifestSet) -> list[Problem]:
+        """Return the same problem wherever it is in the files that `target` is rendered from."""
+        candidates = []
+        for source in self._sources_by_signature[rendered.signature]:
+            block = source.block
+            is_other_container = block.is_workload and block.container != rendered.block.container
+            if block.source in target.source_files and not is_other_container:
+                candidates.append(source)
+        return candidates
 
-    def _claim(self, source: Problem, rendered: ResourcesBlock) -> Finding:
-        """Return the finding of a source, with a separate cause for each workload that uses it."""
-        # The overlays of one definition are one workload, whatever they name it.
-        definition = source.stated if name_match_length(source.stated, rendered) else rendered
-        user = f"{rendered.origin}:{definition.subject.partition('@')[0]}"
+    def _find_planned(self, rendered: Finding) -> _PlannedFinding | None:
+        """Return the plan's own finding about a rendered problem, if it has one."""
+        pod, code = rendered.pod, rendered.code
+        if rendered.rule is MIN_EQUALS_MAX:  # The plan reports this rule for the whole pod.
+            return self._planned_by_key.get((pod, code, None))
+        about_field = self._planned_by_key.get((pod, code, rendered.evidence["field"]))
+        return about_field or self._planned_by_key.get((pod, code, rendered.container))
+
+    def _add_unplanned(self, rendered: Problem, sources: Sequence[Problem]) -> None:
+        """Report a problem that the plan lacks at its sources, or else at the rendered object."""
+        if not sources and not rendered.depends_on_qos_class:
+            self._unplanned[rendered] = rendered.finding
+        # Only the rendered pod shows that a LimitRange rejects the edit that its sources advise.
+        advice = rendered.finding.advice
+        if advice.rejected_edit:
+            for source in sources:
+                if source in self._unplanned:
+                    self._unplanned[source] = evolve(source.finding, advice=advice)
+
+    def _assign_cause(self, source: Problem, rendered: ResourcesBlock) -> tuple[str, str] | None:
+        """Choose a cause that keeps the findings of two workloads apart, if they share a source.
+
+        The first workload gets the source's own cause, so it merges with any other finding about
+        that line. Each later one gets a new cause.
+        """
+        # Overlays can rename web to prod-web and dev-web, which still count as one workload.
+        definition = source.block if name_match_length(source.block, rendered) else rendered
+        workload = f"{rendered.origin}:{object_path(definition.subject)}"
         cause = source.finding.cause
-        if self._first_users.setdefault(cause, user) == user:
-            return source.finding
-        return evolve(source.finding, cause=(user, str(cause)))
-
-    def _relocate_planned(self, index: int, stated: Finding) -> None:
-        planned = self._planned[index]
-        if planned.cause is None:  # A finding about a whole pod stays with its first container.
-            self._planned[index] = evolve(planned, location=stated.location, cause=stated.cause)
-
-    def _planned_index(self, finding: Finding) -> int | None:
-        is_about_pod = finding.rule is MIN_EQUALS_MAX
-        parts = [None] if is_about_pod else [finding.evidence["field"], finding.container]
-        keys = ((finding.pod, finding.code, part) for part in parts)
-        return next((self._indexes[key] for key in keys if key in self._indexes), None)
+        first_workload = self._first_workload_by_cause.setdefault(cause, workload)
+        return cause if workload == first_workload else (workload, str(cause))
 
 
-def _with_possible_lines(finding: Finding, places: set[Location]) -> Finding:
-    advice = finding.advice
-    edits_kubelet = advice.edits and advice.edits[0].target == KUBELET_CONFIGURATION
-    if edits_kubelet or places <= {finding.location}:
-        return finding
-    lines = format_names({f"{item.file}:{item.line}" for item in places})
-    explanation = f"{advice.explanation} The current value may come from {lines}."
-    return evolve(finding, advice=evolve(advice, explanation=explanation))
+class _PlannedFinding:
+    """A finding of the plan, while its line is being looked for."""
+
+    __slots__ = ("_possible_lines", "finding")
+
+    def __init__(self, finding: Finding) -> None:
+        self.finding = finding
+        self._possible_lines: set[Location] = set()
+
+    @property
+    def key(self) -> tuple[str | None, str, str | None]:
+        """The pod, the code, and the field or else the container. That is None for a whole pod."""
+        finding = self.finding
+        return finding.pod, finding.code, finding.evidence.get("field", finding.container)
+
+    def move_to(self, location: Location | None, cause: tuple[str, str] | None) -> None:
+        # Each container can match a finding about its whole pod. The first one sets the cause.
+        if self.finding.cause is None:
+            self.finding = evolve(self.finding, location=location, cause=cause)
+
+    def add_possible_lines(self, sources: Iterable[Problem]) -> None:
+        for source in sources:
+            if source.finding.location:
+                self._possible_lines.add(source.finding.location)
+
+    def with_possible_lines(self) -> Finding:
+        """Return the finding. If its line is a guess, the advice lists the lines to look at."""
+        finding, advice = self.finding, self.finding.advice
+        if self._possible_lines <= {finding.location}:
+            return finding
+        if advice.edits and advice.edits[0].target == KUBELET_CONFIGURATION:
+            return finding  # This fix does not change the chart.
+        lines = format_names({f"{item.file}:{item.line}" for item in self._possible_lines})
+        explanation = f"{advice.explanation} The current value may come from {lines}."
+        return evolve(finding, advice=evolve(advice, explanation=explanation))

@@ -1,4 +1,8 @@
-"""Advise on a memory.min that equals the limit."""
+"""Advise on a pod whose memory.min equals its limit, so that page cache can get it OOM-killed.
+
+kubelet sets memory.min to the request. There are three ways out, from the least disruptive: the
+Soft reservation policy, a request below the limit, or no protection for any pod on the node.
+"""
 
 from __future__ import annotations
 
@@ -60,17 +64,18 @@ def node_wide_fix(config: MemoryQOSConfig) -> Step | None:
     """Describe how this kubelet version can stop setting memory.min, and what is lost."""
     if not config.protects:
         return None
-    settings = ["memoryReservationPolicy" if config.has_policy else "featureGates"]
     if _offers_soft_policy(config):
-        settings.append("featureGates")
+        settings = ["memoryReservationPolicy", "featureGates"]
         change = (
             f"set memoryReservationPolicy: Soft and enable the alpha {POLICY_GATE} feature gate"
         )
         loss = "The kernel will then reclaim any pod's requested memory as a last resort."
     elif config.has_policy:
+        settings = ["memoryReservationPolicy"]
         change = "set memoryReservationPolicy: None"
         loss = "No pod's request will then be protected from reclaim."
-    else:
+    else:  # This kubelet is too old to have memoryReservationPolicy.
+        settings = ["featureGates"]
         change = "turn off the MemoryQoS feature gate"
         loss = "No pod's request will then be protected from reclaim, and throttling will end."
     return Step(

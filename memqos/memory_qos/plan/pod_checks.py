@@ -1,4 +1,9 @@
-"""Checks of a single planned pod."""
+"""Check one pod against the cgroup values that are planned for it.
+
+A pod can be valid for the API server and still be too large for the node, or get a memory.min or
+memory.high that its author does not expect. A *phase* is a set of containers that run at the same
+time: an init container with the sidecars before it, or the app containers with all sidecars.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +31,8 @@ from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
 from memqos.memory_qos.plan.unit_checks import unit_findings
-from memqos.reporting.advice import Edit, Step, fix, no_action
-from memqos.reporting.findings import Evidence, Finding, Severity
+from memqos.reporting.advice import Advice, Edit, Step, fix, no_action
+from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 
 
@@ -37,86 +42,94 @@ _NEAR_LIMIT = 0.95
 
 def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iterator[Finding]:
     """Check a pod. `cgroups` lists the pod's cgroup first, then the cgroup of each container."""
+    pod_cgroup, *container_cgroups = cgroups
     is_v2 = plan.node.cgroup_version == 2
     yield from _check_schedulable(plan, pod)
     yield from _check_empty_resources(pod)
     yield from resize_findings(pod)
     if is_v2:
-        yield from _check_pod_cgroup(plan, pod, cgroups[0])
+        yield from _check_pod_cgroup(plan, pod, pod_cgroup)
         yield from _check_init_peak(plan, pod)
-    for container, cgroup in zip(pod.containers, cgroups[1:]):
+    for container, cgroup in zip(pod.containers, container_cgroups):
         yield from unit_findings(plan, pod, container)
         yield from container_swap_findings(plan, pod, container, cgroup)
         if is_v2 and plan.config.throttles:
-            yield from _check_throttling(plan, pod, container, cgroup)
+            yield from _check_throttled_without_resources(plan, pod, container, cgroup)
+            yield from _check_request_near_limit(pod, container, cgroup)
 
 
 def fits_node(plan: Plan, pod: Pod) -> bool:
     """Return whether a pod fits on the empty node. Every pod fits if the capacity is unknown."""
-    return plan.allocatable.status is None or _request(plan, pod) <= plan.allocatable.status
+    return plan.allocatable.status is None or _request_bytes(plan, pod) <= plan.allocatable.status
 
 
-def _request(plan: Plan, pod: Pod) -> int:
+def _request_bytes(plan: Plan, pod: Pod) -> int:
     return to_bytes(
         pod_request(pod, pod_level=plan.config.pod_level_resources, dra=plan.config.dra_memory)
     )
 
 
 def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
-    request = _request(plan, pod)
+    """Report a pod that requests more than the node has, and the protection that it would get."""
+    request = _request_bytes(plan, pod)
     schedulable = plan.allocatable.status
     if schedulable is None or request <= schedulable:
         return
-    container = _largest_request(plan, pod)
-    evidence: Evidence = {"container": container.name} if container else {}
+    selects_nodes = pod.node is None and selects_pool(node_terms(pod))
+    container = _largest_container(plan, pod)
+    # The shared cause makes a report show both findings as one problem.
+    too_large = partial(
+        Finding,
+        cause=(pod.path, "requests.memory"),
+        pod=pod.path,
+        evidence={"container": container.name} if container else {},
+        advice=_advise_on_large_pod(plan, pod, selects_nodes=selects_nodes),
+    )
+
     message = (
         f"The pod requests {format_bytes(request)}, but only {format_bytes(schedulable)} is "
         "allocatable after reservations, the eviction threshold, and hugepages are subtracted. "
         "The pod cannot be scheduled on this node."
     )
-    advice = edit_memory(pod, "Lower the request to what the pod needs, or use a larger node.")
-    selects_nodes = pod.node is None and selects_pool(node_terms(pod))
     if selects_nodes:
         message += " It selects its own nodes, which can be larger."
-        advice = fix("Check that the selected nodes are large enough. If not, lower the request.")
-    elif not fits_node(plan, evolve(pod, containers=(), requests=None)):  # overhead and devices
-        advice = fix("Use a larger node.")
-    yield Finding(
-        rule=rules.REQUEST_ABOVE_ALLOCATABLE,
-        cause=(pod.path, "requests.memory"),
-        severity=Severity.WARNING,
-        message=message,
-        pod=pod.path,
-        evidence=evidence,
-        advice=advice,
+    yield too_large(
+        rule=rules.REQUEST_ABOVE_ALLOCATABLE, severity=Severity.WARNING, message=message
     )
-    if selects_nodes:
-        return
-    absolute = plan.allocatable.absolute
-    if plan.config.protects and plan.node.cgroup_version == 2 and absolute is not None:
-        yield Finding(
+
+    unreserved = plan.allocatable.absolute  # This includes the eviction threshold and hugepages.
+    is_protected = plan.config.protects and plan.node.cgroup_version == 2
+    if is_protected and unreserved is not None and not selects_nodes:
+        yield too_large(
             rule=rules.PROTECTION_EXCEEDS_ALLOCATABLE,
-            cause=(pod.path, "requests.memory"),
-            severity=Severity.ERROR if request > absolute else Severity.WARNING,
+            severity=Severity.ERROR if request > unreserved else Severity.WARNING,
             message=f"The pod would protect {format_bytes(request)} from reclaim, but only "
             f"{format_bytes(schedulable)} of the node's memory is allocatable.",
             predicate="would protect more memory than is allocatable",
-            pod=pod.path,
-            evidence=evidence,
-            advice=advice,
         )
 
 
-def _largest_request(plan: Plan, pod: Pod) -> Container | None:
-    """Return the container with the largest request, or None for the pod level."""
-    own = to_bytes(pod.requests.memory) if pod.requests and plan.config.pod_level_resources else 0
-    # A pod-level request that equals the containers' total is usually the API server's default.
-    if own > to_bytes(largest_phase(pod.containers, requests=True)):
-        return None
+def _advise_on_large_pod(plan: Plan, pod: Pod, *, selects_nodes: bool) -> Advice:
+    if selects_nodes:
+        return fix("Check that the selected nodes are large enough. If not, lower the request.")
+    only_overhead_and_devices = evolve(pod, containers=(), requests=None)
+    if not fits_node(plan, only_overhead_and_devices):
+        return fix("Use a larger node.")
+    return edit_memory(pod, "Lower the request to what the pod needs, or use a larger node.")
+
+
+def _largest_container(plan: Plan, pod: Pod) -> Container | None:
+    """Return the container whose request to lower, or None if the pod-level request decides."""
+    if pod.requests and plan.config.pod_level_resources:
+        # A pod-level request equal to the containers' total is usually the API server's default.
+        containers_total = to_bytes(largest_phase(pod.containers, requests=True))
+        if to_bytes(pod.requests.memory) > containers_total:
+            return None
     return max(pod.containers, key=lambda item: item.requests.memory or 0)
 
 
 def _check_empty_resources(pod: Pod) -> Iterator[Finding]:
+    """Report a pod that is BestEffort only because it has ``resources: {}`` at the pod level."""
     if not pod.has_empty_resources or pod.status_qos is not QOSClass.BEST_EFFORT:
         return
     if any(container.requests.cpu or container.requests.memory for container in pod.containers):
@@ -134,9 +147,11 @@ def _check_empty_resources(pod: Pod) -> Iterator[Finding]:
 
 
 def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[Finding]:
-    limit = _size(cgroup, "memory.max")
+    """Report a surprising memory.min, memory.high or memory.low of the pod's own cgroup."""
+    limit = _planned_bytes(cgroup, "memory.max")
     # Init containers exit before the others start, so only the largest phase counts.
     protected = to_bytes(largest_phase(pod.containers, requests=True))
+    # A limit of less than a page is either not set or reported as a wrong unit.
     if "memory.min" in cgroup.files and plan.node.page_size <= limit <= protected:
         reason = "A container requests its whole memory limit"
         if pod.limits and pod.limits.memory:
@@ -148,7 +163,7 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
             pod=pod.path,
             advice=lower_min(plan, pod),
         )
-    if high := _size(cgroup, "memory.high"):
+    if high := _planned_bytes(cgroup, "memory.high"):
         yield Finding(
             rule=rules.POD_LEVEL_HIGH,
             severity=Severity.INFO,
@@ -156,7 +171,8 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
             pod=pod.path,
             advice=no_action("The containers are throttled on their combined usage."),
         )
-    if cgroup.qos is QOSClass.BEST_EFFORT and _size(cgroup, "memory.low"):
+    # A BestEffort pod has no requests, but the overhead of its RuntimeClass counts as one.
+    if cgroup.qos is QOSClass.BEST_EFFORT and _planned_bytes(cgroup, "memory.low"):
         yield Finding(
             rule=rules.BESTEFFORT_OVERHEAD,
             severity=Severity.INFO,
@@ -168,22 +184,17 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
 
 
 def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
-    if not plan.config.protects or (plan.config.pod_level_resources and pod.requests is not None):
+    """Report an init container whose request stays protected after it has exited."""
+    if not plan.config.protects:
         return
+    if plan.config.pod_level_resources and pod.requests is not None:
+        return  # The pod-level request decides the protection.
     long_running = (item for item in pod.containers if item.role is not ContainerRole.INIT)
     running_bytes = to_bytes(largest_phase(long_running, requests=True))
     peak = to_bytes(largest_phase(pod.containers, requests=True))
     if peak <= running_bytes:
         return
-    sidecars = 0
-    phases = {}
-    for container in pod.containers:
-        request = to_bytes(container.requests.memory)
-        if container.role is ContainerRole.SIDECAR:
-            sidecars += request
-        elif container.role is ContainerRole.INIT:
-            phases[container.name] = request + sidecars
-    name = max(phases, key=phases.__getitem__)
+    name = _init_container_at_peak(pod)
     yield Finding(
         rule=rules.INIT_PEAK,
         severity=Severity.INFO,
@@ -196,37 +207,65 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
     )
 
 
-def _check_throttling(
+def _init_container_at_peak(pod: Pod) -> str:
+    """Return the name of the init container whose phase requests the most memory."""
+    sidecar_bytes = 0
+    phase_bytes = {}
+    for container in pod.containers:
+        request = to_bytes(container.requests.memory)
+        if container.role is ContainerRole.SIDECAR:
+            sidecar_bytes += request
+        elif container.role is ContainerRole.INIT:
+            phase_bytes[container.name] = request + sidecar_bytes
+    return max(phase_bytes, key=lambda name: phase_bytes[name])
+
+
+def _check_throttled_without_resources(
     plan: Plan, pod: Pod, container: Container, cgroup: PlannedCgroup
 ) -> Iterator[Finding]:
-    info = partial(Finding, severity=Severity.INFO, pod=pod.path, container=container.name)
-    high, limit = _size(cgroup, "memory.high"), _size(cgroup, "memory.max")
-    request = to_bytes(container.requests.memory)
-    is_ephemeral = container.role is ContainerRole.EPHEMERAL
+    """Report a BestEffort or ephemeral container, whose memory.high follows the node's size."""
     # An empty pod-level resources field can make a pod BestEffort despite requests and limits.
-    has_resources = request or container.limits.memory
-    if high and not has_resources and (is_ephemeral or cgroup.qos is QOSClass.BEST_EFFORT):
+    if container.requests.memory or container.limits.memory:
+        return
+    high = _planned_bytes(cgroup, "memory.high")
+    is_ephemeral = container.role is ContainerRole.EPHEMERAL
+    if high and (is_ephemeral or cgroup.qos is QOSClass.BEST_EFFORT):
         # Unlike the scheduler, kubelet does not subtract the eviction threshold or hugepages.
         ceiling = "the node's memory after kubeReserved and systemReserved are subtracted"
         if plan.allocatable.is_estimate:
             ceiling = "the allocatable memory that the Node reports"
-        yield info(
+        yield Finding(
             rule=rules.EPHEMERAL_THROTTLED if is_ephemeral else rules.BESTEFFORT_THROTTLED,
+            severity=Severity.INFO,
             message=f"The container has no limit, so it is throttled at {format_bytes(high)}, "
             f"which is {plan.config.factor:.0%} of {ceiling}.",
+            pod=pod.path,
+            container=container.name,
             advice=no_action("Throttling starts only if the container uses that much memory."),
         )
-    if _NEAR_LIMIT * limit <= request < limit:
-        effect = "kubelet sets no memory.high"
-        if high:
-            effect = f"throttling starts only {format_bytes(limit - high)} below the limit"
-        sizes = {memory_field(container): int(limit * ADVISED_RATIO)}
-        yield info(
-            rule=rules.REQUEST_NEAR_LIMIT,
-            message=f"The request is {request / limit:.0%} of the limit, so {effect}.",
-            advice=edit_memory(pod, "Lower the request, or raise the limit.", sizes),
-        )
 
 
-def _size(cgroup: PlannedCgroup, file: str) -> int:
+def _check_request_near_limit(
+    pod: Pod, container: Container, cgroup: PlannedCgroup
+) -> Iterator[Finding]:
+    """Report a request that leaves memory.high almost no room below the limit."""
+    request, limit = to_bytes(container.requests.memory), _planned_bytes(cgroup, "memory.max")
+    if not _NEAR_LIMIT * limit <= request < limit:
+        return
+    effect = "kubelet sets no memory.high"
+    if high := _planned_bytes(cgroup, "memory.high"):
+        effect = f"throttling starts only {format_bytes(limit - high)} below the limit"
+    sizes = {memory_field(container): int(limit * ADVISED_RATIO)}
+    yield Finding(
+        rule=rules.REQUEST_NEAR_LIMIT,
+        severity=Severity.INFO,
+        message=f"The request is {request / limit:.0%} of the limit, so {effect}.",
+        pod=pod.path,
+        container=container.name,
+        advice=edit_memory(pod, "Lower the request, or raise the limit.", sizes),
+    )
+
+
+def _planned_bytes(cgroup: PlannedCgroup, file: str) -> int:
+    """Return the planned value of a file in bytes, or 0 if kubelet does not write it."""
     return parse_int(cgroup.files.get(file, "0"))

@@ -1,4 +1,9 @@
-"""Find memory requests and limits that have the wrong unit."""
+"""Recognize a memory request or limit that has the wrong unit, and work out what was meant.
+
+The API server accepts ``memory: 128``, which is 128 bytes, and ``128m``, which is less than one.
+Sizes here are in bytes, and 0 is a request or limit that is not set. A *side* is ``requests`` or
+``limits``.
+"""
 
 from __future__ import annotations
 
@@ -27,53 +32,69 @@ _IMPLAUSIBLE_RATIO = 1000
 _SMALLEST_REQUEST = 10**6
 # A smaller plain number, such as 16, can as well mean Gi.
 _SMALLEST_PLAIN_MIB = 100
+# Matches "128" and "128m".
+_PLAIN_OR_MILLI = re.compile(r"\+?(?P<number>[0-9.]+)(?P<milli>m?)")
 
 
 def unit_findings(plan: Plan, pod: Pod, container: Container) -> Iterator[Finding]:
-    """Report a container's memory limit and request if they seem to have the wrong unit."""
-    page = plan.node.page_size
-    request, limit = _own_sizes(pod, container, page)
-    is_new = pod.uid is None or pod.is_at_admission
-    about_limit = implausible_limit(request, limit, page)
-    # The fix for a limit of less than a page includes the request.
-    about_request = None if 0 < limit < page else implausible_request(request, limit, page)
-    for size, found in ((limit, about_limit), (request, about_request)):
-        if found is None or not (is_new or size < page):
-            continue
-        # A pod can run with such a request, and must not fail the check of a healthy cluster.
-        is_warning = not is_new and found is about_request
-        yield evolve(
-            found,
-            severity=Severity.WARNING if is_warning else found.severity,
-            pod=pod.path,
-            container=container.name,
-            advice=_use_mebibytes(pod, container) if size < page else found.advice,
-        )
+    """Report a container's memory limit and request if they seem to have the wrong unit.
+
+    A pod that a cluster has already admitted is reported only for a size of less than a page.
+    """
+    page_size = plan.node.page_size
+    request, limit = _sizes_to_check(pod, container, page_size)
+    is_admitted = pod.uid is not None and not pod.is_at_admission
+
+    if finding := implausible_limit(request, limit, page_size):
+        finding = evolve(finding, pod=pod.path, container=container.name)
+        if limit < page_size:
+            yield evolve(finding, advice=_use_mebibytes(pod, container))
+            return  # That fix corrects the request too.
+        if not is_admitted:
+            yield finding
+
+    if finding := implausible_request(request, limit, page_size):
+        finding = evolve(finding, pod=pod.path, container=container.name)
+        if request < page_size:
+            # A pod can run with such a request, and must not fail the check of a healthy cluster.
+            severity = Severity.WARNING if is_admitted else finding.severity
+            yield evolve(finding, severity=severity, advice=_use_mebibytes(pod, container))
+        elif not is_admitted:
+            yield finding
 
 
-def _own_sizes(pod: Pod, container: Container, page_size: int) -> tuple[int, int]:
-    """Return the request and limit in bytes, with 0 for a mistake that a LimitRange has made."""
+def _sizes_to_check(pod: Pod, container: Container, page_size: int) -> tuple[int, int]:
+    """Return a container's request and limit, as if no LimitRange had filled in a wrong default.
+
+    A wrong default is reported once, at the LimitRange, and not for each pod that inherits it.
+    """
     request, limit = to_bytes(container.requests.memory), to_bytes(container.limits.memory)
-    # The text of a pod in a cluster includes its defaults.
+    # The small sizes that the author wrote, by side. A pod from a cluster, which has a UID, does
+    # not tell them apart from the defaults that the API server has filled in.
     written = {} if pod.uid else dict(container.small_amounts)
-    for item in (item for item in pod.limit_ranges if item.type == "Container"):
-        default_request = to_bytes(item.default_request.get("memory"))
-        default = to_bytes(item.default.get("memory"))
-        is_wrong = implausible_limit(default_request, default, page_size)
-        if limit == default and is_wrong and "limits" not in written:
+    for limit_range in pod.limit_ranges:
+        if limit_range.type != "Container":
+            continue
+        default_request = to_bytes(limit_range.default_request.get("memory"))
+        default_limit = to_bytes(limit_range.default.get("memory"))
+        minimum = to_bytes(limit_range.minimum.get("memory"))
+
+        inherits_limit = limit == default_limit and "limits" not in written
+        if inherits_limit and implausible_limit(default_request, default_limit, page_size):
             limit = 0
-        # The default can also come from min, which has no check of its own.
-        is_from_min = not default and default_request == to_bytes(item.minimum.get("memory"))
-        if request == default_request < _SMALLEST_REQUEST and not (written or is_from_min):
+
+        # A container that sets only a limit gets its request from that, not from the LimitRange.
+        inherits_request = request == default_request and not written
+        # Without other defaults, the API server uses the LimitRange's min as the request. No check
+        # reports min, so such a request must still be reported for the pod.
+        is_from_minimum = not default_limit and default_request == minimum
+        if inherits_request and request < _SMALLEST_REQUEST and not is_from_minimum:
             request = 0
     return request, limit
 
 
 def implausible_limit(request: int, limit: int, page_size: int) -> Finding | None:
-    """Return a finding without a subject if a limit is too small or too large to be intended.
-
-    All sizes are in bytes.
-    """
+    """Return a finding without a subject if a limit is too small or too large to be intended."""
     if 0 < limit < page_size:
         return Finding(
             rule=rules.LIMIT_BELOW_PAGE,
@@ -110,9 +131,10 @@ def implausible_request(request: int, limit: int, page_size: int) -> Finding | N
             "scheduler reserves almost no memory for it.",
             advice=fix(CORRECT_UNIT),
         )
-    is_about_limit = request == limit or limit >= HUGE_LIMIT_BYTES  # That has its own finding.
-    if is_about_limit or not 0 < request < _SMALLEST_REQUEST:
+    if not 0 < request < _SMALLEST_REQUEST:
         return None
+    if request == limit or limit >= HUGE_LIMIT_BYTES:
+        return None  # `implausible_limit` reports this limit as too small, or as far too large.
     size = format_bytes(request)
     return Finding(
         rule=rules.REQUEST_BELOW_PAGE,
@@ -126,17 +148,17 @@ def implausible_request(request: int, limit: int, page_size: int) -> Finding | N
 
 
 def _use_mebibytes(pod: Pod, container: Container) -> Advice:
+    """Build the fix for a size of less than a page. It edits only the evident mistakes."""
     if any(resources and resources.memory for resources in (pod.requests, pod.limits)):
         return fix(CORRECT_UNIT)  # The API server rejects a size above the pod-level values.
     nanos = {"requests": container.requests.memory, "limits": container.limits.memory}
     texts = dict(container.small_amounts)
-    if "limits" in texts and nanos["requests"] == nanos["limits"]:  # The limit is the default.
-        texts = {"requests": texts["limits"], **texts}
-    sizes = {
-        memory_field(container, side): size for side, size in in_mebibytes(texts, nanos).items()
-    }
-    is_complete = sizes and len(sizes) == len(texts)
-    return edit_memory(pod, USE_MEBIBYTES if is_complete else CORRECT_UNIT, sizes)
+    if "limits" in texts and nanos["requests"] == nanos["limits"]:
+        texts = {"requests": texts["limits"], **texts}  # An omitted request equals the limit.
+    corrected = in_mebibytes(texts, nanos)
+    sizes = {memory_field(container, side): text for side, text in corrected.items()}
+    corrects_all = bool(corrected) and len(corrected) == len(texts)
+    return edit_memory(pod, USE_MEBIBYTES if corrects_all else CORRECT_UNIT, sizes)
 
 
 def in_mebibytes(texts: Mapping[str, str], nanos: Mapping[str, int | None]) -> dict[str, str]:
@@ -144,19 +166,19 @@ def in_mebibytes(texts: Mapping[str, str], nanos: Mapping[str, int | None]) -> d
 
     Args:
         texts: The quantities that have a wrong unit, by side.
-        nanos: The amount of every side, in the order in which they must not decrease.
+        nanos: The size of every side in 10^-9 bytes, or None if it is not set. The sides are in
+            the order in which their sizes must not decrease, starting with the request.
 
     Returns:
-        The corrected quantities by side. It is empty if they would break that order.
+        The corrected quantities by side. It is empty if they would break that order, as a
+        request above the limit would.
     """
     corrected = {}
+    new_nanos = dict(nanos)
     for side, text in texts.items():
-        match = re.fullmatch(r"\+?([0-9.]+)(m?)", text.strip(" "))
-        if match and (match[2] or float(match[1]) >= _SMALLEST_PLAIN_MIB):
-            corrected[side] = f"{match[1]}Mi"
-    results = {
-        **nanos,
-        **{side: parse_exact_quantity(text).nanos for side, text in corrected.items()},
-    }
-    sizes = [size for size in results.values() if size is not None]
+        match = _PLAIN_OR_MILLI.fullmatch(text.strip(" "))
+        if match and (match["milli"] or float(match["number"]) >= _SMALLEST_PLAIN_MIB):
+            corrected[side] = f"{match['number']}Mi"
+            new_nanos[side] = parse_exact_quantity(corrected[side]).nanos
+    sizes = [size for size in new_nanos.values() if size is not None]
     return corrected if sizes == sorted(sizes) else {}
