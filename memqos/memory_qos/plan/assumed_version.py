@@ -1,4 +1,9 @@
-"""Allow for a kubelet version that is only assumed."""
+"""Avoid a false result when no input names the kubelet version, so that memqos has assumed one.
+
+Versions differ in the feature gates and policies that they accept. If the assumed kubelet refuses
+to start but another version would, memqos cannot tell whether the configuration is wrong. The
+refusal then goes into `Report.unchecked`, which makes the result UNKNOWN instead of FAIL.
+"""
 
 from __future__ import annotations
 
@@ -18,53 +23,64 @@ from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.reporting.findings import Report
 
 
-def resolve_settings(kubelet: KubeletConfig, minor_version: int | None) -> MemoryQOSConfig:
-    """Resolve a configuration. Errors that only the assumed version has become unchecked."""
-    settings = resolve_config(kubelet, minor_version=minor_version)
+def resolve_settings(config: KubeletConfig, minor_version: int | None) -> MemoryQOSConfig:
+    """Apply the defaults and validation of a kubelet version, or of an assumed one if it is None.
+
+    That is the default version, unless the configuration has settings that need a newer one.
+    """
+    settings = resolve_config(config, minor_version=minor_version)
     if not (settings.version_assumed and settings.errors):
         return settings
-    newer = resolve_config(kubelet, minor_version=None, assumed_version=assume_version(kubelet))
+    newer = resolve_config(config, minor_version=None, assumed_version=assume_version(config))
     if newer.minor_version == settings.minor_version:
-        return settings
+        return settings  # A newer version would not help.
     uncertainty = uncertain_refusal(settings.errors, newer.minor_version, newer.errors)
     return evolve(newer, validation=newer.validation + Report(unchecked=[uncertainty]))
 
 
 def soften_uncertain_refusal(plan: Plan, *, is_running: bool = False) -> Plan:
-    """Make the startup errors of a node UNKNOWN if they hold only for its assumed version."""
+    """Make the startup errors of a node UNKNOWN if they hold only for its assumed version.
+
+    This is for a node that exists, whose kubelet can be older or newer than the assumed one.
+    """
     if plan.kubelet_starts or not plan.config.version_assumed:
         return plan
-    others = _other_versions(plan, is_running=is_running)
-    other = next((item for item in others if item.kubelet_starts), None)
-    if other is None:
+    other_plans = _plan_other_versions(plan, is_running=is_running)
+    accepting = next((other for other in other_plans if other.kubelet_starts), None)
+    if accepting is None:
         return plan
     refusals = [finding for finding in plan.report.findings if finding.prevents_startup]
     report = evolve(
         plan.report.select(lambda finding: not finding.prevents_startup),
+        # The values now wait for the version, and no longer for a valid configuration.
         skipped=[SkippedCheck("cgroup-values", MissingInput.KUBELET_VERSION)],
     )
-    uncertainty = uncertain_refusal(refusals, other.config.minor_version)
+    uncertainty = uncertain_refusal(refusals, accepting.config.minor_version)
     return evolve(plan, report=report + Report(unchecked=[uncertainty]))
 
 
 def depends_on_version(plan: Plan) -> bool:
     """Return whether the version is assumed, and another one starts or treats pods differently."""
-
-    def outcome(item: Plan) -> tuple[bool, ...]:
-        return (item.config.throttles, item.config.protects) if item.kubelet_starts else ()
-
     if not plan.version_assumed:
         return False
-    kubelet = plan.config.kubelet
-    if plan.config.errors and not all(
-        validate_config(kubelet, minor).findings for minor in OLDER_KUBELETS
-    ):
+    if plan.config.errors and _is_valid_for_old_kubelet(plan.config.kubelet):
         return True
-    return any(outcome(other) != outcome(plan) for other in _other_versions(plan))
+    return any(_outcome(other) != _outcome(plan) for other in _plan_other_versions(plan))
 
 
-def _other_versions(plan: Plan, *, is_running: bool = False) -> Iterator[Plan]:
+def _is_valid_for_old_kubelet(config: KubeletConfig) -> bool:
+    """Return whether a version from before those that memqos is verified against accepts it."""
+    return any(not validate_config(config, version).findings for version in OLDER_KUBELETS)
+
+
+def _outcome(plan: Plan) -> tuple[bool, bool] | None:
+    """Return whether kubelet throttles and whether it protects, or None if it does not start."""
+    return (plan.config.throttles, plan.config.protects) if plan.kubelet_starts else None
+
+
+def _plan_other_versions(plan: Plan, *, is_running: bool = False) -> Iterator[Plan]:
     """Plan the node without pods, for each of the other supported kubelet versions."""
-    for minor_version in versions_to_try(plan.config.kubelet):
-        config = resolve_config(plan.config.kubelet, minor_version=minor_version)
-        yield validate_and_calculate(config, plan.node, (), plan.driver, is_running=is_running)
+    config = plan.config.kubelet
+    for minor_version in versions_to_try(config):
+        settings = resolve_config(config, minor_version=minor_version)
+        yield validate_and_calculate(settings, plan.node, (), plan.driver, is_running=is_running)

@@ -1,4 +1,9 @@
-"""Calculate cgroup values, and run the checks of the node and its pods."""
+"""Calculate a node's cgroup values, and run each check that the inputs allow.
+
+If kubelet would not start, there are no values to check. A check that lacks an optional input,
+such as the node's capacity, is listed as *skipped* with the input that it needs. A *partial*
+configuration, such as a drop-in file, is one that may not show all of kubelet's settings.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +41,7 @@ def checked_plan(
         return plan
     findings = (*node_findings(plan, pods, colocated=colocated), *_check_pods(plan, pods))
     skipped = _skipped_checks(plan, pods, colocated=colocated)
+    # The inputs may not show whether the Memory Manager's Static policy accepts reservedMemory.
     hugepages = dict(node.hugepages_by_size or ()) or None
     error = static_policy_uncertainty(config.kubelet, node.capacity_bytes, hugepages)
     unchecked = [Note.from_error(error)] if error else []
@@ -53,7 +59,8 @@ def validate_and_calculate(
 ) -> Plan:
     """Validate the kubelet configuration, and return a plan with the cgroup values.
 
-    If validation fails, the plan contains only kubelet's startup errors.
+    If validation fails, the plan contains only kubelet's startup errors. It has no values either
+    if a setting has a value that memqos does not model, such as the policy of a future kubelet.
     """
     # A rejected value, such as an infinite factor, must not reach the formulas for pods.
     empty = plan_files(config, node, (), driver)
@@ -71,14 +78,14 @@ def _check_pods(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     cgroups: dict[str | None, list[PlannedCgroup]] = {}
     for cgroup in plan.cgroups:
         cgroups.setdefault(cgroup.pod, []).append(cgroup)
-    templates = set()
+    checked_templates = set()
     cache: SideEffectCache = {}
     for pod in pods:
-        name, _, replica = pod.name.partition("#")
+        name, _, replica = pod.name.partition("#")  # Replicas have names such as "web#2".
         template = (pod.kind, pod.namespace, name, pod.definition, pod.containers)
-        if replica and template in templates:
+        if replica and template in checked_templates:
             continue
-        templates.add(template)
+        checked_templates.add(template)
         for finding in pod_findings(plan, pod, cgroups[pod.path]):
             yield evolve(finding, advice=_complete_advice(finding, plan, pod, cache))
 
@@ -105,6 +112,7 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
         yield SkippedCheck("reservation-fits-machine", MissingInput.NUMA_TOPOLOGY)
         if config.kubelet.has_relative_threshold and node.capacity_bytes is None:
             yield SkippedCheck("reserved-memory-total", MissingInput.NODE_CAPACITY)
+    # A DaemonSet runs on every node, but other pods add to a total only once they are bound.
     has_unbound_pods = any(
         not pod.node and pod.kind != "DaemonSet" and counts_on_node(pod, node) for pod in pods
     )
@@ -125,9 +133,14 @@ def skipped_for_allocatable(plan: Plan) -> Iterator[SkippedCheck]:
 
 def _skipped_swap_checks(config: MemoryQOSConfig, node: NodeFacts) -> Iterator[SkippedCheck]:
     kubelet = config.kubelet
-    if node.swap_bytes and kubelet.fail_swap_on and kubelet.source.is_partial:
-        yield SkippedCheck(SWAP_REFUSED.code, MissingInput.KUBELET_CONFIG)
-    if node.swap_bytes is not None or not config.allows_swap:
+    if node.swap_bytes is not None:
+        # kubelet refuses a node with swap, unless a file that memqos has not seen allows it.
+        if node.swap_bytes and kubelet.fail_swap_on and kubelet.source.is_partial:
+            yield SkippedCheck(SWAP_REFUSED.code, MissingInput.KUBELET_CONFIG)
+        return
+
+    # The node's swap is unknown. Ask for it only if the configuration gives swap to containers.
+    if not config.allows_swap:
         return
     if kubelet.fail_swap_on:
         yield SkippedCheck(SWAP_REFUSED.code, MissingInput.SWAP_CAPACITY)

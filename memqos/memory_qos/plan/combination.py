@@ -1,9 +1,14 @@
-"""Combine the plans of several targets."""
+"""Join the plans of several targets into one, without repeating the findings about the node.
+
+A *target* is a chart, a kustomization, or the plain manifests. All are planned for the same node
+and configuration, so their plans differ only because of their pods. A finding about a pod belongs
+to one plan, but a finding about the node can be in every plan, each time with different numbers.
+"""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 
 from attrs import evolve
 
@@ -16,34 +21,28 @@ from memqos.reporting.findings import Evidence, Finding, Report
 from memqos.reporting.rules.memory_qos import STALE_PROTECTION
 
 
+#: The name of the target that has the manifests outside of any chart or kustomization.
+PLAIN_MANIFESTS = ""
+
+
 def combine_plans(
     plans: Mapping[str, Plan], without_pods: Plan, targets: Mapping[str, ManifestSet]
 ) -> Plan:
-    """Join the plans of several targets."""
-    first, *_ = parts = list(plans.values())
-    reports = [part.report for part in parts]
-    changes = (
-        evolve(change, target=name or None)
-        for name, part in plans.items()
-        for change in part.changes or ()
-    )
-    combined = evolve(
-        first,
-        cgroups=tuple(
-            evolve(cgroup, target=name or None)
-            for name, part in plans.items()
-            for cgroup in part.cgroups
-        ),
-        guaranteed_bytes=max(part.guaranteed_bytes for part in parts),
-        burstable_bytes=max(part.burstable_bytes for part in parts),
-        pods=tuple(pod for part in parts for pod in part.pods),
-        changes=None if first.changes is None else tuple(changes),
-    )
-    node_findings = _node_findings(plans, without_pods, _totals(combined), targets)
+    """Return one plan with the cgroups, pods and findings of all `plans`.
+
+    Args:
+        plans: At least one plan, by the name of its target.
+        without_pods: The plan of the empty node, whose findings no target has caused.
+        targets: The manifests of each target, by name.
+    """
+    combined = _combine_values(plans)
+    reports = [plan.report for plan in plans.values()]
+    node_findings = _node_findings(plans, without_pods, _recount(combined), targets)
+    pod_findings = (item for report in reports for item in report.findings if item.pod)
     return evolve(
         combined,
         report=Report(
-            findings=(*node_findings, *_pod_findings(reports)),
+            findings=(*node_findings, *pod_findings),
             skipped=(item for report in reports for item in report.skipped),
             notes=(item for report in reports for item in report.notes),
             unchecked=(item for report in reports for item in report.unchecked),
@@ -51,20 +50,35 @@ def combine_plans(
     )
 
 
-def _totals(combined: Plan) -> dict[str, Finding]:
-    """Repeat the checks that count pods or containers for all targets together, by code."""
-    if not combined.cgroups:  # kubelet rejects the configuration
+def _combine_values(plans: Mapping[str, Plan]) -> Plan:
+    """Join everything but the reports, and label each cgroup and change with its target."""
+    cgroups, changes = [], []
+    for name, plan in plans.items():
+        target = None if name == PLAIN_MANIFESTS else name
+        cgroups += [evolve(cgroup, target=target) for cgroup in plan.cgroups]
+        changes += [evolve(change, target=target) for change in plan.changes or ()]
+    first = next(iter(plans.values()))
+    return evolve(
+        first,
+        cgroups=tuple(cgroups),
+        # The targets might never share a node, so their requests are not added up.
+        guaranteed_bytes=max(plan.guaranteed_bytes for plan in plans.values()),
+        burstable_bytes=max(plan.burstable_bytes for plan in plans.values()),
+        pods=tuple(pod for plan in plans.values() for pod in plan.pods),
+        changes=None if first.changes is None else tuple(changes),
+    )
+
+
+def _recount(combined: Plan) -> dict[str, Finding]:
+    """Repeat the checks that count pods or containers, and return these *totals* by code."""
+    if not combined.cgroups:  # kubelet rejects the configuration.
         return {}
     findings = (
         *stall_findings(combined, combined.pods),
         *stale_findings(combined, combined.changes or ()),
     )
-    # That one states bytes, which belong to one target.
+    # STALE_PROTECTION states a size instead of a count, and that size belongs to one target.
     return {item.code: item for item in findings if item.rule is not STALE_PROTECTION}
-
-
-def _pod_findings(reports: Iterable[Report]) -> Iterator[Finding]:
-    return (finding for report in reports for finding in report.findings if finding.pod)
 
 
 def _node_findings(
@@ -74,39 +88,61 @@ def _node_findings(
     targets: Mapping[str, ManifestSet],
 ) -> Iterator[Finding]:
     """Yield each problem of the node once. If it depends on the target, say which one it is."""
-    groups: dict[object, list[tuple[str, Finding]]] = {}
+    for by_target in _group_by_problem(plans, totals.keys()):
+        first = next(iter(by_target.values()))
+        is_independent_of_pods = len(by_target) == len(plans) and all(
+            finding in without_pods.report.findings for finding in by_target.values()
+        )
+        if len(plans) == 1 or is_independent_of_pods or first.prevents_startup:
+            yield first
+        elif first.code in totals:
+            yield _with_total(by_target, totals[first.code])
+        else:
+            yield _with_target_names(first, list(by_target), targets)
+
+
+def _group_by_problem(
+    plans: Mapping[str, Plan], codes_with_total: Collection[str]
+) -> Iterable[Mapping[str, Finding]]:
+    """Return, for each problem of the node, its finding in each target that has it."""
+    groups: dict[Hashable, dict[str, Finding]] = defaultdict(dict)
     for name, plan in plans.items():
-        seen: Counter[object] = Counter()
+        occurrences: Counter[Hashable] = Counter()
         for finding in plan.report.findings:
-            if finding.pod is None:
-                # A total covers all targets, although a change may affect only some of them.
-                severity = None if finding.code in totals else finding.severity
-                key = (finding.codes, severity, finding.path, finding.setting)
-                seen[key] += 1
-                groups.setdefault((key, seen[key]), []).append((name, finding))
-    # A finding that changes without pods is about one target, even if all targets agree on it.
-    general = without_pods.report.findings
-    for group in groups.values():
-        (name, finding), *others = group
-        is_general = len(group) == len(plans) and all(item in general for _, item in group)
-        if len(plans) == 1 or is_general or finding.prevents_startup:
-            yield finding
-            continue
-        names = [name for name, _ in group]
-        if total := totals.get(finding.code):
-            # A caution can apply to only some of the targets.
-            effects = dict.fromkeys(text for _, item in group for text in item.advice.side_effects)
-            yield evolve(
-                finding,
-                severity=max(item.severity for _, item in group),
-                message=total.message,
-                advice=evolve(finding.advice, side_effects=tuple(effects)),
-                evidence={**total.evidence, "targets": names},
-            )
-            continue
-        where = targets[name].description or name or "the plain manifests"
-        message = f"{finding.message} This occurs in {where}."
-        if others:
-            message += f" It also occurs in {counted(len(others), 'other set')} of manifests."
-        evidence: Evidence = {**finding.evidence, "targets": names}
-        yield evolve(finding, message=message, evidence=evidence)
+            if finding.pod is not None:
+                continue
+            # A total is reported once, even if a change makes it a warning in only some targets.
+            severity = None if finding.code in codes_with_total else finding.severity
+            problem = (finding.codes, severity, finding.path, finding.setting)
+            # Two findings of one plan can differ only in their messages, as for two reserved
+            # cgroups. They stay apart, and the second joins the second of every other plan.
+            occurrences[problem] += 1
+            groups[problem, occurrences[problem]][name] = finding
+    return groups.values()
+
+
+def _with_total(by_target: Mapping[str, Finding], total: Finding) -> Finding:
+    """Merge findings into one that has the total count, the worst severity and every caution."""
+    findings = list(by_target.values())
+    first = findings[0]
+    cautions = dict.fromkeys(text for item in findings for text in item.advice.side_effects)
+    return evolve(
+        first,
+        severity=max(item.severity for item in findings),
+        message=total.message,
+        advice=evolve(first.advice, side_effects=tuple(cautions)),
+        evidence={**total.evidence, "targets": list(by_target)},
+    )
+
+
+def _with_target_names(
+    finding: Finding, names: list[str], targets: Mapping[str, ManifestSet]
+) -> Finding:
+    """Say that a finding is from the first of the named targets, and count the others."""
+    name, *others = names
+    where = targets[name].description or name or "the plain manifests"
+    message = f"{finding.message} This occurs in {where}."
+    if others:
+        message += f" It also occurs in {counted(len(others), 'other set')} of manifests."
+    evidence: Evidence = {**finding.evidence, "targets": names}
+    return evolve(finding, message=message, evidence=evidence)

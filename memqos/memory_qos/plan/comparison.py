@@ -1,6 +1,13 @@
-"""Compare the current plan with a proposed one."""
+"""Preview a new kubelet configuration or version on a node whose pods keep running.
+
+The *current* plan is what the node does now, and the *proposed* plan is what it would do after the
+change. The result is about the proposal. It mentions the current configuration only where that
+prevents the comparison or affects its meaning.
+"""
 
 from __future__ import annotations
+
+from collections.abc import Iterator
 
 from attrs import evolve
 
@@ -19,9 +26,8 @@ from memqos.memory_qos.plan.diff import (
 from memqos.memory_qos.plan.node_checks import swap_rejection
 from memqos.memory_qos.plan.planner import HIGH_ESTIMATED
 from memqos.reporting.advice import MissingInput, SkippedCheck
-from memqos.reporting.findings import Note, Report, Severity
+from memqos.reporting.findings import Finding, Note, Report, Severity
 from memqos.reporting.rules import kubelet as kubelet_rules
-from memqos.reporting.rules.kubelet import SWAP_REFUSED
 
 
 def compare_plans(current: Plan, proposed: Plan) -> Plan:
@@ -38,56 +44,96 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         added. Both are None unless both plans have values; see `Plan.has_values`. If only the
         proposed plan has a known kubelet version, nothing is compared and the result is never OK.
     """
-    old, new = current.config, proposed.config
     has_values = current.has_values and proposed.has_values
     changes = changes_between(current, proposed) if has_values else ()
+    # The risk of stalls is a warning only if this change adds to it.
     is_tighter = tightens_throttling(current, proposed, changes)
     proposed = with_stall_severity(proposed, Severity.WARNING if is_tighter else Severity.INFO)
-    is_same_assumption = proposed.version_assumed and old.minor_version == new.minor_version
-    if current.version_assumed and not is_same_assumption:
+
+    if _lacks_current_version(current, proposed):
         message = "nothing was compared, because the current kubelet version is unknown"
         unknown = Report(unchecked=[Note(message, MissingInput.KUBELET_VERSION)])
         return evolve(proposed, report=proposed.report + unknown)
-    gates = unchecked_upgrade(new.kubelet, old.minor_version, new.minor_version)
-    replaced = (
+
+    report = _report_with_assumptions(current, proposed)
+    if not current.has_values:
+        findings = (*_errors_of_current_config(current), *report.findings)
+        return evolve(proposed, report=evolve(report, findings=findings))
+    if not proposed.has_values:
+        findings = tuple(_blame_on_change(finding) for finding in report.findings)
+        return evolve(proposed, report=evolve(report, findings=findings))
+
+    report = _recheck_swap_refusal(report, current, proposed)
+    report += _unchecked_cgroup_version(current.config, proposed.config, proposed.node)
+    return evolve(
+        proposed,
+        changes=changes,
+        behavior=behavior_change(current, proposed),
+        report=Report(findings=change_findings(current, proposed, changes)) + report,
+    )
+
+
+def _lacks_current_version(current: Plan, proposed: Plan) -> bool:
+    """Return whether the change may be an upgrade, but from an unknown version."""
+    is_same_version = current.config.minor_version == proposed.config.minor_version
+    is_same_assumption = proposed.version_assumed and is_same_version
+    return current.version_assumed and not is_same_assumption
+
+
+def _report_with_assumptions(current: Plan, proposed: Plan) -> Report:
+    """Add to the proposal's report what is assumed or unknown about the node before the change."""
+    old, new = current.config, proposed.config
+    # That note is about the values that are shown, which are those of the proposed plan.
+    notes = [note for note in current.report.notes if note != HIGH_ESTIMATED]
+    # A misspelled field that the proposal keeps is a finding of the proposed plan. One that it
+    # corrects or removes is only a note.
+    notes += [
         Note(f"with the current configuration, {finding.message}")
         for finding in misspellings(old.kubelet)
         if finding.setting not in new.kubelet.source.misspelled_fields
-    )
-    notes = (note for note in current.report.notes if note != HIGH_ESTIMATED)
-    report = Report(notes=(*notes, *replaced), unchecked=gates) + proposed.report
-    if not old.is_modeled:
+    ]
+    unverified_gates = unchecked_upgrade(new.kubelet, old.minor_version, new.minor_version)
+    report = Report(notes=notes, unchecked=unverified_gates) + proposed.report
+    if not old.is_modeled:  # A change from a policy that memqos does not know must not be OK.
         report += Report(unchecked=current.report.unchecked)
-    if not current.has_values:
-        errors = (
-            evolve(
-                finding,
-                message=f"With the current configuration, {finding.message}",
-                short_message=None,
-                evidence={**finding.evidence, "config": "current"},
-            )
-            for finding in current.report.findings
-            if finding.rule is not kubelet_rules.UNKNOWN_KUBELET_FIELD
+    return report
+
+
+def _errors_of_current_config(current: Plan) -> Iterator[Finding]:
+    """Yield why kubelet rejects the current configuration, so that the proposal is not blamed."""
+    for finding in current.report.findings:
+        if finding.rule is kubelet_rules.UNKNOWN_KUBELET_FIELD:
+            continue  # `_report_with_assumptions` covers the misspelled fields.
+        yield evolve(
+            finding,
+            message=f"With the current configuration, {finding.message}",
+            short_message=None,
+            evidence={**finding.evidence, "config": "current"},
         )
-        return evolve(proposed, report=evolve(report, findings=(*errors, *report.findings)))
-    if not proposed.has_values:
-        summary = "kubelet would not start after the proposed change"
-        rejections = tuple(
-            evolve(item, summary=summary, predicate=None) if item.prevents_startup else item
-            for item in report.findings
-        )
-        return evolve(proposed, report=evolve(report, findings=rejections))
-    if not current.config.kubelet.fail_swap_on:
-        # The current configuration explains why kubelet runs with swap, so no flag is implied.
-        others = report.select(lambda finding: finding.rule != kubelet_rules.SWAP_REFUSED)
-        report = Report(findings=swap_rejection(proposed, may_have_flag=False)) + others
-        if proposed.config.kubelet.fail_swap_on and proposed.node.swap_bytes is None:
-            report += Report(skipped=[SkippedCheck(SWAP_REFUSED.code, MissingInput.SWAP_CAPACITY)])
-    report += _unchecked_cgroup_version(old, new, proposed.node)
-    report = Report(findings=change_findings(current, proposed, changes)) + report
-    return evolve(
-        proposed, changes=changes, behavior=behavior_change(current, proposed), report=report
-    )
+
+
+def _blame_on_change(finding: Finding) -> Finding:
+    """Make the headline of a startup error say that it is the proposal that kubelet rejects."""
+    if not finding.prevents_startup:
+        return finding
+    summary = "kubelet would not start after the proposed change"
+    return evolve(finding, summary=summary, predicate=None)
+
+
+def _recheck_swap_refusal(report: Report, current: Plan, proposed: Plan) -> Report:
+    """Make it an error if a change turns on ``failSwapOn`` for a node that has swap.
+
+    A plan by itself only warns, because a node that runs with swap may have the flag
+    ``--fail-swap-on=false``. If the current configuration allows swap, nothing suggests that flag.
+    """
+    if current.config.kubelet.fail_swap_on:
+        return report
+    rule = kubelet_rules.SWAP_REFUSED
+    others = report.select(lambda finding: finding.rule != rule)
+    report = Report(findings=swap_rejection(proposed, may_have_flag=False)) + others
+    if proposed.config.kubelet.fail_swap_on and proposed.node.swap_bytes is None:
+        report += Report(skipped=[SkippedCheck(rule.code, MissingInput.SWAP_CAPACITY)])
+    return report
 
 
 def _unchecked_cgroup_version(
@@ -97,7 +143,9 @@ def _unchecked_cgroup_version(
     feature = Feature.FAIL_CGROUP_V1
     if kubelet_has(old.minor_version, feature) or not kubelet_has(new.minor_version, feature):
         return Report()
-    if new.kubelet.fail_cgroup_v1 is False and not new.kubelet.source.shows_defaults:
+    # kubelet's /configz endpoint also shows the old default, so false there proves no opt-out.
+    has_opted_out = new.kubelet.fail_cgroup_v1 is False and not new.kubelet.source.shows_defaults
+    if has_opted_out:
         return Report()
     if node.cgroup_version == 1:
         message = (

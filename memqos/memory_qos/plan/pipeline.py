@@ -19,6 +19,7 @@ from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, as_manifests
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.plan.combination import PLAIN_MANIFESTS
 from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED
 from memqos.memory_qos.plan.summary import summarize_change
 from memqos.memory_qos.plan.targets import plan_targets
@@ -95,7 +96,7 @@ def plan_cgroups(
     plan = plan_targets(
         kubelet,
         facts,
-        {"": manifests} if parsed or allow_empty else {},
+        {PLAIN_MANIFESTS: manifests} if parsed or allow_empty else {},
         kubelet_version=requested_version,
         driver=Driver(driver) if driver else None,
         colocated=colocated,

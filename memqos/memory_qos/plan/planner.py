@@ -1,8 +1,13 @@
-"""Plan a node's cgroups."""
+"""Plan a node's cgroups from whichever inputs the user has, and note what had to be assumed.
+
+The configuration, the kubelet version, the cgroup driver and the pods are all optional. Here,
+`config` is the KubeletConfiguration as it is written, and `settings` is what it means for Memory
+QoS in one kubelet version. A plan keeps the settings in `Plan.config`.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
@@ -14,15 +19,14 @@ from memqos.kubelet.validation import misspellings
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import known_minor_version, source_notes
-from memqos.memory_qos.model import Plan
+from memqos.memory_qos.model import Plan, with_stall_severity
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.assumed_version import resolve_settings
 from memqos.memory_qos.plan.checks import checked_plan
-from memqos.memory_qos.plan.config_findings import choose_fix, name_version, preview_fix
+from memqos.memory_qos.plan.config_findings import complete_config_finding
 from memqos.placement.site import assume_driver, with_distribution
 from memqos.reporting.advice import MissingInput, SkippedCheck
-from memqos.reporting.findings import Note, Report
-from memqos.reporting.rules import memory_qos as rules
+from memqos.reporting.findings import Note, Report, Severity
 
 
 #: Stands in for a configuration that was not supplied.
@@ -55,53 +59,86 @@ def draft_plan(
     colocated: bool = False,
     has_manifests: bool = False,
 ) -> Plan:
-    """Plan the admitted pods of a node. No fix is placed, and no finding is suppressed.
+    """Calculate and check the cgroup values of a node and its admitted pods.
 
-    If there are no pods, `has_manifests` tells whether the caller passed manifests.
-    `plan_cgroups` describes the other arguments and the errors.
+    The plan is a draft: its fixes do not yet say which file to edit, and no finding is suppressed.
+
+    Args:
+        config: The kubelet configuration, or None for the defaults.
+        node: Facts about the node.
+        pods: The pods, with the API server's defaults applied.
+        kubelet_version: A minor version that overrides those of `node` and `config`.
+        driver: A cgroup driver that overrides the configured one.
+        colocated: Whether all of the pods run on this node.
+        has_manifests: Whether the user passed manifests, even if none of them became a pod.
+
+    Raises:
+        InputError: The node or the kubelet version is not supported.
     """
-    has_config = config is not None
-    kubelet = config or DEFAULT_CONFIG
     requested_version = known_minor_version(kubelet_version)
     if node.system == "windows":
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
-    minor_version = requested_version or node.minor_version or kubelet.source.minor_version
-    if has_config and (problem := unsupported_config(minor_version)):
-        raise InputError(problem)
-    kubelet = with_distribution(kubelet, node.distribution, minor_version=minor_version)
-    if driver:  # no other file can change it
-        kubelet = with_source(kubelet, stated=kubelet.source.stated | {"cgroupDriver"})
-    settings = resolve_settings(kubelet, minor_version)
-    driver = Driver(driver or assume_driver(kubelet))
+    minor_version = requested_version or node.minor_version
+    if config is not None:
+        minor_version = minor_version or config.source.minor_version
+        if problem := unsupported_config(minor_version):
+            raise InputError(problem)
+
+    node_config = _config_on_node(config or DEFAULT_CONFIG, node, minor_version, driver)
+    settings = resolve_settings(node_config, minor_version)
+    driver = Driver(driver or assume_driver(node_config))
     plan = checked_plan(settings, node, pods, driver, colocated=colocated)
-    if not (pods or has_manifests):
-        plan = plan.escalate([rules.THROTTLED_WITHOUT_SWAP.code])
-    if not pods and plan.kubelet_starts and plan.has_values:
-        needs = MissingInput.VALID_WORKLOADS if has_manifests else MissingInput.PODS
-        plan = evolve(
-            plan, report=Report(skipped=[SkippedCheck("pod-values", needs)]) + plan.report
-        )
-    findings = tuple(
-        name_version(
-            preview_fix(choose_fix(item, plan), plan, pods, colocated=colocated), settings
-        )
-        for item in (*plan.report.findings, *misspellings(kubelet, minor_version))
-    )
-    notes = (
-        *settings.notes,
-        *source_notes(settings.kubelet, None if requested_version else node.minor_version),
-    )
-    if not has_config:
-        notes += (DEFAULTS_ASSUMED,)
-    if _has_estimated_memory_high(plan):
-        notes += (HIGH_ESTIMATED,)
-    has_only_gate = kubelet.feature_gates.get(QOS_GATE) and settings.factor is None
-    if settings.version_assumed and has_only_gate and node.cgroup_version == 2:
-        notes += (_GATE_ALONE,)
-    if requested_version is None and node.kubelet_version is not None:
-        notes += (_version_note(node),)
+    if not pods:
+        plan = _allow_for_no_pods(plan, has_manifests=has_manifests)
+
+    findings = [
+        complete_config_finding(finding, plan, pods, colocated=colocated)
+        for finding in (*plan.report.findings, *misspellings(node_config, minor_version))
+    ]
+    notes = _assumptions(plan, requested_version, has_config=config is not None)
     report = evolve(plan.report, findings=findings, notes=notes)
     return evolve(plan, pods=tuple(pods), version_assumed=settings.version_assumed, report=report)
+
+
+def _config_on_node(
+    config: KubeletConfig, node: NodeFacts, minor_version: int | None, driver: Driver | None
+) -> KubeletConfig:
+    """Add what the node and the user's arguments say about a configuration."""
+    config = with_distribution(config, node.distribution, minor_version=minor_version)
+    if driver:
+        # Validation allows for an unseen file that sets an omitted field. That cannot apply to a
+        # driver that the user has named.
+        config = with_source(config, stated=config.source.stated | {"cgroupDriver"})
+    return config
+
+
+def _allow_for_no_pods(plan: Plan, *, has_manifests: bool) -> Plan:
+    """Adapt the report of a plan that has only the node's own cgroups."""
+    if not has_manifests:
+        # The author of a workload cannot act on the risk of stalls, so it is usually only
+        # informational. This user is checking the configuration itself.
+        plan = with_stall_severity(plan, Severity.WARNING)
+    if not (plan.kubelet_starts and plan.has_values):
+        return plan  # The configuration must be fixed before pods would help.
+    needs = MissingInput.VALID_WORKLOADS if has_manifests else MissingInput.PODS
+    return evolve(plan, report=Report(skipped=[SkippedCheck("pod-values", needs)]) + plan.report)
+
+
+def _assumptions(plan: Plan, requested_version: int | None, *, has_config: bool) -> Iterator[Note]:
+    """Yield the notes of a plan, in the order in which they are shown."""
+    settings, node = plan.config, plan.node
+    config = settings.kubelet
+    yield from settings.notes
+    yield from source_notes(config, node_version=None if requested_version else node.minor_version)
+    if not has_config:
+        yield DEFAULTS_ASSUMED
+    if _has_estimated_memory_high(plan):
+        yield HIGH_ESTIMATED
+    has_gate_without_factor = config.feature_gates.get(QOS_GATE) and settings.factor is None
+    if settings.version_assumed and has_gate_without_factor and node.cgroup_version == 2:
+        yield _GATE_ALONE
+    if requested_version is None and node.kubelet_version is not None:
+        yield _version_note(node)
 
 
 def _has_estimated_memory_high(plan: Plan) -> bool:

@@ -1,4 +1,9 @@
-"""Report what was left out of the manifests of several targets."""
+"""Tell the user which parts of the manifests a plan could not use, and say it only once.
+
+Each *target* (a chart, a kustomization, or the plain manifests) goes through `admit`, which does
+what the API server would. A target without pods is normal in a repository, but a plan that has
+checked nothing at all must not look OK.
+"""
 
 from __future__ import annotations
 
@@ -10,17 +15,59 @@ from memqos.base.wording import counted, format_names
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.rendering import PIPE_TO_PLAN
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.advice import MissingInput, fix
+from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 
 
-def input_report(reports: Sequence[Report], *, allow_empty: bool) -> Report:
-    """Combine the reports of `admit`. Among several targets, one without pods is normal."""
+def admission_report(reports: Sequence[Report], *, allow_empty: bool) -> Report:
+    """Combine the reports of `admit`. The result is UNKNOWN only if every target is empty.
+
+    `admit` gives a target with nothing to check one entry in `Report.unchecked`. It also adds the
+    note `NO_WORKLOADS` to each target that defines no workload.
+    """
     report = sum(reports, Report())
-    has_content = any(item.is_conclusive for item in reports)
-    unchecked = () if allow_empty or has_content else report.unchecked[:1]
-    if unchecked or has_content or len(reports) > 1:
-        report = evolve(report, notes=(note for note in report.notes if note != NO_WORKLOADS))
-    return evolve(report, unchecked=unchecked)
+    are_all_empty = all(item.unchecked for item in reports)
+    if are_all_empty and not allow_empty:
+        # The first entry says that there are no pods. The others, and the note, would repeat it.
+        return evolve(_without_no_workloads_note(report), unchecked=report.unchecked[:1])
+    if are_all_empty and len(reports) == 1:
+        return evolve(report, unchecked=())  # The note remains, to explain the empty plan.
+    return evolve(_without_no_workloads_note(report), unchecked=())
+
+
+def has_pods_only_elsewhere(admission: Report) -> bool:
+    """Return whether an `admission_report` says that all pods run on other nodes."""
+    return any(note.needs is MissingInput.NODE_NAME for note in admission.unchecked)
+
+
+def warn_nothing_previewed(report: Report, block_count: int) -> Report:
+    """Replace the remarks about missing pods with one warning, for the preview of a change.
+
+    `block_count` is the number of ``resources`` blocks outside of pods, as in Helm values.
+    """
+    subject = counted(block_count, "'resources' block") if block_count else "your workloads"
+    warning = Finding(
+        rule=NOTHING_PREVIEWED,
+        message="memqos needs a valid pod to calculate cgroup values, so it has not previewed "
+        f"{subject}.",
+        advice=fix(
+            "To preview the pods that run in the cluster, run 'kubectl get pods -A -o json' and "
+            f"{PIPE_TO_PLAN}."
+        ),
+    )
+    report = without_request_for_pods(_without_no_workloads_note(report))
+    return evolve(report, findings=(warning, *report.findings))
+
+
+def without_request_for_pods(report: Report) -> Report:
+    """Stop asking for valid workloads, in a report that explains better why it has no pods."""
+    skipped = (item for item in report.skipped if item.needs is not MissingInput.VALID_WORKLOADS)
+    return evolve(report, skipped=skipped)
+
+
+def _without_no_workloads_note(report: Report) -> Report:
+    return evolve(report, notes=(note for note in report.notes if note != NO_WORKLOADS))
 
 
 def unapplied_limit_range_notes(

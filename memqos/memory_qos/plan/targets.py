@@ -1,40 +1,46 @@
-"""Plan several independent sets of manifests for one node, and combine the results."""
+"""Plan all the manifests of a repository for one node, optionally with a change to preview.
+
+A *target* is a set of manifests that is deployed together: a chart, a kustomization, or all plain
+manifests. Two targets can be for different clusters, so each is planned by itself, with its own
+LimitRanges, and the plans are combined afterward.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from functools import partial
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from attrs import evolve
 
-from memqos.base.wording import counted
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.validation import misspellings
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
-from memqos.manifests.rendering import PIPE_TO_PLAN
-from memqos.manifests.resolve import NO_WORKLOADS, admit
+from memqos.manifests.resolve import Admitted, admit
 from memqos.manifests.workload import replicate
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.amount_checks import check_amounts
 from memqos.memory_qos.plan.assumed_version import soften_uncertain_refusal
-from memqos.memory_qos.plan.combination import combine_plans
+from memqos.memory_qos.plan.combination import PLAIN_MANIFESTS, combine_plans
 from memqos.memory_qos.plan.comparison import compare_plans
 from memqos.memory_qos.plan.planner import DEFAULT_CONFIG, DEFAULTS_ASSUMED, draft_plan
 from memqos.memory_qos.plan.summary import count_unplanned_amounts, summarize_change
-from memqos.memory_qos.plan.target_report import input_report, unapplied_limit_range_notes
+from memqos.memory_qos.plan.target_report import (
+    admission_report,
+    has_pods_only_elsewhere,
+    unapplied_limit_range_notes,
+    warn_nothing_previewed,
+    without_request_for_pods,
+)
 from memqos.memory_qos.plan.usage import NodeUsage
 from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.memory_qos.plan.values import node_after_change
 from memqos.memory_qos.plan.what_if import WhatIf, mark_existing, override, what_if_note
 from memqos.placement.site import with_distribution
-from memqos.reporting.advice import MissingInput, fix
-from memqos.reporting.findings import Finding, Report
+from memqos.reporting.findings import Note, Report
 from memqos.reporting.rules import kubelet as kubelet_rules
-from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 
 
 class ProposedChange(NamedTuple):
@@ -57,21 +63,18 @@ def plan_targets(
     colocated: bool = False,
     allow_empty: bool = False,
 ) -> Plan:
-    """Plan each target by itself, and combine the plans. Nothing is placed or suppressed.
-
-    A target is a set of manifests that is deployed together, such as one overlay or one chart. It
-    has its own LimitRanges.
+    """Plan each target, and combine the plans. `finish_plan` and `filter_plan` come next.
 
     Args:
         config: The kubelet configuration, or None for the defaults.
         node: Facts about the node.
-        targets: The manifests of each target, by name; see `with_unique_paths`. The name of the
-            plain manifests is empty. Without targets, only the configuration is checked.
+        targets: The manifests of each target, by its name or `PLAIN_MANIFESTS`; see
+            `with_unique_paths`. Without targets, only the configuration is checked.
         kubelet_version: See `plan_cgroups`.
-        change: A change to preview; see `compare_plans`.
-        what_if: Settings that override the configuration, or the proposed one of `change`.
-        usage: What the running containers use; see `preview_usage`. It shows that the node
-            exists, so `soften_uncertain_refusal` and `tolerate_misspellings` apply.
+        change: A change to compare with `config` and `kubelet_version`; see `compare_plans`.
+        what_if: Settings that override the configuration, or the proposed one of `change`. They
+            cause no comparison by themselves.
+        usage: What the containers use on a running node; see `preview_usage`.
         driver: See `plan_cgroups`.
         colocated: Whether all pods of one target run on this node.
         allow_empty: Whether to accept that no target defines a pod.
@@ -88,60 +91,140 @@ def plan_targets(
         name: admit(target, _with_stated_version(node, config), replicas=colocated)
         for name, target in targets.items()
     }
-    pod_nodes = {name for target in targets.values() for name in target.pod_nodes}
-    if node.name is None and "" in targets and len(pod_nodes) == 1:
-        node = evolve(node, name=targets[""].pod_node)
-    make_plan = partial(
-        draft_plan, driver=driver, colocated=colocated, has_manifests=bool(targets)
+    current = _Kubelet(config, kubelet_version)
+    proposed = _apply_what_if(_apply_change(current, change), what_if, node)
+    is_preview = change is not None or what_if is not None
+    planner = _TargetPlanner(
+        node=_named_after_pods(node, targets),
+        current=current,
+        proposed=proposed.kubelet if is_preview else None,
+        compares=change is not None,
+        usage=usage,
+        driver=driver,
+        colocated=colocated,
+        has_manifests=bool(targets),
     )
-    proposed, version = _proposal(config, kubelet_version, change)
-    overrides = {}
-    notes = []
-    if what_if is not None:
-        base = proposed or DEFAULT_CONFIG
-        overrides = what_if.fields(
-            base, version or node.minor_version or base.source.minor_version
-        )
-        notes = [what_if_note(overrides), *([] if proposed else [DEFAULTS_ASSUMED])]
-        proposed = override(base, overrides)
+    plan = planner.plan_all(targets, admitted)
 
-    def plan_target(pods: Sequence[Pod]) -> Plan:
-        if change is None and usage is None:
-            return make_plan(proposed, node, pods, kubelet_version=version)
-        plan = current = make_plan(config, node, pods, kubelet_version=kubelet_version)
-        if change or what_if:
-            changed_node = node_after_change(current, proposed or DEFAULT_CONFIG)
-            plan = make_plan(proposed, changed_node, pods, kubelet_version=version)
-        return preview_usage(
-            compare_plans(current, plan) if change else plan, usage, current=current
-        )
+    # `check_amounts` also locates the findings about invalid workloads, so those are added first.
+    notes = [*proposed.notes, *unapplied_limit_range_notes(targets, admitted)]
+    inputs = admission_report([item.report for item in admitted.values()], allow_empty=allow_empty)
+    plan = evolve(plan, report=plan.report + (Report(notes=notes) + inputs))
+    plan = check_amounts(plan, targets.values())
 
-    plans = {
-        name: plan_target(replicate(item.workloads))
-        for name, item in admitted.items()
-        if item.workloads
-    }
-    if plans.keys() <= {""}:
-        plan = plans.get("") or plan_target(())
-    else:
-        plan = combine_plans(plans, plan_target(()), targets)
-    inputs = input_report([item.report for item in admitted.values()], allow_empty=allow_empty)
-    notes += unapplied_limit_range_notes(targets, admitted)
-    report = plan.report + (Report(notes=notes) + inputs)
-    on_other_nodes = any(note.needs is MissingInput.NODE_NAME for note in inputs.unchecked)
-    if on_other_nodes:
-        report = _without_request_for_pods(report)
-    plan = check_amounts(evolve(plan, report=report), targets.values())
-    if change is not None or what_if is not None:
+    if is_preview:
         plan = evolve(
             plan,
             summary=summarize_change(plan),
-            what_if=overrides,
+            what_if=proposed.fields,
             unplanned_amounts=count_unplanned_amounts(plan, targets.values()),
         )
-        if targets and not plan.pods and not on_other_nodes:
-            plan = evolve(plan, report=_nothing_previewed(plan.report, plan.unplanned_amounts))
-    return plan if usage is None else _for_existing_node(plan, change)
+    if has_pods_only_elsewhere(inputs):
+        plan = evolve(plan, report=without_request_for_pods(plan.report))
+    elif is_preview and targets and not plan.pods:
+        plan = evolve(plan, report=warn_nothing_previewed(plan.report, plan.unplanned_amounts))
+    if usage is not None:  # Measurements show that the node exists.
+        plan = _for_existing_node(plan, change)
+    return plan
+
+
+class _Kubelet(NamedTuple):
+    """A kubelet to plan for. None is an input that the user has not given."""
+
+    config: KubeletConfig | None
+    minor_version: int | None
+
+
+class _TargetPlanner(NamedTuple):
+    """Plans the pods of each target under the same conditions."""
+
+    node: NodeFacts
+    current: _Kubelet
+    proposed: _Kubelet | None  # None if there is neither a change nor a what-if
+    compares: bool  # whether to report how `proposed` differs from `current`
+    usage: NodeUsage | None
+    driver: Driver | None
+    colocated: bool
+    has_manifests: bool
+
+    def plan_all(
+        self, targets: Mapping[str, ManifestSet], admitted: Mapping[str, Admitted]
+    ) -> Plan:
+        plans = {
+            name: self._plan(replicate(item.workloads))
+            for name, item in admitted.items()
+            if item.workloads
+        }
+        if not plans:
+            return self._plan(pods=())
+        if plans.keys() == {PLAIN_MANIFESTS}:
+            return plans[PLAIN_MANIFESTS]
+        return combine_plans(plans, self._plan(pods=()), targets)
+
+    def _plan(self, pods: Sequence[Pod]) -> Plan:
+        needs_current_plan = self.compares or self.usage is not None
+        if not needs_current_plan:
+            return self._draft(self.proposed or self.current, self.node, pods)
+
+        current_plan = self._draft(self.current, self.node, pods)
+        if self.proposed is None:
+            return preview_usage(current_plan, self.usage)
+
+        changed_node = node_after_change(current_plan, self.proposed.config or DEFAULT_CONFIG)
+        plan = self._draft(self.proposed, changed_node, pods)
+        if self.compares:
+            plan = compare_plans(current_plan, plan)
+        return preview_usage(plan, self.usage, current=current_plan)
+
+    def _draft(self, kubelet: _Kubelet, node: NodeFacts, pods: Sequence[Pod]) -> Plan:
+        return draft_plan(
+            kubelet.config,
+            node,
+            pods,
+            kubelet_version=kubelet.minor_version,
+            driver=self.driver,
+            colocated=self.colocated,
+            has_manifests=self.has_manifests,
+        )
+
+
+def _apply_change(current: _Kubelet, change: ProposedChange | None) -> _Kubelet:
+    """Return the kubelet after a change, which keeps whatever the change does not replace."""
+    if change is None:
+        return current
+    version = change.kubelet_version or current.minor_version
+    if current.config is None:
+        return _Kubelet(change.config, version)
+
+    config = current.config
+    if change.config is not None:
+        # The new file is for the same node, even if it shows no version or distribution.
+        old_source = current.config.source
+        stated_version = change.config.source.minor_version or old_source.minor_version
+        config = with_source(change.config, minor_version=stated_version)
+        config = with_distribution(config, old_source.distribution)
+    # A rejected setting gets different advice if the node already has it.
+    return _Kubelet(mark_existing(config, current.config), version)
+
+
+class _Overridden(NamedTuple):
+    """A kubelet with the settings of a what-if."""
+
+    kubelet: _Kubelet
+    fields: Mapping[str, Any]  # the KubeletConfiguration fields that were overridden
+    notes: Sequence[Note]
+
+
+def _apply_what_if(kubelet: _Kubelet, what_if: WhatIf | None, node: NodeFacts) -> _Overridden:
+    if what_if is None:
+        return _Overridden(kubelet, fields={}, notes=())
+    base = kubelet.config or DEFAULT_CONFIG
+    version = kubelet.minor_version or node.minor_version or base.source.minor_version
+    fields = what_if.fields(base, version)
+    notes = [what_if_note(fields)]
+    if kubelet.config is None:  # `draft_plan` now gets a configuration, so it will not say this.
+        notes.append(DEFAULTS_ASSUMED)
+    return _Overridden(kubelet._replace(config=override(base, fields)), fields, notes)
 
 
 def _with_stated_version(node: NodeFacts, config: KubeletConfig | None) -> NodeFacts:
@@ -151,52 +234,22 @@ def _with_stated_version(node: NodeFacts, config: KubeletConfig | None) -> NodeF
     return evolve(node, kubelet_version=f"v1.{config.source.minor_version}")
 
 
-def _nothing_previewed(report: Report, blocks: int) -> Report:
-    """Replace the remarks about missing pods with a warning that counts ``resources`` blocks."""
-    subject = counted(blocks, "'resources' block") if blocks else "your workloads"
-    warning = Finding(
-        rule=NOTHING_PREVIEWED,
-        message=f"memqos needs a valid pod to calculate cgroup values, so it has not previewed "
-        f"{subject}.",
-        advice=fix(
-            "To preview the pods that run in the cluster, run 'kubectl get pods -A -o json' and "
-            f"{PIPE_TO_PLAN}."
-        ),
-    )
-    return evolve(
-        _without_request_for_pods(report),
-        findings=(warning, *report.findings),
-        notes=(note for note in report.notes if note != NO_WORKLOADS),
-    )
+def _named_after_pods(node: NodeFacts, targets: Mapping[str, ManifestSet]) -> NodeFacts:
+    """Name an unnamed node if the plain manifests are the pod list of a single node.
 
-
-def _without_request_for_pods(report: Report) -> Report:
-    skipped = (item for item in report.skipped if item.needs is not MissingInput.VALID_WORKLOADS)
-    return evolve(report, skipped=skipped)
+    It stays unnamed if a chart or kustomization binds a pod to another node.
+    """
+    if node.name is not None or PLAIN_MANIFESTS not in targets:
+        return node
+    node_names = {name for target in targets.values() for name in target.pod_nodes}
+    return evolve(node, name=targets[PLAIN_MANIFESTS].pod_node) if len(node_names) == 1 else node
 
 
 def _for_existing_node(plan: Plan, change: ProposedChange | None) -> Plan:
-    """Allow for a node's version and configuration being facts instead of the user's choice."""
+    """Do not fail a running node for its assumed version, or for a field that kubelet ignores."""
     plan = soften_uncertain_refusal(plan)
-    return plan if change and change.config else tolerate_misspellings(plan)
-
-
-def _proposal(
-    config: KubeletConfig | None, kubelet_version: int | None, change: ProposedChange | None
-) -> ProposedChange:
-    """Complete a change with what it keeps of the current configuration and version."""
-    proposed, version = change or ProposedChange()
-    if config and proposed:
-        old, new = config.source, proposed.source
-        proposed = with_source(proposed, minor_version=new.minor_version or old.minor_version)
-        proposed = with_distribution(proposed, old.distribution)
-    if config and change:
-        proposed = mark_existing(proposed or config, config)
-    return ProposedChange(proposed or config, version or kubelet_version)
-
-
-def tolerate_misspellings(plan: Plan) -> Plan:
-    """Make the misspelled fields warnings, for the configuration that a node already has."""
+    if change and change.config:
+        return plan  # A misspelled field is then in the proposed file, and not yet on the node.
     others = plan.report.select(lambda item: item.rule is not kubelet_rules.UNKNOWN_KUBELET_FIELD)
     warnings = Report(findings=misspellings(plan.config.kubelet, is_node=True))
     return evolve(plan, report=others + warnings)
