@@ -1,4 +1,9 @@
-"""Map findings to source lines in manifests, Helm charts, kustomizations and kubelet config."""
+"""Map findings to source lines in manifests, Helm charts, kustomizations and kubelet config.
+
+A workload's *source* is what memqos read: a file, ``-`` for standard input, or a chart or
+kustomization that memqos rendered. Its *origin* is the template or base that Helm or kustomize
+made it from. The user must edit the origin or a patch, and not the rendered output.
+"""
 
 from __future__ import annotations
 
@@ -29,6 +34,7 @@ from memqos.reporting.findings import Finding, Location, Note, Report, expand_fi
 from memqos.reporting.rules.memory_qos import INIT_PEAK, REQUEST_ABOVE_ALLOCATABLE
 
 
+# Matches the end of "containers[app].resources.requests.memory".
 _AMOUNT_FIELD = re.compile(r"resources\.(requests|limits)\.(cpu|memory)$")
 _MEMORY_FIELDS = (MEMORY_REQUEST, "resources.limits.memory")
 
@@ -65,12 +71,11 @@ class SourceMap:
         """Return the line to change for a finding, or None if it is unknown."""
         workload = self.workloads.get(finding.pod or "")
         if workload is None and (stated := self.amounts.get(finding.pod or "")):
+            # The subject has requests or limits but no pod, as a custom resource does.
             return (
                 self._locate_field(stated, finding) or finding.location or Location(stated.source)
             )
-        if finding.location and (
-            workload is None or workload.origin is None or finding.location.file != workload.source
-        ):
+        if finding.location and not _is_in_rendered_output(finding.location, workload):
             return finding.location
         fields = [name for edit in finding.advice.edits for name in edit.fields]
         is_current = finding.evidence.get("config") == "current"
@@ -167,8 +172,11 @@ class SourceMap:
                 return Location(file, document.locate(f"{member('$', name)}.{field}"))
         return Location(file, 1)
 
+    def _is_rendered_by_memqos(self, source: str) -> bool:
+        return source in self.patches  # Such a target has an entry even if it has no patches.
+
     def _patches(self, workload: Workload) -> Sequence[Patch]:
-        if workload.source in self.patches:
+        if self._is_rendered_by_memqos(workload.source):
             return self.patches[workload.source]
         return self._piped_patches
 
@@ -210,7 +218,7 @@ class SourceMap:
         not exist, try again without the first directory, which in Helm output is the chart's name.
         """
         name = workload.origin or ""
-        if workload.source in self.patches:
+        if self._is_rendered_by_memqos(workload.source):
             return name
         candidates = [os.path.normpath(os.path.join(self.root, name))]
         candidates.append(os.path.normpath(os.path.join(self.root, name.partition("/")[2])))
@@ -220,7 +228,13 @@ class SourceMap:
     def _may_read(self, origin: str, source: str) -> bool:
         """Return whether an origin is a file in the repository. A manifest can name any file."""
         # The renderers have checked the origins in their output.
-        return source in self.patches or is_file_inside(origin, self._repository)
+        return self._is_rendered_by_memqos(source) or is_file_inside(origin, self._repository)
+
+
+def _is_in_rendered_output(location: Location, workload: Workload | None) -> bool:
+    if workload is None or workload.origin is None:
+        return False
+    return location.file == workload.source
 
 
 def _amount_fields(paths: Iterable[str]) -> Sequence[str]:
@@ -281,6 +295,7 @@ def _name_before(
 
 def _target_path(operation: object) -> str:
     """Convert the pointer in an operation of a JSON Patch to a JSON path."""
+    # "/spec/containers/0/resources" becomes "$.spec.containers[0].resources".
     return "$" + re.sub("/([0-9]+)", r"[\1]", str(lookup(operation, "path"))).replace("/", ".")
 
 
@@ -312,11 +327,15 @@ def _json_patch_paths(
         if workload.container_at(path) not in (container, None):
             continue
         value = lookup(operation, "value")
+        # An operation can divide the field anywhere between its path and its value. For example,
+        # it can have the path .../resources/limits and the value {memory: 1Gi}.
         for depth in range(1, len(keys) + 1):
-            outer, inner = keys[:depth], keys[depth:]
-            is_changed = not value or lookup(value, *inner) is not None
-            if is_changed and path.split(".")[-depth:] == outer:
-                yield ".".join([f"$[{index}].value", *inner])
+            keys_in_path, keys_in_value = keys[:depth], keys[depth:]
+            if path.split(".")[-depth:] != keys_in_path:
+                continue
+            is_removal = not value
+            if is_removal or lookup(value, *keys_in_value) is not None:
+                yield ".".join([f"$[{index}].value", *keys_in_value])
 
 
 def _merge_patch_paths(data: object, container: str | None, field: str) -> Iterator[str]:
@@ -360,6 +379,7 @@ def _locate_in_template(name: str, kind: str, container: str | None) -> Location
     # Several workloads in a template can have a container of that name.
     if container and len(found := list(_resources_lines(lines, container))) == 1:
         return Location(name, found[0])
+    # Otherwise use the only "resources:" line, or else the only line like "kind: Deployment".
     patterns = [r"\s*resources:"] if container else []
     patterns.append(rf"kind:\s*{re.escape(kind)}\b")
     for pattern in patterns:
@@ -371,6 +391,7 @@ def _locate_in_template(name: str, kind: str, container: str | None) -> Location
 
 def _resources_lines(lines: list[str], container: str) -> Iterator[int]:
     """Yield the line of the first ``resources`` key after each ``name`` key of a container."""
+    # Matches "  - name: app", and captures what comes before the key.
     name_key = re.compile(rf"([\s-]*)name:\s*[\"']?{re.escape(container)}[\"']?\s*$")
     column: int | None = None
     for number, text in enumerate(lines, 1):

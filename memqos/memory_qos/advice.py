@@ -36,7 +36,9 @@ _TALOS_CGROUP_V2 = Step(
     "Upgrade to Talos 1.10 or later, which boots only with cgroup v2. If Talos runs in a "
     "container, switch the container's host to cgroup v2 instead."
 )
+# Matches "/system.slice/rke2-agent.service", and captures the last unit.
 _UNIT = re.compile(r"/(?:[^/]+\.slice/)*(\w[\w:@.\\-]*\.(?:slice|scope|service))")
+# Matches "docker-0123456789ab.scope".
 _CONTAINER_SCOPE = re.compile(r"[a-z-]+-[0-9a-f]{12,64}\.scope")
 _UNIT_PROPERTIES = {
     "memory.min": "MemoryMin",

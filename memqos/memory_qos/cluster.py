@@ -436,6 +436,7 @@ def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[P
     if node.minor_version is None or node.capacity_bytes is None:
         raise InputError("the node does not report its kubelet version and memory capacity")
     kubelet = config.parse("configz", FieldValidation.IGNORE)
+    # Compared with itself, every setting counts as one that the node has, and none as proposed.
     plan = draft_plan(mark_existing(kubelet, kubelet), node, pods)
     if not plan.kubelet_starts:
         # This kubelet is running, so its validation must differ from upstream.
@@ -500,7 +501,9 @@ def _group_findings(
             owner = owners.get(finding.pod or "")
             # The fix for one node's configuration can be wrong for another node.
             edits = repr(finding.advice.edits)
-            if owner:  # `_share_factor` makes the factors equal.
+            if owner:
+                # Replicas stay in one group although each edit names its own pod. They also do if
+                # their nodes need different factors, because `_share_factor` then picks one.
                 fields = edited_fields(finding.advice)
                 edits = _FACTOR if _FACTOR in fields else repr(fields)
             key = (owner, finding.container, finding.codes, finding.severity, edits)

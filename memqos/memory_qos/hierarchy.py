@@ -27,8 +27,11 @@ from memqos.reporting.findings import Finding
 #: Prefix of the roles in the subtree that the gate NodeSystemPartition adds after 1.37.
 PARTITION = "system:"
 
+# Matches "system" with the cgroupfs driver, and "kubepods-system.slice" with systemd.
 _PARTITION = re.compile(r"(?:(?:.*-)?kubepods-)?system(?:\.slice)?")
+# Matches "burstable", "kubepods-burstable.slice" and "kubepods-system-burstable.slice".
 _QOS = re.compile(r"(?:(?:.*-)?kubepods-(?:system-)?)?(burstable|besteffort)(?:\.slice)?")
+# Matches a bare container ID, or a scope such as "docker-0123456789ab.scope".
 _CONTAINER = re.compile(r"(?:cri-containerd-|crio-|docker-)?([0-9a-f]{12,64})(?:\.scope)?")
 
 
@@ -99,6 +102,7 @@ def _identify(path: str, parent: Identity) -> Identity:
             return evolve(parent, role="")
         role = f"container:{parent.uid}/{match[1]}"
         return Identity(role, parent.uid, match[1], parent.qos)
+    # The system partition repeats the roles of kubepods, as in "system:qos:burstable".
     base = parent.role.removeprefix(PARTITION)
     prefix = parent.role.removesuffix(base)
     if base == KUBEPODS and (match := _QOS.fullmatch(name)):
@@ -150,13 +154,15 @@ def node_of(pods: Iterable[Pod], identities: Mapping[str, Identity]) -> str | No
     present = {item.uid for item in identities.values()}
     bound = [pod for pod in pods if pod.node]
     in_tree = [pod for pod in bound if pod.uid in present]
-    in_tree = [pod for pod in in_tree if pod.mirror_uid is None] or in_tree  # it can be forged
+    # A mirror pod's UID in the tree can be forged, so such pods count only if there are no others.
+    in_tree = [pod for pod in in_tree if pod.mirror_uid is None] or in_tree
     names = Counter(pod.node for pod in in_tree or bound)
     has_other_pods = any(present) and any(pod.container_ids for pod in bound)
     is_certain = bool(in_tree) or (len(names) == 1 and not has_other_pods)
     return names.most_common(1)[0][0] if is_certain else None
 
 
+# Matches "web_shop_app-<container ID>.log", for container app of pod shop/web.
 _LOG = re.compile(r"[^_]+_[^_]+_([^_]+)-([0-9a-f]{12,64})\.log")
 
 

@@ -457,9 +457,15 @@ class Plan:
     @property
     def mapping_count(self) -> int:
         """The number of ``resources`` blocks that were checked besides the pods."""
-        stated = [item for item in self.amounts if not (item.is_rendered or item.error)]
-        stated = [item for item in stated if not item.is_limit_range]
-        return sum(not item.is_workload for item in stated) if self.pods else len(stated)
+        # A rendered block repeats one in a source file, and an unparsable one was not checked.
+        blocks = [
+            block
+            for block in self.amounts
+            if not (block.is_rendered or block.error or block.is_limit_range)
+        ]
+        if self.pods:  # The pods already stand for the bases and patches of their workloads.
+            blocks = [block for block in blocks if not block.is_workload]
+        return len(blocks)
 
     @property
     def objects(self) -> tuple[Pod, ...]:

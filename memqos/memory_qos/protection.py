@@ -163,6 +163,7 @@ def protect(
         children.setdefault(parent_of(path), []).append(pages_by_path[path])
     results: list[EffectiveProtection] = []
     # Parents before children: each level needs its parents' effective values.
+    # None stands for `reclaim_root`, whose own protection does not apply.
     stack: list[tuple[_Pages | None, _Effective, _Effective]] = []
     if reclaim_root in pages_by_path:
         results.append(EffectiveProtection(by_path[reclaim_root], 0, 0, None, None))
@@ -263,10 +264,12 @@ def _distribute(
         usage, pages = cgroup.usage, claim
         limiter = cgroup.path if claim < usage else None
         if claimed > pool:
+            # The children claim more than the parent has, so each gets a proportional share.
             pages = claim * pool // claimed
             if claim:
                 limiter = _limiter(parent, inherited, field)
         elif recursive and pool > claimed and parent.usage > claimed and usage > claim:
+            # memory_recursiveprot spreads the unclaimed rest in proportion to unprotected usage.
             pages += (pool - claimed) * (usage - claim) // (parent.usage - claimed)
             limiter = None if pages >= usage else limiter
         shares.append(_Effective(pages if usage else 0, limiter if usage else None, claim))

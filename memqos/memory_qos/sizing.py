@@ -24,6 +24,7 @@ from memqos.reporting.rules.postmortem import MEMORY_MAX_CAUTION
 
 FEWER_PODS_FIT = "After this change, fewer pods will fit on the node."
 #: The process or unit name of kubelet, of a program that embeds it, or of a container runtime.
+#: Examples are "k3s-server" and "rke2-agent.service".
 NODE_SERVICE = re.compile(
     r"(?:kubelet|kubelite|k3s|rke2|k0s|microshift|containerd|crio|docker)"
     r"(?:d|worker|controller|[ -](?:server|agent|shim))?(?:\.service)?"
@@ -110,6 +111,11 @@ class ReachedLimit:
         return self.is_pod_cgroup or is_shared
 
     @property
+    def stated_bytes(self) -> int:
+        """The manifest's value of the limit to raise, or 0 if there is none."""
+        return self.pod_level_bytes if self.edits_pod_level else self.container_bytes
+
+    @property
     def edits_request(self) -> bool:
         """Whether the request must equal the new limit for the pod to stay Guaranteed."""
         decides_class = self.edits_pod_level or not self.pod_level_bytes
@@ -139,13 +145,15 @@ def double_limit(limit: ReachedLimit) -> Advice:
             "another container. An ephemeral container cannot have its own limit, and shares "
             "the memory of its pod.",
         )
-    current = limit.pod_level_bytes if limit.edits_pod_level else limit.container_bytes
+    current = limit.stated_bytes
     if limit.peak and current < limit.peak.size_bytes:
         return _raise_limit(limit, _explain_earlier_peak(limit.field, limit.peak), None)
+    if limit.size_bytes is None:
+        explanation = f"Raise {limit.field} to twice its value, as a starting point."
+        return _raise_limit(limit, explanation, None)
     size = doubled_bytes(limit)
-    if size is None:
-        amount = " to twice its value, as a starting point" if limit.size_bytes is None else ""
-        return _raise_limit(limit, f"Raise {limit.field}{amount}.", None)
+    if size is None:  # The limit is implausibly small or large, so twice its value would be too.
+        return _raise_limit(limit, f"Raise {limit.field}.", None)
     if current >= size:
         return fix(
             f"Check whether the problem continues, because {limit.field} has already been raised "
@@ -183,9 +191,11 @@ def raise_request(limit: ReachedLimit, explanation: str, usage_bytes: int | None
     container, sizes = _edited_container(limit), {}
     has_pod_level = limit.manifest and (limit.manifest.requests or limit.manifest.limits)
     if usage_bytes and container and not has_pod_level:
-        current = evolve(limit, manifest=limit.replacement or limit.manifest)
-        # kubelet evicts a pod early even if it is only slightly above its request.
-        size = min(_round_up_to_mib(usage_bytes), current.container_bytes or MAX_INT64)
+        # The request must not exceed the workload's limit, which may have changed since the event.
+        newest = evolve(limit, manifest=limit.replacement or limit.manifest)
+        highest_request = newest.container_bytes or MAX_INT64
+        # Round up, because kubelet evicts a pod early even if it is only just above its request.
+        size = min(_round_up_to_mib(usage_bytes), highest_request)
         if size - to_bytes(container.requests.memory) >= _MIB:
             sizes[memory_field(container)] = size
             if size >= usage_bytes:
@@ -227,7 +237,7 @@ def doubled_bytes(limit: ReachedLimit) -> int | None:
     if size is None or not _MIB <= size < MAX_INT64 // 4:
         return None
     # The limit of a pod's cgroup also includes the other containers and the overhead.
-    stated = limit.pod_level_bytes if limit.edits_pod_level else limit.container_bytes
+    stated = limit.stated_bytes
     if limit.is_pod_cgroup and stated:
         size = min(size, stated)
     return _round_up_to_mib(2 * size)

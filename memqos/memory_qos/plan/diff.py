@@ -1,6 +1,8 @@
 """Compare two plans, and find the values that stay stale after a configuration change.
 
 Running pods and containers keep their values until kubelet or the runtime writes them again.
+A value is the text of a cgroup file, such as ``0`` or ``max``. It is `UNKNOWN` if it depends on
+unknown node allocatable memory, and None if kubelet does not manage the cgroup.
 """
 
 from __future__ import annotations
@@ -33,27 +35,44 @@ from memqos.reporting.rules import memory_qos as rules
 
 def behavior_change(old: Plan, new: Plan) -> BehaviorChange:
     """Compare the effective settings of two plans. The result does not depend on their pods."""
-    config = new.config
-    (old_factor, old_policy), (factor, policy) = _behavior(old), _behavior(new)
-    throttling = protection = None
-    # Only the beta throttles BestEffort containers.
-    if factor != old_factor or (factor and config.is_beta != old.config.is_beta):
-        is_written = config.throttles or (config.is_beta and not config.enabled)
-        throttling = update_event(
-            "container", "memory.high", is_written=is_written, minor_version=config.minor_version
-        )
-    if policy != old_policy:
-        # kubelet ends the protection of all pods if it resets the values of kubepods.
-        resets = config.is_beta or config.enabled
-        protection = When.POD_RECREATE if policy else When.KUBELET_START if resets else When.NEVER
     (old_threshold, old_size), (threshold, size) = _hard_threshold(old), _hard_threshold(new)
     eviction = FeatureChange(old_threshold, threshold, When.KUBELET_START)
     return BehaviorChange(
-        minor_versions=(old.config.minor_version, config.minor_version),
-        throttling=FeatureChange(old_factor, factor, throttling),
-        protection=FeatureChange(old_policy, policy, protection),
+        minor_versions=(old.config.minor_version, new.config.minor_version),
+        throttling=_throttling_change(old, new),
+        protection=_protection_change(old, new),
         eviction_threshold=None if size == old_size else eviction,
     )
+
+
+def _throttling_change(old: Plan, new: Plan) -> FeatureChange:
+    config = new.config
+    before, after = _factor_in_effect(old), _factor_in_effect(new)
+    # With the same factor, the beta (1.37) still differs: it also throttles BestEffort containers.
+    throttles_other_pods = after and config.is_beta != old.config.is_beta
+    if before == after and not throttles_other_pods:
+        return FeatureChange(before, after, None)
+    writes_max = config.is_beta and not config.enabled
+    when = update_event(
+        "container",
+        "memory.high",
+        is_written=config.throttles or writes_max,
+        minor_version=config.minor_version,
+    )
+    return FeatureChange(before, after, when)
+
+
+def _protection_change(old: Plan, new: Plan) -> FeatureChange:
+    before, after = _policy_in_effect(old), _policy_in_effect(new)
+    if before == after:
+        when = None
+    elif after:
+        when = When.POD_RECREATE
+    elif new.config.is_beta or new.config.enabled:
+        when = When.KUBELET_START  # kubelet resets kubepods, which ends every pod's protection.
+    else:
+        when = When.NEVER
+    return FeatureChange(before, after, when)
 
 
 def _hard_threshold(plan: Plan) -> tuple[str | None, int | None]:
@@ -68,12 +87,13 @@ def _hard_threshold(plan: Plan) -> tuple[str | None, int | None]:
     return kubelet.memory_available if size else None, size
 
 
-def _behavior(plan: Plan) -> tuple[float | None, str | None]:
-    """Return the factor and the policy in effect."""
-    config = plan.config
-    if plan.node.cgroup_version != 2 or not config.enabled:
-        return None, None
-    return config.factor, config.policy_name if config.protects else None
+def _factor_in_effect(plan: Plan) -> float | None:
+    return plan.config.factor if plan.config.enabled and plan.node.cgroup_version == 2 else None
+
+
+def _policy_in_effect(plan: Plan) -> str | None:
+    is_protecting = plan.config.protects and plan.node.cgroup_version == 2
+    return plan.config.policy_name if is_protecting else None
 
 
 def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
@@ -101,7 +121,8 @@ def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
             elif (
                 ends_estimate and file == "memory.high" and _rises_without_limit(written, planned)
             ):
-                # The estimate is too low, so the real value can also fall or stay the same.
+                # Only the proposal states the reservations, so the old value was estimated from
+                # the Node. That estimate is too low, and the real value may not rise at all.
                 if _high_settings(old) == _high_settings(new):
                     continue
                 before = UNKNOWN
@@ -131,7 +152,7 @@ def _high_settings(plan: Plan) -> tuple[float | None, int]:
 
 def tightens_throttling(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> bool:
     """Return whether a change starts throttling, lowers a memory.high, or takes away swap."""
-    (old_factor, _), (factor, _) = _behavior(old), _behavior(new)
+    old_factor, factor = _factor_in_effect(old), _factor_in_effect(new)
     if factor is None:
         return False
     if old_factor is None or factor < old_factor or not old.has_values:
@@ -145,6 +166,7 @@ def tightens_throttling(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> 
         return reserves_more or adds_best_effort
     if reserves_more and any("memory.high" in item.unknown_files for item in new.cgroups):
         return True
+    # The factor has not fallen, so only larger reservations can lower an unknown memory.high.
     return any(
         _lowers_high(change) for change in changes if reserves_more or change.before != UNKNOWN
     )
@@ -185,7 +207,8 @@ def stale_findings(
             and change.file == "memory.high"
             and change.before != "max"
         ):
-            throttled[kind, change.when] += change.pod in running
+            # An entry with a count of 0 is still reported, as "existing containers".
+            throttled[kind, change.when] += 1 if change.pod in running else 0
         elif change.file in ("memory.min", "memory.low"):
             if kind == "pod" and change.before == "0":
                 unprotected.add(change.pod)

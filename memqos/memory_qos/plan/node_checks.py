@@ -222,7 +222,8 @@ def _check_unplanned_gates(plan: Plan) -> Iterator[Finding]:
 
 def _check_pods_enforced(plan: Plan) -> Iterator[Finding]:
     allocatable, kubelet = plan.allocatable, plan.config.kubelet
-    if not kubelet.cgroups_per_qos or allocatable.kubepods_max in (None, allocatable.absolute):
+    pods_can_use_reserved_memory = allocatable.kubepods_max not in (None, allocatable.absolute)
+    if not (kubelet.cgroups_per_qos and pods_can_use_reserved_memory):
         return
     keys, side_effects = _enforce_only_cpu(plan)
     yield _finding(
@@ -344,9 +345,11 @@ def _requests_on_one_node(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -
     def request_of(pod: Pod) -> int:
         return to_bytes(pod_request(pod, dra=plan.config.dra_memory))
 
-    repeated = sorted((pod for pod in pods if pod.definition), key=request_of)
-    largest = {object_path(pod.path): pod for pod in repeated}
-    pods = [*(pod for pod in pods if not pod.definition), *largest.values()]
+    # `Pod.definition` is set if several files define an object. Only one of them is deployed.
+    defined_once = [pod for pod in pods if not pod.definition]
+    smallest_first = sorted((pod for pod in pods if pod.definition), key=request_of)
+    largest_by_object = {object_path(pod.path): pod for pod in smallest_first}  # The last wins.
+    pods = [*defined_once, *largest_by_object.values()]
     requests = [request_of(pod) for pod in pods]
     if colocated:
         return sum(requests)
@@ -402,11 +405,9 @@ def _check_protection(plan: Plan, *, has_pods: bool) -> Iterator[Finding]:
             no_action("Protection is a node-wide setting."),
             "memoryReservationPolicy",
         )
-    if (
-        plan.config.has_policy
-        and not plan.config.is_beta
-        and (plan.burstable_bytes or not has_pods)
-    ):
+    leaves_kubepods_low_unset = plan.config.has_policy and not plan.config.is_beta
+    may_have_burstable_pods = plan.burstable_bytes or not has_pods
+    if leaves_kubepods_low_unset and may_have_burstable_pods:
         may_be_default = plan.config.kubelet.memory_throttling_factor in (None, ALPHA_FACTOR)
         ending = "After the upgrade, throttling will be off unless you set memoryThrottlingFactor."
         yield _finding(

@@ -43,6 +43,7 @@ def container_to_edit(finding: Finding) -> str | None:
     """Return the container in the first field that a fix changes, or else in the evidence."""
     edit = intended_edit(finding.advice)
     path = next(iter(edit.fields), "") if edit else ""
+    # Matches the start of "containers[app].resources.requests.memory".
     match = re.match(r"(?:containers|initContainers)\[(.+?)\]", path)
     return match[1] if match else finding.evidence.get("container")
 

@@ -53,6 +53,7 @@ class _Target(NamedTuple):
 
     Attributes:
         ceiling: The size that memory.high is calculated from: the limit or node allocatable.
+            It is 0 if there is no limit and node allocatable memory is unknown.
     """
 
     pod: Pod
@@ -81,27 +82,17 @@ def preview_usage(plan: Plan, usage: NodeUsage | None, *, current: Plan | None =
     """
     if not plan.has_values or plan.node.cgroup_version != 2:
         return plan
+    # The stall warning advises a check of real usage, which now runs or is listed as skipped.
     plan = evolve(plan, report=evolve(plan.report, findings=map(drop_hint, plan.report.findings)))
     if usage is None or not plan.pods:
         skipped = [_NO_USAGE] if plan.config.throttles else []
         return evolve(plan, report=plan.report + Report(skipped=skipped))
-    measured, unmeasured = [], 0
-    for target in throttling_targets(plan):
-        if item := _measure(plan, target, usage):
-            measured.append((target, item))
-        elif plan.config.throttles and not (
-            _has_finished(target) or target.pod.is_new_and_unbound
-        ):
-            unmeasured += "memory.high" in target.cgroup.files or not target.ceiling
-    report = Report()
-    if unmeasured:
-        message = f"the usage of {counted(unmeasured, 'throttled container')} was not checked"
-        incomplete = SkippedCheck(rules.WOULD_STALL.code, MissingInput.CONTAINER_USAGE)
-        report = Report(skipped=[incomplete], notes=[Note(message)])
+    measured, gaps = _measure_all(plan, usage)
     if not measured:
-        return evolve(plan, report=plan.report + report)
+        return evolve(plan, report=plan.report + gaps)
 
     throttled = [(target, item) for target, item in measured if item.high_bytes is not None]
+    # A node has one factor, so every container that a factor can help is advised the highest.
     factors = [_lowest_factor(plan, target, item) for target, item in throttled]
     highest = max(filter(None, factors), default=None)
     findings = (
@@ -121,10 +112,34 @@ def preview_usage(plan: Plan, usage: NodeUsage | None, *, current: Plan | None =
         never_reclaimed_after=never_reclaimed,
         spread_bytes=spread,
     )
-    report = plan.report + report + Report(findings=findings, notes=notes)
+    report = plan.report + gaps + Report(findings=findings, notes=notes)
     if any(finding.rule == rules.WOULD_STALL for finding in report.findings):
         report = evolve(report, findings=map(postpone_restarts, report.findings))
     return evolve(plan, usage=preview, report=report)
+
+
+def _measure_all(
+    plan: Plan, usage: NodeUsage
+) -> tuple[list[tuple[_Target, ContainerUsage]], Report]:
+    """Return the usage of each target that has one, and a report of those that should have one."""
+    measured, unmeasured = [], 0
+    for target in throttling_targets(plan):
+        if item := _measure(plan, target, usage):
+            measured.append((target, item))
+        elif plan.config.throttles and _may_be_throttled_now(target):
+            unmeasured += 1
+    if not unmeasured:
+        return measured, Report()
+    message = f"the usage of {counted(unmeasured, 'throttled container')} was not checked"
+    incomplete = SkippedCheck(rules.WOULD_STALL.code, MissingInput.CONTAINER_USAGE)
+    return measured, Report(skipped=[incomplete], notes=[Note(message)])
+
+
+def _may_be_throttled_now(target: _Target) -> bool:
+    if _has_finished(target) or target.pod.is_new_and_unbound:
+        return False
+    # Without a known ceiling, the plan lacks a memory.high that kubelet may well set.
+    return "memory.high" in target.cgroup.files or not target.ceiling
 
 
 def postpone_restarts(finding: Finding) -> Finding:

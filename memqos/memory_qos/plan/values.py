@@ -163,6 +163,7 @@ def _node_cgroups(
     cgroups = []
     if config.kubelet.cgroups_per_qos:
         for role, path in paths.items():
+            # None is a limit that memqos cannot calculate, and 0 is no limit.
             limit = allocatable.kubepods_max if role == KUBEPODS else 0
             files = _files({_MAX: limit or None, **protection.get(role, {})})
             unknown = (_MAX,) if limit is None else ()
@@ -184,10 +185,11 @@ def _qos_protection(
 ) -> Mapping[str, Mapping[str, int | None]]:
     """Calculate memory.min and memory.low for kubepods and the QoS class cgroups.
 
-    The values are based on the total memory request of each QoS class.
+    The values are based on the total memory request of each QoS class. kubelet writes a 0 to clear
+    an old value, and does not write a file that is None or missing here.
     """
     if not config.enabled and not config.is_beta:
-        return {}
+        return {}  # Only since the beta (1.37) does kubelet clear the values when the gate is off.
     total = guaranteed + burstable
     if not config.has_policy:
         return {KUBEPODS: {_MIN: total or None}, BURSTABLE: {_MIN: burstable or None}}
@@ -199,6 +201,7 @@ def _qos_protection(
     else:
         file = _MIN if config.policy is ReservationPolicy.HARD else _LOW
         values = {KUBEPODS: {**reset, file: total}, BURSTABLE: {**reset, file: burstable}}
+    # Those are the values of the newest kubelet. Older versions write fewer of the files.
     if not kubelet_has(config.minor_version, Feature.QOS_CGROUP_RESET):
         del values[BURSTABLE][_MIN]
         values.pop(BESTEFFORT, None)
@@ -291,6 +294,7 @@ def _container_files(
         values["memory.oom.group"] = 1
     values[_SWAP_MAX] = container_swap_max(config, node, pod, container, qos)
     if not config.enabled:
+        # Since the beta (1.37), kubelet passes "max" to end any earlier throttling.
         return _files({**values, _HIGH: "max" if config.is_beta else None})
     request = to_bytes(container.requests.memory)
     if pod.resize and limit:
