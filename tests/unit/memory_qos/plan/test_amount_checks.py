@@ -190,3 +190,30 @@ def test_edit_of_a_rendered_custom_resource_names_its_chart() -> None:
     (finding,) = rendered_findings(output, {"values.yaml": "{}"})
 
     assert finding.advice.edits[0].target == "Cache.example.com/default/a@shop"
+
+
+def test_source_loses_its_edit_if_a_limit_range_rejects_the_rendered_pod() -> None:
+    limit_range = (
+        "apiVersion: v1\nkind: LimitRange\nmetadata: {name: sizes}\n"
+        "spec: {limits: [{type: Container, min: {memory: 1Gi}}]}"
+    )
+
+    result = rendered_findings(f"{workload(TINY)}---\n{limit_range}", {"web.yaml": workload(TINY)})
+
+    (finding,) = (item for item in result if item.code == "limit-below-page")
+    assert finding.location is not None
+    assert finding.location.file == "web.yaml"
+    assert not finding.advice.edits
+    assert finding.advice.rejected_edit
+
+
+def test_template_with_several_pods_lists_only_the_values_that_it_refers_to() -> None:
+    files = {"values.yaml": f"cache: {TINY}\nweb: {TINY}\nunused: {TINY}"}
+    template = Template("containers:\ncontainers:", {"values.yaml": {"cache", "web"}})
+
+    (finding,) = rendered_findings(workload(TINY), files, template)
+
+    assert finding.location is not None
+    assert finding.location.line == 2
+    assert "values.yaml:1" in finding.advice.explanation
+    assert "values.yaml:3" not in finding.advice.explanation
