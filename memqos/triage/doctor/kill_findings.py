@@ -70,7 +70,9 @@ def _date_groups(
     if node is None:
         with_changes = [(kills, None) for kills in analysis.groups]
     else:
-        with_changes = node.split(analysis, read_time.age_of, RECENT_SECONDS)
+        from memqos.triage.postmortem.comparison import split_by_change  # noqa: PLC0415 - slow
+
+        with_changes = split_by_change(analysis, node, read_time.age_of, RECENT_SECONDS)
     groups = []
     for kills, change in with_changes:
         # A kill after the node's snapshot has a negative age, and counts as just now.

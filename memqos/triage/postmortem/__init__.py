@@ -1,5 +1,6 @@
 """Explain OOM kills from logs.
 
-`parsing` turns a log into `events`, `causes` explains each event, and `report` groups the results
-by workload. `changes` compares them with the node as it is now.
+Start with `report`, which runs the steps: `parsing` turns a log into `events`, `context` adds what
+else is known, `causes` explains each event, and `grouping` combines the results by workload.
+`comparison` checks them against the node as it is now.
 """

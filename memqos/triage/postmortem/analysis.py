@@ -1,4 +1,8 @@
-"""The result of explaining a log."""
+"""The result of explaining a log, and its JSON document.
+
+The JSON keys are part of the public interface. ``pick(item, "a_b c")`` copies the named attributes
+to keys in camelCase.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +22,8 @@ from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 
 #: How many of the largest processes are reported for an event.
 LISTED_CONSUMERS = 10
-#: The noun for each kind of event, in the order of the output, and the words that follow it.
-_KINDS = {"OOM kill": "", "eviction": "", "rejected pod": "", "OOM event": " without a victim"}
+#: The noun for each kind of event, in the order of the output.
+_KINDS = ("OOM kill", "eviction", "rejected pod", "OOM event")
 
 
 @frozen(kw_only=True)
@@ -47,24 +51,20 @@ class OOMAnalysis:
         If there are several groups, the text also says how many evictions were for low memory.
         """
         counts: Counter[str] = Counter()
-        for_memory = 0
+        memory_evictions = 0
         for item in self.events:
             counts[_kind(item.event)] += item.event.count
             if item.event.eviction and item.event.eviction.resource == "memory":
-                for_memory += item.event.count
-        kinds = dict(_KINDS)
-        if for_memory and len(self.groups) > 1:
-            is_all = for_memory == counts["eviction"]
-            kinds["eviction"] = (
-                (" for low memory") if is_all else f" ({for_memory} for low memory)"
-            )
-        return join_words(
-            [
-                counted(counts[noun], noun) + suffix
-                for noun, suffix in kinds.items()
-                if counts[noun]
-            ]
-        )
+                memory_evictions += item.event.count
+
+        phrases = {kind: counted(counts[kind], kind) for kind in _KINDS}
+        phrases["OOM event"] += " without a victim"
+        if memory_evictions and len(self.groups) > 1:
+            if memory_evictions == counts["eviction"]:
+                phrases["eviction"] += " for low memory"
+            else:
+                phrases["eviction"] += f" ({memory_evictions} for low memory)"
+        return join_words([phrases[kind] for kind in _KINDS if counts[kind]])
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ``OOMKills`` document. See `Report.failures` for `fail_on`."""
@@ -138,6 +138,7 @@ def _event_fields(item: KillExplanation) -> dict[str, Any]:
 
 
 def _class_fields(action: TalosAction) -> dict[str, Any]:
+    """Return what Talos recorded about each QoS class and each group of its services."""
     return {
         "usageBytes": {key.label: size for key, size in action.usage_bytes.items()},
         "stallPercent": {key.label: percent for key, percent in action.stall_percent.items()},

@@ -1,4 +1,7 @@
-"""Group Talos' records into bursts."""
+"""Group the actions of Talos' OOM handler into *bursts*: runs of kills with one probable cause.
+
+Talos keeps killing while the memory pressure lasts, so one shortage can leave many records.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""What can have changed since a kill."""
+"""The changes that can have happened since an OOM kill, and how each rewords its finding.
+
+A kill stays in the log after its cause is fixed. A change lowers its severity, unless it shows
+that the kills continue. `comparison` decides which change applies.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +31,12 @@ class ChangeSinceKill(NamedTuple):
     Attributes:
         name: The value of ``change`` in the evidence.
         severity: The highest severity that the kill now has.
-        summary: Replaces the summary of the kill.
-        predicate: Replaces the predicate of the kill.
+        summary: Replaces the finding's summary, which is a clause for a headline.
+        predicate: Replaces the finding's predicate, which follows a pod's name in a headline.
         sentence: Follows the message of the kill.
         advice: Replaces the advice, unless it is None.
-        holder: Whose limit changed. It keeps the kills of different workloads apart.
+        limit_id: The `limit_identity` of the kill. It is never shown. Kills with equal changes are
+            reported together, and this keeps those of different containers apart.
     """
 
     name: str
@@ -40,11 +45,13 @@ class ChangeSinceKill(NamedTuple):
     predicate: str | None
     sentence: str
     advice: Advice | None = None
-    holder: str = ""
+    limit_id: str = ""
 
     def apply(self, finding: Finding) -> Finding:
         """Return a finding about the kill, as it applies now."""
-        message = finding.message.replace(UNLISTED, "") if self is POD_GONE else finding.message
+        message = finding.message
+        if self is POD_GONE:  # Its sentence would repeat that the pod is not in the pod list.
+            message = message.replace(UNLISTED, "")
         return evolve(
             finding,
             severity=min(finding.severity, self.severity),
@@ -57,20 +64,23 @@ class ChangeSinceKill(NamedTuple):
 
 
 POD_GONE = ChangeSinceKill(
-    "pod-gone",
-    Severity.WARNING,
-    "at least one OOM-killed pod is no longer on this node",
-    "was OOM-killed and is no longer on this node",
-    "The pod is no longer on this node, but that does not prove that the cause was fixed.",
+    name="pod-gone",
+    severity=Severity.WARNING,
+    summary="at least one OOM-killed pod is no longer on this node",
+    predicate="was OOM-killed and is no longer on this node",
+    sentence="The pod is no longer on this node, but that does not prove that the cause "
+    "was fixed.",
 )
 CAUSE_GONE = ChangeSinceKill(
-    "cause-gone",
-    Severity.WARNING,
-    "a pod that caused an OOM kill is no longer on this node",
-    None,
-    "The pod that used the memory is no longer on this node, but that does not prove that the "
-    "cause was fixed.",
-    fix("Check that the workload that used the memory now has a limit that fits on the node."),
+    name="cause-gone",
+    severity=Severity.WARNING,
+    summary="a pod that caused an OOM kill is no longer on this node",
+    predicate=None,
+    sentence="The pod that used the memory is no longer on this node, but that does not "
+    "prove that the cause was fixed.",
+    advice=fix(
+        "Check that the workload that used the memory now has a limit that fits on the node."
+    ),
 )
 
 
@@ -80,12 +90,12 @@ def recurring_kills(kill: KillExplanation, series: Series) -> ChangeSinceKill:
     event = "used up the memory" if kill.is_shared else f"was killed at a limit of {limit}"
     minutes = counted(math.ceil(series.quiet_seconds / 60), "minute")
     return ChangeSinceKill(
-        "recurring",
-        Severity.ERROR,
-        name_victim(kill, f"was OOM-killed in {series.pods} successive pods"),
-        None,
-        f"The same program {event} in {series.pods} successive pods, so the next pod will "
-        "probably be killed too. memqos will stop reporting the kills as recurring after "
+        name="recurring",
+        severity=Severity.ERROR,
+        summary=name_victim(kill, f"was OOM-killed in {series.pods} successive pods"),
+        predicate=None,
+        sentence=f"The same program {event} in {series.pods} successive pods, so the next "
+        "pod will probably be killed too. memqos will stop reporting the kills as recurring after "
         f"{minutes} without a kill.",
     )
 
@@ -95,13 +105,13 @@ def limit_raised(kill: KillExplanation, then: int, now: int) -> ChangeSinceKill:
     state = f"is now {format_bytes(now)}" if now < MAX else "has been removed"
     predicate = f"was OOM-killed at {format_bytes(then)}, but its limit {state}"
     return ChangeSinceKill(
-        "limit-raised",
-        Severity.INFO,
-        f"a workload {predicate}",
-        predicate,
-        f"The limit {state}.",
-        no_action("The limit was raised after this kill."),
-        limit_identity(kill),
+        name="limit-raised",
+        severity=Severity.INFO,
+        summary=f"a workload {predicate}",
+        predicate=predicate,
+        sentence=f"The limit {state}.",
+        advice=no_action("The limit was raised after this kill."),
+        limit_id=limit_identity(kill),
     )
 
 
@@ -110,26 +120,26 @@ def cause_limited(kill: KillExplanation, holder: str, limit: int) -> ChangeSince
     outcome = "evicted" if kill.event.eviction else "OOM-killed"
     predicate = f"was {outcome}, but the cause now has a limit"
     return ChangeSinceKill(
-        "cause-limited",
-        Severity.WARNING,
-        f"a workload {predicate}",
-        predicate,
-        f"The limit of {holder} is now {format_bytes(limit)}, which is less than it used during "
-        "the shortage.",
-        fix(f"Keep the limit, and look for a memory leak in {holder}."),
+        name="cause-limited",
+        severity=Severity.WARNING,
+        summary=f"a workload {predicate}",
+        predicate=predicate,
+        sentence=f"The limit of {holder} is now {format_bytes(limit)}, which is less than it "
+        "used during the shortage.",
+        advice=fix(f"Keep the limit, and look for a memory leak in {holder}."),
     )
 
 
 def no_memory_min(kill: KillExplanation) -> ChangeSinceKill:
     """Report that memory.min no longer protects the page cache of the victim's pod."""
     return ChangeSinceKill(
-        "no-memory-min",
-        Severity.WARNING,
-        "a pod was OOM-killed when its page cache was not reclaimed",
-        "was OOM-killed with unreclaimed page cache",
-        "memory.min is not set for the pod now.",
-        raise_limit_unless(kill, "Memory QoS was on"),
-        limit_identity(kill),
+        name="no-memory-min",
+        severity=Severity.WARNING,
+        summary="a pod was OOM-killed when its page cache was not reclaimed",
+        predicate="was OOM-killed with unreclaimed page cache",
+        sentence="memory.min is not set for the pod now.",
+        advice=raise_limit_unless(kill, "Memory QoS was on"),
+        limit_id=limit_identity(kill),
     )
 
 

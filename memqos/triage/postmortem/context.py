@@ -1,4 +1,8 @@
-"""Give each event its context."""
+"""Turn each OOM event into an *incident*: the event, and all else that its diagnosis needs.
+
+A rule sees only one incident. Whatever it must know from the pod list, from the node, or from
+other events of the log is therefore looked up here.
+"""
 
 from __future__ import annotations
 
@@ -13,51 +17,109 @@ from memqos.reporting.advice import Advice
 from memqos.triage.postmortem.causes.accounting import account_memory
 from memqos.triage.postmortem.causes.blame import blamed_programs, victim_program
 from memqos.triage.postmortem.causes.incident import Incident, KnownNode
+from memqos.triage.postmortem.causes.peaks import add_peaks
+from memqos.triage.postmortem.causes.talos_memory import mark_aftermath
 from memqos.triage.postmortem.events import KillCause, OOMEvent, classify_trigger
 from memqos.triage.postmortem.parsing.log_times import seconds_between
-from memqos.triage.postmortem.victim_names import container_name, describe_cpuset, workload_label
+from memqos.triage.postmortem.victim_names import (
+    container_name,
+    describe_cpuset,
+    is_named_by_kubernetes,
+    short_container_id,
+    workload_label,
+)
 
 
-_NEXT_KILL_SECONDS = 60
+_NEXT_KILL_SECONDS = 60  # Kills on a full node within this time belong to one shortage.
 _MAX_NEXT_KILLS = 100  # Keeps the analysis linear in an OOM storm.
 
 
-def build_incident(
+def build_incidents(
     events: Sequence[OOMEvent],
-    index: int,
-    pods: Mapping[str, Pod],
-    min_equals_max: Mapping[str, Advice | None],
+    pods: Iterable[Pod] | None,
     node: KnownNode,
+    min_equals_max: Mapping[str, Advice | None],
+) -> list[Incident]:
+    """Return one incident for each event, in the same order. `pods` is None without a pod list."""
+    # The kernel identifies a pod by its UID, and kubelet by its name.
+    pods_by_id = {}
+    for pod in pods or ():
+        if pod.uid:
+            pods_by_id[pod.uid] = pod
+        pods_by_id[f"{pod.namespace}/{pod.name}"] = pod
+    incidents = [
+        _build_incident(event, _next_kills(events, index), pods_by_id, node, min_equals_max)
+        for index, event in enumerate(events)
+    ]
+
+    # First complete the facts about pods and nodes.
+    if pods is not None:
+        incidents = [_mark_unlisted(incident) for incident in incidents]
+    if node.capacity_bytes is None:
+        incidents = _add_logged_capacity(incidents)
+    incidents = _add_replacements(incidents, pods_by_id.values())
+
+    # Then compare the events. These passes can use those facts, but not each other's results.
+    incidents = _mark_blamed(incidents)
+    incidents = add_peaks(incidents)
+    incidents = _mark_repeated(incidents)
+    return list(mark_aftermath(incidents))
+
+
+def _build_incident(
+    event: OOMEvent,
+    next_kills: tuple[OOMEvent, ...],
+    pods_by_id: Mapping[str, Pod],
+    node: KnownNode,
+    min_equals_max: Mapping[str, Advice | None],
 ) -> Incident:
-    """Look up the pod, the container and the memory usage of the event at `index`."""
-    event = events[index]
-    cause = classify_trigger(event)
     in_pod = find_pod(event.cgroup or event.limited_cgroup or "")
-    pod = in_pod.uid if in_pod else event.pod
-    manifest = pods.get(pod or "")
-    container, short_id = event.container, None
+    pod_id = in_pod.uid if in_pod else event.pod
+    manifest = pods_by_id.get(pod_id or "")
+    container: str | None
     if in_pod and in_pod.child:
-        short_id = container_name(in_pod.child, None, {})
-        container = container_name(in_pod.child, manifest, node.container_names)
-        if manifest and len(manifest.containers) == 1:  # The status has only the last two IDs.
-            container = manifest.containers[0].name
-    elif event.eviction and len(event.eviction.containers) == 1:
-        container = event.eviction.containers[0].name
-    needs_context = cause is KillCause.NODE and not event.tasks
-    later_events = events[index + 1 : index + 1 + _MAX_NEXT_KILLS] if needs_context else ()
+        container = _container_of_cgroup(in_pod.child, manifest, node)
+        has_container_name = container != short_container_id(in_pod.child)
+    else:
+        container = _container_in_message(event)
+        has_container_name = container is not None
     return Incident(
         event=event,
-        cause=cause,
+        cause=classify_trigger(event),
         memory=account_memory(event),
-        pod=f"{manifest.namespace}/{manifest.name}" if manifest else pod,
+        pod=f"{manifest.namespace}/{manifest.name}" if manifest else pod_id,
         container=container,
-        has_container_name=container != short_id,
+        has_container_name=has_container_name,
         node=node,
         manifest=manifest,
-        pinned=event.cpuset and describe_cpuset(event.cpuset, pods.values()),
+        pinned=describe_cpuset(event.cpuset, pods_by_id.values()) if event.cpuset else None,
         min_equals_max=min_equals_max,
-        next_kills=tuple(later for later in later_events if _is_same_shortage(event, later)),
+        next_kills=next_kills,
     )
+
+
+def _container_of_cgroup(child_cgroup: str, pod: Pod | None, node: KnownNode) -> str:
+    """Return the name of the container that a path below a pod belongs to, or its short ID."""
+    # Each restart changes the ID, and a status keeps only the last two, so avoid relying on it.
+    if pod and len(pod.containers) == 1:
+        return pod.containers[0].name
+    return container_name(child_cgroup, pod, node.container_names)
+
+
+def _container_in_message(event: OOMEvent) -> str | None:
+    """Return the container that a status names, or the only one that an eviction names."""
+    if event.eviction and len(event.eviction.containers) == 1:
+        return event.eviction.containers[0].name
+    return event.container
+
+
+def _next_kills(events: Sequence[OOMEvent], index: int) -> tuple[OOMEvent, ...]:
+    """Return the later kills of a shortage. Without a task table, they show what else was big."""
+    event = events[index]
+    if event.tasks or classify_trigger(event) is not KillCause.NODE:
+        return ()
+    following = events[index + 1 : index + 1 + _MAX_NEXT_KILLS]
+    return tuple(later for later in following if _is_same_shortage(event, later))
 
 
 def _is_same_shortage(event: OOMEvent, later: OOMEvent) -> bool:
@@ -67,32 +129,45 @@ def _is_same_shortage(event: OOMEvent, later: OOMEvent) -> bool:
     return elapsed is not None and 0 <= elapsed <= _NEXT_KILL_SECONDS
 
 
-def add_logged_capacity(incidents: list[Incident]) -> list[Incident]:
-    """Take the size of each node from its node-wide OOM reports. dmesg prints no host name."""
-    nodes = {
-        item.event.node: evolve(item.node, capacity_bytes=item.memory.total_bytes)
-        for item in sorted(incidents, key=lambda item: item.memory.total_bytes or 0)
-        if item.is_node_shortage and item.event.page_size
-    }
+def _mark_unlisted(incident: Incident) -> Incident:
+    if incident.pod and not is_named_by_kubernetes(incident):
+        return evolve(incident, is_unlisted=True)
+    return incident
+
+
+def _add_logged_capacity(incidents: list[Incident]) -> list[Incident]:
+    """Take the size of each node from the largest total in its node-wide OOM reports."""
+    # The kernel counts the node's memory in pages.
+    node_wide = [item for item in incidents if item.is_node_shortage and item.event.page_size]
+    nodes = {}
+    for item in sorted(node_wide, key=lambda item: item.memory.total_bytes or 0):
+        nodes[item.event.node] = evolve(item.node, capacity_bytes=item.memory.total_bytes)
+    # dmesg prints no host name, but the events from the statuses of the same node have one.
+    unnamed_node = nodes.get("")
     return [
-        evolve(item, node=nodes.get(item.event.node) or nodes.get("", item.node))
+        evolve(item, node=nodes.get(item.event.node) or unnamed_node or item.node)
         for item in incidents
     ]
 
 
-def add_replacements(incidents: list[Incident], pods: Iterable[Pod]) -> list[Incident]:
-    """Find the current pods, whose limits can be newer than those of a pod that has ended."""
-    manifests = [item.manifest or item.event.manifest for item in incidents]
-    active = (pod for pod in (*pods, *manifests) if pod and pod.active)
-    # During a rollout, a pod without limits wins, because it may be the newer one.
-    current = {workload_of(pod): pod for pod in sorted(active, key=limits_declared, reverse=True)}
-    return [
-        evolve(item, replacement=current.get(workload_of(pod))) if pod and not pod.active else item
-        for item, pod in zip(incidents, manifests)
-    ]
+def _add_replacements(incidents: list[Incident], pods: Iterable[Pod]) -> list[Incident]:
+    """Give each pod that has ended a current pod of its workload, whose limits can be newer."""
+    victim_pods = [item.manifest or item.event.manifest for item in incidents]
+    active = [pod for pod in (*pods, *victim_pods) if pod and pod.active]
+    # During a rollout, a pod without limits sorts last and wins, because it may be the newer one.
+    active.sort(key=limits_declared, reverse=True)
+    by_workload = {workload_of(pod): pod for pod in active}
+
+    result = []
+    for incident, pod in zip(incidents, victim_pods):
+        if pod and not pod.active:
+            result.append(evolve(incident, replacement=by_workload.get(workload_of(pod))))
+        else:
+            result.append(incident)
+    return result
 
 
-def mark_blamed(incidents: list[Incident]) -> list[Incident]:
+def _mark_blamed(incidents: list[Incident]) -> list[Incident]:
     """Mark each kill whose victim's program is blamed for a shortage in the same report.
 
     This keeps the report from advising both a limit and a higher limit for one daemon.
@@ -105,8 +180,11 @@ def mark_blamed(incidents: list[Incident]) -> list[Incident]:
     ]
 
 
-def mark_repeated(incidents: list[Incident]) -> list[Incident]:
-    """Mark the Talos records that can share a finding, which must not give one victim's size."""
+def _mark_repeated(incidents: list[Incident]) -> list[Incident]:
+    """Mark Talos' action records of workloads that have several.
+
+    One finding can stand for all of them, so it must not give the size of a single victim.
+    """
     counts = Counter(workload_label(item) for item in incidents if item.event.action)
     return [
         evolve(item, is_repeated=counts[workload_label(item)] > 1) if item.event.action else item

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
+from memqos.manifests.owners import workload_name
 from memqos.reporting.rules.postmortem import BYSTANDER, PROCESS_MEMORY
 from memqos.triage.postmortem.causes.blame import blamed_process
 from memqos.triage.postmortem.causes.incident import is_certain
@@ -38,18 +39,43 @@ class Culprit(NamedTuple):
     container: str | None = None
     later_limit_bytes: int | None = None
 
+    @property
+    def label(self) -> str:
+        """The name of its workload, or else its cgroup, for a message."""
+        if self.kill and self.kill.pod:
+            workload = self.kill.owner or workload_name(self.kill.pod_name or self.kill.pod)
+            return f"workload {workload}"
+        return self.cgroup
+
+
+class Culprits:
+    """The culprit of each event that has a known one."""
+
+    def __init__(self, pairs: Sequence[tuple[KillExplanation, Culprit]]) -> None:
+        self._pairs = pairs
+        # Events contain dictionaries, so they cannot be keys themselves.
+        self._by_id = {id(kill): culprit for kill, culprit in pairs}
+
+    def of(self, kill: KillExplanation) -> Culprit | None:
+        """Return what filled the node at a kill or an eviction."""
+        return self._by_id.get(id(kill))
+
+    def own_kills(self) -> list[KillExplanation]:
+        """Return the events whose victim was the culprit itself."""
+        return [kill for kill, culprit in self._pairs if culprit.kill is kill]
+
 
 def find_culprits(
     kills: Sequence[KillExplanation], age_of: Callable[[KillExplanation], float | None]
-) -> dict[int, Culprit]:
-    """Return the known culprits by the ``id`` of each event. `age_of` returns seconds."""
+) -> Culprits:
+    """Find what filled the node at each event. `age_of` returns the seconds since an event."""
 
     def age_of_shortage(kill: KillExplanation) -> float | None:
         age = age_of(kill)
         return age + _EVICTION_DELAY_SECONDS if kill.event.eviction and age is not None else age
 
     by_process = {(item.pid, item.name): kill for kill in kills for item in kill.event.processes}
-    culprits = {}
+    pairs = []
     later_limits: dict[str, int | None] = {}
     next_culprit, next_age = None, 0.0
     for kill in sorted(kills, key=lambda kill: age_of_shortage(kill) or 0):  # newest first
@@ -59,12 +85,12 @@ def find_culprits(
             later_limits.setdefault(kill.event.limited_cgroup, kill.event.limit_bytes)
         if culprit := _evicted_culprit(kill) or _logged_culprit(kill, by_process):
             culprit = culprit._replace(later_limit_bytes=later_limits.get(culprit.cgroup))
-            culprits[id(kill)] = culprit
+            pairs.append((kill, culprit))
             if age is not None:
                 next_culprit, next_age = culprit, age
         elif next_culprit and is_close and kill.event.eviction and kill.is_node_shortage:
-            culprits[id(kill)] = next_culprit
-    return culprits
+            pairs.append((kill, next_culprit))
+    return Culprits(pairs)
 
 
 def stands_out(culprit: Culprit, kill: KillExplanation) -> bool:

@@ -1,38 +1,28 @@
-"""Compare each kill and eviction with the node as it is now."""
+"""Look up in a node's current cgroups what has become of a victim and its limit.
+
+A container gets a new cgroup at each restart and has none in between, so a missing cgroup proves
+nothing. Each answer claims a change only if the files show it. `MAX` stands for no limit.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
-
-from attrs import evolve
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from memqos.cgroup.paths import find_pod, is_kubepods
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_size
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod
-from memqos.reporting.rules.postmortem import PROTECTED_PAGE_CACHE
-from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.causes.remedies.victim_limit import declared_limit
-from memqos.triage.postmortem.changes import (
-    CAUSE_GONE,
-    POD_GONE,
-    ChangeSinceKill,
-    cause_limited,
-    limit_identity,
-    limit_raised,
-    no_memory_min,
-    recurring_kills,
-)
-from memqos.triage.postmortem.culprits import Culprit, find_culprits, stands_out
+from memqos.triage.postmortem.culprits import Culprit
 from memqos.triage.postmortem.events import KillCause
-from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
-from memqos.triage.postmortem.grouping import group_events
-from memqos.triage.postmortem.series import Series, find_series, series_key
+from memqos.triage.postmortem.explanations import KillExplanation
 from memqos.triage.postmortem.victim_names import container_name
 
 
-_OWN_LIMITS = (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT, KillCause.OTHER_LIMIT)
+# The cgroups of a pod, by their path below the pod's own cgroup.
+_PodCgroups = Mapping[str, CgroupFiles]
+_POD_ITSELF = ""
 
 
 class CurrentNode:
@@ -57,146 +47,103 @@ class CurrentNode:
         listed_pods: Collection[str] = (),
         is_live: bool,
     ) -> None:
+        self.source = source
+        self.is_live = is_live
+        self._container_names = container_names
         # The paths of a subtree are not those in the kernel log.
         self._cgroups = {} if tree.is_subtree else {item.path: item for item in tree.cgroups}
-        self._pods: dict[str, dict[str, CgroupFiles]] = {}
+        self._pods: dict[str, dict[str, CgroupFiles]] = {}  # by UID
         for path, cgroup in self._cgroups.items():
             if pod := find_pod(path):
                 self._pods.setdefault(pod.uid, {})[pod.child] = cgroup
-        # A deleted pod's log directory remains for a while, so a complete list is better evidence.
-        # Without any container in the cgroups, nothing shows that the list is complete.
-        running = {uid for uid, children in self._pods.items() if any(children)}
-        known = listed_pods if running and running.issubset(listed_pods) else logged_pods
-        self._known_pods = known if any(map(is_kubepods, self._cgroups)) else None
-        self._source = source
-        self._container_names = container_names
-        self._is_live = is_live
+        self._existing_pods = self._choose_pod_list(listed_pods, logged_pods)
 
-    def split(
-        self,
-        analysis: OOMAnalysis,
-        age_of: Callable[[KillExplanation], float | None],
-        recent_seconds: float,
-    ) -> Iterator[tuple[KillGroup, ChangeSinceKill | None]]:
-        """Split groups by what has changed. A fixed replica must not hide one that is not.
-
-        `age_of` returns the seconds from a kill until the node was read, or None if unknown.
-        A series of killed pods is over after `recent_seconds` at the latest.
-        """
-
-        def is_past(kill: KillExplanation) -> bool:
-            # A snapshot cannot show what has changed since a later kill.
-            return self._is_live or (age_of(kill) or 0) >= 0
-
-        at_limit = [kill for kill in analysis.events if kill.cause in _OWN_LIMITS]
-        if None not in map(age_of, at_limit):  # Rotated logs are often joined newest first.
-            at_limit.sort(key=lambda kill: -(age_of(kill) or 0))
-        last_kills = {limit_identity(kill): kill for kill in at_limit}
-        last_limits = {
-            holder: kill.event.limit_bytes for holder, kill in last_kills.items() if is_past(kill)
-        }
-        culprits = find_culprits(analysis.events, age_of)
-        runaways = [
-            item.kill for key, item in culprits.items() if item.kill and id(item.kill) == key
-        ]
-        series = find_series([*at_limit, *runaways], age_of, recent_seconds)
-        for kill in runaways:  # A limit ends a series, whose earlier pods may have no names.
-            culprit, ongoing = culprits[id(kill)], series.get(series_key(kill))
-            is_last = ongoing and ongoing.last_pod == kill.pod and is_past(kill)
-            if is_last and self._limit_of_culprit(culprit)[1] < culprit.usage_bytes:
-                del series[series_key(kill)]
-        for group in _join_series(analysis.groups, series):
-            changes = [
-                self._change_of_culprit(kill, culprits[id(kill)], series)
-                if id(kill) in culprits and is_past(kill)
-                else self._change_since(kill, last_limits)
-                for kill in group.events
-            ]
-            parts: dict[tuple[ChangeSinceKill | None, str], list[KillExplanation]] = {}
-            for kill, change in zip(group.events, _with_recurrence(group, changes, series)):
-                is_named_by_logs = change is POD_GONE or (kill.is_shared and kill.is_unlisted)
-                name = workload_name(kill.pod_name or "") if is_named_by_logs else ""
-                named = evolve(kill, workload=name) if name else kill
-                parts.setdefault((change, name), []).append(named)
-            for (change, _), kills in parts.items():
-                yield group_events(kills, self._source), change
-
-    def _change_since(
-        self, kill: KillExplanation, last_limits: Mapping[str, int | None]
-    ) -> ChangeSinceKill | None:
-        """Return the first change that applies to one of the kills, or None."""
-        if kill.cause not in _OWN_LIMITS or limit_identity(kill) not in last_limits:
+    def _choose_pod_list(
+        self, listed_pods: Collection[str], logged_pods: Collection[str] | None
+    ) -> Collection[str] | None:
+        """Return the best list of the pods that exist, or None if none can be said to be gone."""
+        if not any(is_kubepods(path) for path in self._cgroups):
             return None
-        pod = find_pod(kill.event.limited_cgroup or "")
-        if pod and kill.manifest is None and self._is_gone(pod.uid):
-            return POD_GONE
-        in_pod = self._pods.get(pod.uid, {}) if pod else {}
-        then, now = last_limits[limit_identity(kill)], self._current_limit(kill, in_pod)
-        if then is not None and now is not None and now > then:
-            return limit_raised(kill, then, now)
-        is_cache = kill.diagnoses[0].rule is PROTECTED_PAGE_CACHE
-        return no_memory_min(kill) if is_cache and _has_no_memory_min(kill, in_pod) else None
+        # A deleted pod's log directory remains for a while, so the pod list is better evidence.
+        # But only the pods that run containers can show that the list is complete.
+        running = {uid for uid, cgroups in self._pods.items() if cgroups.keys() != {_POD_ITSELF}}
+        if running and running.issubset(listed_pods):
+            return listed_pods
+        return logged_pods
 
-    def _change_of_culprit(
-        self, kill: KillExplanation, culprit: Culprit, series: Mapping[Hashable, Series]
-    ) -> ChangeSinceKill | None:
-        """Return whether what filled the node now has a lower limit, is gone, or keeps coming."""
-        own, pod = culprit.kill, find_pod(culprit.cgroup)
-        holder, limit = self._limit_of_culprit(culprit)
-        if limit < culprit.usage_bytes:
-            return cause_limited(kill, holder, limit)
-        if kill.event.eviction or not (own and pod) or own.manifest or not self._is_gone(pod.uid):
-            return None
-        if ongoing := series.get(series_key(own)):
-            return recurring_kills(kill, ongoing) if kill is own else None
-        return CAUSE_GONE if stands_out(culprit, kill) else None
+    def is_gone(self, uid: str) -> bool:
+        """Return whether a pod is known to have left the node."""
+        if self._existing_pods is None:
+            return False
+        return uid not in self._existing_pods and uid not in self._pods
 
-    def _limit_of_culprit(self, culprit: Culprit) -> tuple[str, int]:
-        """Return the name of a culprit's workload or service, and its current limit or MAX."""
-        own = culprit.kill
-        if own and own.pod:
-            holder = f"workload {own.owner or workload_name(own.pod_name or own.pod)}"
-            return holder, max(self._replica_limits(own, culprit.container), default=MAX)
-        # A service has no cgroup from a kill at its new limit until its next start.
-        limit = _lowest_limit([self._cgroups.get(culprit.cgroup)]) or culprit.later_limit_bytes
-        return culprit.cgroup, limit or MAX
+    def current_limit(self, kill: KillExplanation) -> int | None:
+        """Return the current bytes of the limit that a kill reached, or None if unknown."""
+        cgroups = [self._cgroups.get(kill.event.limited_cgroup or "")]
+        if kill.cause is KillCause.CONTAINER_LIMIT:  # The container may have restarted.
+            cgroups += self._container_cgroups(self._pod_of(kill), kill.container, kill.manifest)
+        return _lowest_limit(cgroups)
+
+    def has_no_memory_min(self, kill: KillExplanation) -> bool:
+        """Return whether memory.min is known to be 0 throughout the victim's pod."""
+        in_pod = self._pod_of(kill)
+        # Only a running container shows the value. Without one, rely on the audit, which omits a
+        # pod from min_equals_max if its next container will get memory.min.
+        is_audited = kill.event.limited_cgroup in kill.min_equals_max
+        if not (_runs_limited_container(in_pod) or is_audited):
+            return False
+        sizes = {child: cgroup.value("memory.min", parse_size) for child, cgroup in in_pod.items()}
+        # Below a container, the memory controller may be off, so the file need not exist there.
+        required = [_POD_ITSELF, *(child for child in in_pod if "/" not in child)]
+        is_read = all(sizes.get(child) is not None for child in required)
+        return is_read and not any(sizes.values())
+
+    def limit_of_culprit(self, culprit: Culprit) -> int:
+        """Return how many bytes what once filled the node can use now, or MAX if unknown."""
+        if culprit.kill and culprit.kill.pod:  # Any one replica could fill the node again.
+            return max(self._replica_limits(culprit.kill, culprit.container), default=MAX)
+        # A service that was killed at its new limit has no cgroup until its next start, but the
+        # report of that kill shows the limit.
+        limit = _lowest_limit([self._cgroups.get(culprit.cgroup)])
+        return limit or culprit.later_limit_bytes or MAX
 
     def _replica_limits(self, kill: KillExplanation, container: str | None) -> Iterator[int]:
         """Yield a container's limit in each current pod of a workload, or MAX if none is known."""
-        if kill.manifest and not kill.manifest.active:  # Its replacement can be on another node.
+        pod = kill.manifest
+        if pod and not pod.active:  # Its replacement can be on another node, so read the spec.
             yield declared_limit(kill, container) or MAX
         workload = workload_name(kill.pod_name or kill.pod or "")
-        # kubelet restarts no container in a pod that is being deleted.
-        deleted = kill.manifest.uid if kill.manifest and kill.manifest.is_being_deleted else None
         for uid, in_pod in self._pods.items():
-            if uid != deleted and workload_name(kill.node.pod_names.get(uid, uid)) == workload:
-                cgroups = self._container_cgroups(
-                    in_pod, container, kill.replacement or kill.manifest
-                )
-                yield _lowest_limit([in_pod.get(""), *cgroups]) or MAX
+            if pod and pod.is_being_deleted and uid == pod.uid:
+                continue  # kubelet restarts no container in a pod that is being deleted.
+            if workload_name(kill.node.pod_names.get(uid, uid)) == workload:
+                cgroups = self._container_cgroups(in_pod, container, kill.replacement or pod)
+                yield _lowest_limit([in_pod.get(_POD_ITSELF), *cgroups]) or MAX
 
-    def _is_gone(self, uid: str) -> bool:
-        return not (self._known_pods is None or uid in self._known_pods or uid in self._pods)
-
-    def _current_limit(
-        self, kill: KillExplanation, in_pod: Mapping[str, CgroupFiles]
-    ) -> int | None:
-        """Return the lowest memory.max of what reached its limit, or None if it is unknown."""
-        cgroups = [self._cgroups.get(kill.event.limited_cgroup or "")]
-        if kill.cause is KillCause.CONTAINER_LIMIT:  # Each restart creates another cgroup.
-            cgroups += self._container_cgroups(in_pod, kill.container, kill.manifest)
-        return _lowest_limit(cgroups)
+    def _pod_of(self, kill: KillExplanation) -> _PodCgroups:
+        pod = find_pod(kill.event.limited_cgroup or "")
+        return self._pods.get(pod.uid, {}) if pod else {}
 
     def _container_cgroups(
-        self, in_pod: Mapping[str, CgroupFiles], name: str | None, manifest: Pod | None
+        self, in_pod: _PodCgroups, name: str | None, manifest: Pod | None
     ) -> list[CgroupFiles]:
-        return [
-            cgroup
-            for child, cgroup in in_pod.items()
-            if "conmon" not in child  # CRI-O's monitor has the ID of its container.
-            and "/" not in child.removesuffix("/container")
-            and container_name(child, manifest, self._container_names) == name
-        ]
+        """Return the cgroups that the runtime made for the container with this name."""
+        cgroups = []
+        for child, cgroup in in_pod.items():
+            is_monitor = "conmon" in child  # CRI-O's monitor has the ID of its container.
+            # crun adds a child named "container". The container itself created any other.
+            is_nested = "/" in child.removesuffix("/container")
+            if is_monitor or is_nested:
+                continue
+            if container_name(child, manifest, self._container_names) == name:
+                cgroups.append(cgroup)
+        return cgroups
+
+
+def _runs_limited_container(in_pod: _PodCgroups) -> bool:
+    """Return False between the restarts of a crash loop, when only the unlimited sandbox runs."""
+    limits = (_limit_of(cgroup) for child, cgroup in in_pod.items() if child != _POD_ITSELF)
+    return any(limit and limit < MAX for limit in limits)
 
 
 def _lowest_limit(cgroups: Sequence[CgroupFiles | None]) -> int | None:
@@ -206,56 +153,8 @@ def _lowest_limit(cgroups: Sequence[CgroupFiles | None]) -> int | None:
     return min(known, default=None) if known == limits else None
 
 
-def _join_series(
-    groups: Sequence[KillGroup], series: Mapping[Hashable, Series]
-) -> list[KillGroup]:
-    """Move the unlisted pods of each series into the group of its last pod, if that is listed."""
-    last_groups = {
-        (series_key(kill), kill.diagnoses[0].code): index
-        for index, group in enumerate(groups)
-        for kill in group.events
-        if (ongoing := series.get(series_key(kill)))
-        and kill.manifest
-        and kill.pod == ongoing.last_pod
-    }
-    joined: dict[int, tuple[KillExplanation, ...]] = {}
-    for index, group in enumerate(groups):
-        kill = group.example
-        key = series_key(kill), kill.diagnoses[0].code
-        if kill.manifest is None and key in last_groups:
-            joined[last_groups[key]] = group.events + joined.get(last_groups[key], ())
-        else:
-            joined[index] = joined.get(index, ()) + group.events
-    return [KillGroup(events) for events in joined.values()]
-
-
-def _with_recurrence(
-    group: KillGroup, changes: list[ChangeSinceKill | None], series: Mapping[Hashable, Series]
-) -> list[ChangeSinceKill | None]:
-    """Replace "pod gone" if the kills recur in new pods, or drop it if a leak may continue."""
-    kills = list(zip(group.events, changes))
-    for kill, change in reversed(kills):
-        if change is POD_GONE and (ongoing := series.get(series_key(kill))):
-            recurring = recurring_kills(kill, ongoing)
-            return [recurring if item in (None, POD_GONE) else item for item in changes]
-    if any(kill.may_leak and change is None for kill, change in kills):
-        return [None if item is POD_GONE else item for item in changes]
-    return changes
-
-
 def _limit_of(cgroup: CgroupFiles) -> int | None:
     """Return memory.max, or None if unknown. An unused cgroup may get a limit when it starts."""
     limit = cgroup.value("memory.max", parse_size)
     is_unused = "populated 0" in cgroup.files.get("cgroup.events", "")
     return None if is_unused and limit == MAX else limit
-
-
-def _has_no_memory_min(kill: KillExplanation, in_pod: Mapping[str, CgroupFiles]) -> bool:
-    # Only the sandbox, which has no limit, remains between the restarts of a crash loop.
-    has_container = any((_limit_of(in_pod[child]) or MAX) < MAX for child in in_pod if child)
-    if not has_container and kill.event.limited_cgroup not in kill.min_equals_max:
-        return False  # The next container may get memory.min.
-    sizes = {child: cgroup.value("memory.min", parse_size) for child, cgroup in in_pod.items()}
-    # Below a container, the memory controller may be off.
-    is_read = all(size is not None for child, size in sizes.items() if "/" not in child)
-    return "" in sizes and is_read and not any(sizes.values())

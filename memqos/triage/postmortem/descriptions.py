@@ -1,4 +1,4 @@
-"""Say what happened in an event."""
+"""Say what happened in an OOM event. The diagnosis, which follows this text, says why."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from memqos.triage.postmortem.causes.victim_choice import explain_victim_choice
 from memqos.triage.postmortem.events import KillCause, Killer, KillOutcome
 
 
+#: Follows the description if a pod list was given, but lacks the victim's pod.
 UNLISTED = " The pod is not in the pod list."
 
 
@@ -21,7 +22,14 @@ def describe_event(incident: Incident) -> str:
         return "kubelet evicted the pod."
     if event.termination:
         return describe_termination(incident.subject, event.termination)
-    if event.action and event.pod:
+    if event.killer is Killer.KERNEL:
+        return _describe_kernel_kill(incident)
+    return _describe_handler_action(incident)
+
+
+def _describe_handler_action(incident: Incident) -> str:
+    event = incident.event
+    if event.action and event.pod:  # Talos' record names no pod, so this one was inferred.
         return (
             f"The Talos OOM handler killed {incident.killed_cgroup}. This pod is the likely "
             "victim, because it is the only one on the node that exited with code 137 at that "
@@ -29,13 +37,13 @@ def describe_event(incident: Incident) -> str:
         )
     if event.was_empty:
         return "The Talos OOM handler chose a cgroup that had no processes."
-    if event.killer is not Killer.KERNEL:
-        action = (
-            f"killed {incident.subject}"
-            if event.outcome is KillOutcome.KILLED
-            else "was triggered"
-        )
-        return f"The {event.killer} OOM handler {action}."
+    if event.outcome is KillOutcome.KILLED:
+        return f"The {event.killer} OOM handler killed {incident.subject}."
+    return f"The {event.killer} OOM handler was triggered."
+
+
+def _describe_kernel_kill(incident: Incident) -> str:
+    event = incident.event
     sentences = [_describe_trigger(incident)]
     if victim := event.victim:
         size = f" ({format_bytes(victim.rss_bytes)} RSS)" if victim.rss_bytes else ""
@@ -54,10 +62,16 @@ def _describe_trigger(incident: Incident) -> str:
     if incident.cause is KillCause.NODE:
         if event.numa_nodes is None:
             return "The node ran out of memory."
-        nodes = f"NUMA node {event.numa_nodes}" if event.numa_nodes else "A NUMA node"
-        return f"{nodes} ran out of memory."
+        if not event.numa_nodes:  # The line with their numbers was cut off.
+            return "A NUMA node ran out of memory."
+        return f"NUMA node {event.numa_nodes} ran out of memory."
     if event.by_limit is None:
         return "Either the node or a cgroup ran out of memory."
+    return _describe_reached_limit(incident)
+
+
+def _describe_reached_limit(incident: Incident) -> str:
+    event = incident.event
     holders = {
         KillCause.CONTAINER_LIMIT: f"Container {incident.container}",
         KillCause.POD_LIMIT: "The pod",
@@ -66,5 +80,6 @@ def _describe_trigger(incident: Incident) -> str:
     holder = holders.get(incident.cause, f"Cgroup {event.limited_cgroup}")
     if combined := event.combined_limit_bytes:
         return f"{holder} reached its {format_bytes(combined)} limit of memory plus swap."
-    limit = "memory" if event.limit_bytes is None else format_bytes(event.limit_bytes)
-    return f"{holder} reached its {limit} limit."
+    if event.limit_bytes is None:
+        return f"{holder} reached its memory limit."
+    return f"{holder} reached its {format_bytes(event.limit_bytes)} limit."

@@ -18,6 +18,8 @@ from memqos.manifests.pod import Pod, to_bytes
 
 
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
+#: The start of runc's process name until it executes a container's program, as in "runc:[2:INIT]".
+RUNC_PREFIX = "runc:["
 
 
 class Killer(StrEnum):
@@ -190,6 +192,10 @@ class TalosAction:
 @frozen(kw_only=True)
 class OOMEvent:
     """One kill, eviction or attempt to kill. Values that were not logged are None or empty.
+
+    The source decides which details exist. A kernel report sets the fields from `processes` to
+    `cpuset`, and a Talos record sets `programs` and `action`. kubelet's evictions have `eviction`.
+    A kill in a pod's status has `termination`, and neither a cgroup nor a process.
 
     Attributes:
         killer: The component that acted.

@@ -21,8 +21,11 @@ from memqos.triage.postmortem.parsing.parser import ParsedLog
 from memqos.triage.postmortem.parsing.pod_statuses import is_host_of
 
 
+# dmesg's time in the first second after a boot: "0.000000"
 _BOOT = re.compile(r"0\.[0-9]+")
+# "1767229000.192"
 _EPOCH = re.compile(r"[0-9]{10}\.[0-9]+")
+# "2026-01-01T00:00:14+0000", whose zone is "+0000"
 _ISO_TIME = re.compile(
     r"(?P<date>[0-9-]{10})[T ](?P<clock>[0-9:]{8})[.,0-9]*"
     r"(?:(?P<hours>[+-][0-9]{2}):?(?P<minutes>[0-9]{2}))?"
@@ -30,7 +33,7 @@ _ISO_TIME = re.compile(
 _ZONE = re.compile(r"(?:Z|[+-][0-9]{2}:?[0-9]{2})$")
 _MAX_SECONDS_BEHIND_UTC = 12 * 3600
 MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
-# The formats of syslog, journalctl and dmesg -T.
+# The formats of syslog, journalctl and dmesg -T: "Dec 31 12:00:14", which a year can follow.
 _SYSLOG_TIME = re.compile(
     rf"(?P<month>{'|'.join(MONTHS)}) +(?P<day>[0-9]{{1,2}}) (?P<clock>[0-9:]{{8}})"
     r"(?:.* (?P<year>[0-9]{4}))?"

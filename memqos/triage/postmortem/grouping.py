@@ -1,9 +1,14 @@
-"""Group events by workload and cause."""
+"""Combine explained OOM events into groups, so that a crash loop is reported once.
+
+A group is reported with the findings of one of its events. Events can therefore share a group
+only if they have the same workload and cause, and the same advice is right for all of them.
+"""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from attrs import evolve
 
@@ -12,7 +17,7 @@ from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules.postmortem import PROCESS_MEMORY, TMPFS
 from memqos.triage.postmortem.causes.incident import uncertainty_label
 from memqos.triage.postmortem.causes.leaks import (
-    KillsAtLimit,
+    Stage,
     as_possible_leak,
     find_rising_limits,
 )
@@ -21,87 +26,152 @@ from memqos.triage.postmortem.causes.talos_memory import (
     suggests_unprotected_runtime,
 )
 from memqos.triage.postmortem.causes.userspace_rules import find_runaway
-from memqos.triage.postmortem.events import KillCause
+from memqos.triage.postmortem.events import KillCause, Killer
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 from memqos.triage.postmortem.summaries import summarize
 from memqos.triage.postmortem.victim_names import is_named_by_kubernetes
 
 
-def with_group_keys(kills: Sequence[KillExplanation]) -> list[tuple[Hashable, KillExplanation]]:
-    """Give each kill the key of its group. Kills at rising limits are one possible leak."""
-    keyed = [(_group_key(kill), kill) for kill in kills]
-    histories: list[list[KillsAtLimit]] = []
+class _WorkloadKey(NamedTuple):
+    """What tells a victim from those of other workloads. Fields that do not matter are None."""
+
+    label: str
+    is_named_by_kubernetes: bool = False
+    container: str | None = None
+    limit_bytes: int | None = None
+    pod_uid: str | None = None
+
+
+class _GroupKey(NamedTuple):
+    """What the events of a group have in common."""
+
+    workload: _WorkloadKey
+    killer: Killer
+    trigger: KillCause
+    cause_code: str
+    advice_inputs: tuple[Hashable, ...]
+
+
+class _EditedLimit(NamedTuple):
+    workload: str
+    field: str  # the path in the pod's spec, which names the container
+
+
+def group_kills(
+    explained: Sequence[KillExplanation], source: str
+) -> tuple[tuple[KillExplanation, ...], tuple[KillGroup, ...]]:
+    """Return the events with possible leaks marked, and their groups, most frequent first.
+
+    `source` is the name of the log.
+    """
+    kills = list(explained)
+    keys = [_group_key(kill) for kill in kills]
+    # Kills at rising limits are one problem, so all join the group of the latest limit.
+    for *earlier_stages, latest in _leak_histories(explained):
+        key = _group_key(explained[max(latest.kills)])
+        for stage in (*earlier_stages, latest):
+            for index in stage.kills:
+                keys[index] = key
+        for index in latest.kills:
+            kills[index] = _mark_as_leak(explained[index], earlier_stages[-1])
+
+    by_key = defaultdict(list)
+    for key, kill in zip(keys, kills):
+        by_key[key].append(kill)
+    groups = [
+        group_events(events, source)
+        for similar in by_key.values()
+        for events in _split_by_edit(similar)
+    ]
+    groups.sort(key=lambda group: group.count, reverse=True)
+    return tuple(kills), tuple(groups)
+
+
+def _leak_histories(kills: Sequence[KillExplanation]) -> Iterator[list[Stage]]:
+    """Yield the kills, by limit, of each workload whose processes or tmpfs outgrew a new limit."""
     for rule in (PROCESS_MEMORY, TMPFS):
         candidates = [index for index, kill in enumerate(kills) if kill.diagnoses[0].rule is rule]
-        histories += find_rising_limits(kills, candidates)
-    for *earlier, latest in histories:
-        key = _group_key(kills[max(latest.kills)])
-        for stage in earlier:
-            for index in stage.kills:
-                keyed[index] = key, kills[index]
-        for index in latest.kills:
-            cause, *others = kills[index].diagnoses
-            cause = as_possible_leak(cause, kills[index], earlier[-1])
-            keyed[index] = key, evolve(kills[index], diagnoses=(cause, *others))
-    return keyed
+        yield from find_rising_limits(kills, candidates)
 
 
-def _group_key(kill: KillExplanation) -> Hashable:
-    event = kill.event
-    # Without pod names, the limit separates workloads that run the same program.
-    identity: Hashable = event.limit_bytes
-    if is_named_by_kubernetes(kill):  # Each limit of a workload needs its own edit.
-        identity = event.container, event.limit_bytes if kill.is_own_limit else None
-    elif event.victim is None:
-        identity = kill.pod
+def _mark_as_leak(kill: KillExplanation, earlier: Stage) -> KillExplanation:
+    main_cause, *others = kill.diagnoses
+    return evolve(kill, diagnoses=(as_possible_leak(main_cause, kill, earlier), *others))
+
+
+def _group_key(kill: KillExplanation) -> _GroupKey:
     # The limits of a single-container pod and its container are equal, and either can trigger.
     trigger = KillCause.POD_LIMIT if kill.cause is KillCause.CONTAINER_LIMIT else kill.cause
-    eviction = event.eviction
-    # The advice differs for a pod within its request, above it, and far above it.
-    reason = eviction and (
-        eviction.resource,
-        eviction.reason,
-        bool(eviction.containers),
-        bool(find_runaway(eviction)),
+    return _GroupKey(
+        workload=_workload_key(kill),
+        killer=kill.event.killer,
+        trigger=trigger,
+        cause_code=kill.diagnoses[0].code,
+        advice_inputs=_advice_inputs(kill),
     )
-    holder = event.action and (
-        event.action.largest_class,
-        fired_on_node_pressure(event.action),
-        suggests_unprotected_runtime(kill),
-        kill.is_aftermath,
-    )
-    return kill.workload, identity, event.killer, trigger, reason, holder, kill.diagnoses[0].code
 
 
-def split_by_edit(kills: Sequence[KillExplanation]) -> Iterable[list[KillExplanation]]:
+def _workload_key(kill: KillExplanation) -> _WorkloadKey:
+    event = kill.event
+    if is_named_by_kubernetes(kill):  # Each limit of a workload needs its own edit.
+        own_limit = event.limit_bytes if kill.is_own_limit else None
+        return _WorkloadKey(
+            kill.workload,
+            is_named_by_kubernetes=True,
+            container=event.container,
+            limit_bytes=own_limit,
+        )
+    if event.victim:
+        # The label is a process name. The limit separates workloads that run the same program.
+        return _WorkloadKey(kill.workload, limit_bytes=event.limit_bytes)
+    return _WorkloadKey(kill.workload, pod_uid=kill.pod)
+
+
+def _advice_inputs(kill: KillExplanation) -> tuple[Hashable, ...]:
+    """Return the facts that choose the advice for an eviction or for Talos' record of a kill."""
+    if eviction := kill.event.eviction:
+        is_above_request = bool(eviction.containers)
+        is_far_above_request = bool(find_runaway(eviction))
+        return eviction.resource, eviction.reason, is_above_request, is_far_above_request
+    if action := kill.event.action:
+        return (
+            action.largest_class,
+            fired_on_node_pressure(action),
+            suggests_unprotected_runtime(kill),
+            kill.is_aftermath,
+        )
+    return ()
+
+
+def _split_by_edit(kills: Sequence[KillExplanation]) -> Iterable[list[KillExplanation]]:
     """Separate similar kills that need different edits, as two containers with equal limits do.
 
     The name of a container is soon lost after it restarts. A kill without an edit therefore joins
     the latest one that has an edit, preferably with the same pod and process.
     """
+    edits = [_edited_limit(kill) for kill in kills]
+    processes = [kill.event.victim.name if kill.event.victim else "" for kill in kills]
+    latest_in_pod, latest_of_process, latest = {}, {}, None
+    for kill, process, edit in zip(kills, processes, edits):
+        if edit:
+            latest_in_pod[kill.pod, process] = edit
+            latest_of_process[process] = edit
+            latest = edit
 
-    def traits(kill: KillExplanation) -> tuple[Hashable, ...]:
-        process = kill.event.victim.name if kill.event.victim else ""
-        return (kill.pod, process), process, None
-
-    limits = list(map(_edited_limit, kills))
-    latest = {
-        trait: limit for kill, limit in zip(kills, limits) if limit for trait in traits(kill)
-    }
-    parts: dict[Hashable, list[KillExplanation]] = defaultdict(list)
-    for kill, limit in zip(kills, limits):
-        likely = (latest[trait] for trait in traits(kill) if trait in latest)
-        parts[limit or next(likely, None)].append(kill)
+    parts = defaultdict(list)
+    for kill, process, edit in zip(kills, processes, edits):
+        likely = latest_in_pod.get((kill.pod, process)) or latest_of_process.get(process) or latest
+        parts[edit or likely].append(kill)
     return parts.values()
 
 
-def _edited_limit(kill: KillExplanation) -> tuple[str, str] | None:
-    """Return the workload and the field of the limit that the advice edits, if it has an edit."""
+def _edited_limit(kill: KillExplanation) -> _EditedLimit | None:
+    """Return the limit that the advice for the main cause edits, if it has an edit."""
     edits = kill.diagnoses[0].advice.edits
     if not (kill.is_own_limit and kill.pod_name and edits):
         return None
     workload = kill.workload if is_named_by_kubernetes(kill) else workload_name(kill.pod_name)
-    return workload, next(iter(edits[0].fields))
+    return _EditedLimit(workload, field=next(iter(edits[0].fields)))
 
 
 def group_events(events: Iterable[KillExplanation], source: str) -> KillGroup:
@@ -116,15 +186,9 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
     pod = example.pod_name
     summary, predicate = summarize(group)
     for finding in example.diagnoses:
-        label = uncertainty_label(finding, example.event)
-        cause = f"{label}: {finding.message}" if label else finding.message
-        if finding is example.diagnoses[0]:
-            message = f"{example.message} {cause}"
-        else:  # The first finding describes the event.
-            message = f"{label or 'Another finding'} for the same OOM event: {finding.message}"
         yield evolve(
             finding,
-            message=message,
+            message=_message(finding, example),
             summary=summary,
             predicate=predicate,
             pod=f"Pod/{pod}" if pod and "/" in pod else None,
@@ -138,3 +202,13 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
                 "limit_bytes": example.event.limit_bytes,
             },
         )
+
+
+def _message(finding: Finding, kill: KillExplanation) -> str:
+    """Introduce a cause. Only the main cause starts with a description of the event."""
+    label = uncertainty_label(finding, kill.event)
+    if finding is not kill.diagnoses[0]:
+        return f"{label or 'Another finding'} for the same OOM event: {finding.message}"
+    if label:
+        return f"{kill.message} {label}: {finding.message}"
+    return f"{kill.message} {finding.message}"

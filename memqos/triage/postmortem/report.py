@@ -1,9 +1,13 @@
-"""Explain the OOM events in a log."""
+"""Explain the OOM kills and evictions in a log. This is the entry point of the package.
+
+Each *event* of the log gets its context, which makes it an *incident*. The rules diagnose each
+incident, and the results are grouped by workload and cause. The report also says what the input
+could not show, because a log without kills does not prove that there were none.
+"""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from attrs import asdict, evolve
 
@@ -19,24 +23,20 @@ from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.causes.estimates import missing_statistics
 from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, Incident, KnownNode
 from memqos.triage.postmortem.causes.kernel_rules import diagnose_kernel_kill
-from memqos.triage.postmortem.causes.peaks import add_peaks
-from memqos.triage.postmortem.causes.talos_memory import mark_aftermath
 from memqos.triage.postmortem.causes.userspace_rules import (
     diagnose_talos_nodes,
     diagnose_userspace_kill,
 )
 from memqos.triage.postmortem.context import (
-    add_logged_capacity,
-    add_replacements,
-    build_incident,
-    mark_blamed,
-    mark_repeated,
+    build_incidents,
 )
 from memqos.triage.postmortem.descriptions import UNLISTED, describe_event
 from memqos.triage.postmortem.events import Killer
 from memqos.triage.postmortem.exits import describe_exit, unchecked_exits
 from memqos.triage.postmortem.explanations import KillExplanation
-from memqos.triage.postmortem.grouping import group_events, split_by_edit, with_group_keys
+from memqos.triage.postmortem.grouping import (
+    group_kills,
+)
 from memqos.triage.postmortem.parsing.parser import ParsedLog, parse_log
 from memqos.triage.postmortem.parsing.pod_statuses import (
     PodObjects,
@@ -45,7 +45,6 @@ from memqos.triage.postmortem.parsing.pod_statuses import (
     nodes_of_log,
 )
 from memqos.triage.postmortem.victim_names import (
-    is_named_by_kubernetes,
     with_distinct_names,
     workload_label,
 )
@@ -105,11 +104,7 @@ def explain_text(
     )
     if analysis.report.failures():
         return analysis
-    site = _site(log.distribution, node)
-    gaps = Report(unchecked=unchecked_exits(log, site))
-    if log.starts_at_boot and gaps.is_conclusive:
-        gaps = Report(notes=previous_boot(site))
-    return evolve(analysis, report=analysis.report + gaps)
+    return evolve(analysis, report=analysis.report + _caveats_without_kills(log, node))
 
 
 def explain_log(
@@ -124,65 +119,37 @@ def explain_log(
 
     `pods` is None without a pod list.
     """
-    pod_index = {
-        key: pod for pod in pods or () for key in (pod.uid, f"{pod.namespace}/{pod.name}") if key
-    }
-    logged = [
+    # The node itself can reveal a distribution that its log does not.
+    events = [
         evolve(event, distribution=_site(event.distribution, node).distribution)
         for event in log.events
     ]
-    incidents = [
-        build_incident(logged, index, pod_index, min_equals_max or {}, node)
-        for index in range(len(logged))
-    ]
-    if pods is not None:
-        incidents = [
-            evolve(item, is_unlisted=bool(item.pod) and not is_named_by_kubernetes(item))
-            for item in incidents
-        ]
-    if node.capacity_bytes is None:
-        incidents = add_logged_capacity(incidents)
-    incidents = add_peaks(mark_blamed(add_replacements(incidents, pod_index.values())))
-    incidents = list(mark_aftermath(mark_repeated(incidents)))
-    reports = list(map(_diagnose, incidents))
-    keyed = with_group_keys(with_distinct_names(list(map(_explain, incidents, reports))))
-    explanations = tuple(explanation for _, explanation in keyed)
-    by_key: dict[Hashable, list[KillExplanation]] = defaultdict(list)
-    for key, explanation in keyed:
-        by_key[key].append(explanation)
-    grouped = (
-        group_events(events, source)
-        for similar in by_key.values()
-        for events in split_by_edit(similar)
-    )
-    groups = tuple(sorted(grouped, key=lambda group: group.count, reverse=True))
-    notes = list(filter(None, map(_page_size_note, incidents)))
-    unparsed = Note(
-        f"memqos could not read {counted(log.unparsed_lines, 'line')} about a kill in an "
-        "unsupported format"
-    )
-    unchecked = [unparsed] if log.unparsed_lines else []
-    resources = {event.eviction.resource for event in logged if event.eviction}
-    if log.has_pressure and "memory" not in resources:
-        unchecked.append(PRESSURE_WITHOUT_EVICTION)
+    incidents = build_incidents(events, pods, node, min_equals_max or {})
+    diagnoses = [_diagnose(incident) for incident in incidents]
+    explained = [_explain(incident, report) for incident, report in zip(incidents, diagnoses)]
+    kills, groups = group_kills(with_distinct_names(explained), source)
+
     skipped = [check for incident in incidents for check in _skipped_checks(incident)]
-    skipped += [check for report in reports for check in report.skipped]
-    skipped = [check for check in skipped if pods is None or check.needs is not MissingInput.PODS]
+    skipped += [check for report in diagnoses for check in report.skipped]
+    if pods is not None:  # Do not ask for a pod list again because it lacks a deleted pod.
+        skipped = [check for check in skipped if check.needs is not MissingInput.PODS]
+
     causes = [finding for group in groups for finding in group.findings]
     node_findings = tuple(diagnose_talos_nodes(log.events, log.failures, source))
     exits = tuple(describe_exit(event, source) for event in log.exits)
     report = Report(
         findings=[*causes, *node_findings, *exits],
         skipped=[*log.skipped, *skipped],
-        notes=notes,
-        unchecked=unchecked,
+        notes=[note for incident in incidents if (note := _page_size_note(incident))],
+        unchecked=list(_signs_of_missed_events(log)),
     )
     return OOMAnalysis(
-        events=explanations, groups=groups, node_findings=node_findings, exits=exits, report=report
+        events=kills, groups=groups, node_findings=node_findings, exits=exits, report=report
     )
 
 
 def _diagnose(incident: Incident) -> Report:
+    """Find the causes of an incident, and adapt their advice to the node's distribution."""
     event = incident.event
     if event.killer is Killer.KERNEL:
         report = Report(findings=diagnose_kernel_kill(incident))
@@ -206,16 +173,42 @@ def _explain(incident: Incident, report: Report) -> KillExplanation:
     )
 
 
+def _caveats_without_kills(log: ParsedLog, node: KnownNode) -> Report:
+    """Say where else to look, if a kill may have happened outside the time that the log covers."""
+    site = _site(log.distribution, node)
+    unexplained_exits = Report(unchecked=unchecked_exits(log, site))
+    if not unexplained_exits.is_conclusive:
+        return unexplained_exits
+    if log.starts_at_boot:  # The kill may have preceded a reboot.
+        return Report(notes=previous_boot(site))
+    return Report()
+
+
+def _signs_of_missed_events(log: ParsedLog) -> Iterator[Note]:
+    if log.unparsed_lines:
+        yield Note(
+            f"memqos could not read {counted(log.unparsed_lines, 'line')} about a kill in an "
+            "unsupported format"
+        )
+    evicted_for = {event.eviction.resource for event in log.events if event.eviction}
+    if log.has_pressure and "memory" not in evicted_for:
+        yield PRESSURE_WITHOUT_EVICTION
+
+
 def _skipped_checks(incident: Incident) -> Iterator[SkippedCheck]:
-    if incident.event.termination and incident.event.killer is Killer.KERNEL:
-        yield SkippedCheck("memory-breakdown", MissingInput.KERNEL_LOG)
-    elif incident.event.killer is Killer.KERNEL:
-        yield from missing_statistics(incident)
-    if (incident.pod or incident.event.programs) and not incident.pod_name:
+    event = incident.event
+    if event.killer is Killer.KERNEL:
+        if event.termination:  # Only the pod's status or an Event shows this kill.
+            yield SkippedCheck("memory-breakdown", MissingInput.KERNEL_LOG)
+        else:
+            yield from missing_statistics(incident)
+    may_be_pod = incident.pod or event.programs  # Talos records the programs, but not their pod.
+    if may_be_pod and not incident.pod_name:
         yield SkippedCheck("pod-names", MissingInput.PODS)
 
 
 def _page_size_note(incident: Incident) -> Note | None:
+    """Warn if the report counts memory in pages, but does not reveal their size."""
     event = incident.event
     if event.page_size or not (event.tasks or event.node_pages):
         return None

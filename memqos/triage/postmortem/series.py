@@ -1,9 +1,14 @@
-"""Recognize kills in one new pod after another."""
+"""Recognize a program that is killed in one new pod after another, as in a CronJob.
+
+Each killed pod is soon gone, which looks as if the problem had ended. A *series* of such pods
+shows that the next one will be killed too, until it has been quiet for longer than usual.
+Times here are *ages*: the seconds since a kill, so the latest kill has the smallest.
+"""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple, TypeVar
 
 from memqos.triage.postmortem.causes.incident import Incident
@@ -13,6 +18,13 @@ _MIN_SERIES_PODS = 3
 # A series is over after this multiple of its longest gap.
 _QUIET_GAPS = 3
 _Kill = TypeVar("_Kill", bound=Incident)
+
+
+class SeriesKey(NamedTuple):
+    """What the kills of a series have in common. The names of its deleted pods are unknown."""
+
+    program: str
+    limit_bytes: int | None  # None if the node or all pods together ran out of memory
 
 
 class Series(NamedTuple):
@@ -31,36 +43,55 @@ class Series(NamedTuple):
 
 def find_series(
     kills: Iterable[_Kill], age_of: Callable[[_Kill], float | None], max_seconds: float
-) -> dict[Hashable, Series]:
-    """Return the series that are not over yet, by their `series_key`.
+) -> dict[SeriesKey, Series]:
+    """Return the series that are not over yet.
 
     Args:
         kills: The kills of one node.
         age_of: Returns the seconds since a kill. A kill of unknown age is not part of a series.
         max_seconds: The time without a kill after which any series is over.
     """
-    ages: dict[Hashable, dict[str | None, list[float]]] = defaultdict(dict)
+    ages: dict[SeriesKey, dict[str | None, list[float]]] = defaultdict(dict)
     for kill in kills:
         key, age = series_key(kill), age_of(kill)
         if key and age is not None:
             ages[key].setdefault(kill.pod, []).append(age)
-    series = {}
-    for shared, pods in ages.items():
-        gaps = _gaps(pods.values(), max_seconds)
-        if len(gaps) + 1 >= _MIN_SERIES_PODS:
-            quiet_seconds = min(_QUIET_GAPS * max(gaps), max_seconds)
-            last_pod, last_ages = min(pods.items(), key=lambda item: min(item[1]))
-            if min(last_ages) <= quiet_seconds:
-                series[shared] = Series(len(gaps) + 1, last_pod, quiet_seconds)
-    return series
+    return {
+        key: series
+        for key, ages_by_pod in ages.items()
+        if (series := _ongoing_series(ages_by_pod, max_seconds))
+    }
 
 
-def series_key(kill: Incident) -> tuple[str, int | None] | None:
-    """Return the process and the limit of a kill, or None if it cannot be part of a series."""
+def series_key(kill: Incident) -> SeriesKey | None:
+    """Return the key of a kill, or None if it cannot be part of a series."""
     victim, limit = kill.event.victim, kill.event.limit_bytes
-    if victim and kill.pod and kill.is_shared:
-        return victim.name, None
-    return (victim.name, limit) if kill.is_own_limit and victim and limit else None
+    if victim is None:
+        return None
+    if kill.pod and kill.is_shared:
+        return SeriesKey(victim.name, None)
+    if kill.is_own_limit and limit:
+        return SeriesKey(victim.name, limit)
+    return None
+
+
+def series_of(kill: Incident, series: Mapping[SeriesKey, Series]) -> Series | None:
+    """Look up a kill in the result of `find_series`."""
+    key = series_key(kill)
+    return series.get(key) if key else None
+
+
+def _ongoing_series(
+    ages_by_pod: Mapping[str | None, list[float]], max_seconds: float
+) -> Series | None:
+    gaps = _gaps(ages_by_pod.values(), max_seconds)
+    pod_count = len(gaps) + 1
+    if pod_count < _MIN_SERIES_PODS:
+        return None
+    quiet_seconds = min(_QUIET_GAPS * max(gaps), max_seconds)
+    last_pod = min(ages_by_pod, key=lambda pod: min(ages_by_pod[pod]))
+    is_over = min(ages_by_pod[last_pod]) > quiet_seconds
+    return None if is_over else Series(pod_count, last_pod, quiet_seconds)
 
 
 def _gaps(ages_by_pod: Iterable[list[float]], max_seconds: float) -> list[float]:
@@ -71,13 +102,14 @@ def _gaps(ages_by_pod: Iterable[list[float]], max_seconds: float) -> list[float]
     """
     oldest, *others = sorted(ages_by_pod, key=max, reverse=True)
     gaps: list[float] = []
-    latest, longest = min(oldest), 0.0
+    last_kill_age, longest = min(oldest), 0.0
     for ages in others:
-        gap = latest - max(ages)
-        if len(gaps) + 1 >= _MIN_SERIES_PODS and gap > max(_QUIET_GAPS * longest, max_seconds):
+        gap = last_kill_age - max(ages)  # until this pod's first kill
+        is_established = len(gaps) + 1 >= _MIN_SERIES_PODS
+        if is_established and gap > max(_QUIET_GAPS * longest, max_seconds):
             gaps, longest = [], 0.0
         elif gap > 0:
             gaps.append(gap)
             longest = max(longest, gap)
-        latest = min(latest, *ages)
+        last_kill_age = min(last_kill_age, *ages)
     return gaps

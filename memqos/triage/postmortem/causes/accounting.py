@@ -93,6 +93,11 @@ class MemoryAccount:
     mapped_bytes: int = 0
     group_bytes: int = 0
 
+    @property
+    def has_all_counters(self) -> bool:
+        """Whether the log has the total and the main counters, so that the remainder is known."""
+        return MemoryKind.UNEXPLAINED in self.breakdown
+
     def size_of(self, *kinds: MemoryKind) -> int:
         """Return the combined size of some kinds of memory, in bytes."""
         return sum(self.breakdown.get(kind, 0) for kind in kinds)
@@ -129,7 +134,7 @@ def account_memory(event: OOMEvent) -> MemoryAccount:
         breakdown = {kind: size * total // counted for kind, size in breakdown.items()}
     if total > 0 and is_complete:
         breakdown[MemoryKind.UNEXPLAINED] = max(total - counted, 0)
-    consumers, victim = _group_tasks(event, page_size)
+    consumers, victim = _find_consumers(event, page_size)
     if (swap := event.swap_bytes) is None:
         swap = max((item.swap_bytes for item in consumers), default=0)
     return MemoryAccount(
@@ -143,19 +148,24 @@ def account_memory(event: OOMEvent) -> MemoryAccount:
 
 
 def _group_bytes(event: OOMEvent, anon_bytes: int, page_size: int) -> int:
-    """Add up the victims, but to no more than the other tasks leave of the anonymous memory."""
+    """Return `MemoryAccount.group_bytes`. `anon_bytes` is the anonymous memory of all tasks."""
     killed = {process.pid: process.anon_bytes or 0 for process in event.processes}
+    if not event.is_group or len(killed) < 2:
+        return 0
     listed = sum(task.rss_pages for task in event.tasks) * page_size
     # The table omits the tasks that cannot use the NUMA nodes that were full.
-    is_complete = event.numa_nodes is None and listed >= _LISTED_SHARE * anon_bytes > 0
-    if not (event.is_group and len(killed) > 1 and is_complete):
+    is_complete = event.numa_nodes is None and listed >= _LISTED_SHARE * anon_bytes
+    if not anon_bytes or not is_complete:
         return 0
-    others = page_size * sum(
+    survivors = page_size * sum(
         task.rss_pages if task.anon_pages is None else task.anon_pages
         for task in event.tasks
         if task.pid not in killed
     )
-    return max(*killed.values(), min(sum(killed.values()), anon_bytes - others))
+    # Forked processes share pages, so their sum can exceed what the survivors leave.
+    together = min(sum(killed.values()), anon_bytes - survivors)
+    largest_victim = max(killed.values())
+    return max(together, largest_victim)
 
 
 def _cgroup_breakdown(stats: Mapping[str, int]) -> dict[MemoryKind, int]:
@@ -196,8 +206,35 @@ def _node_breakdown(counters: Mapping[str, int]) -> dict[MemoryKind, int]:
     }
 
 
-def _group_tasks(event: OOMEvent, page_size: int) -> tuple[tuple[Consumer, ...], Consumer | None]:
-    """Return the groups of processes in the task table, and the victim's group."""
+def _find_consumers(
+    event: OOMEvent, page_size: int
+) -> tuple[tuple[Consumer, ...], Consumer | None]:
+    """Return the consumers in the task table, largest first, and the one that has the victim."""
+    processes = _processes_by_pid(event, page_size)
+    has_table, victim = bool(processes), event.victim
+    if victim and victim.rss_bytes:  # Its own line has the parts of its RSS on any kernel.
+        unlisted = Consumer(name=victim.name, oom_score_adj=victim.oom_score_adj, rss_bytes=0)
+        processes[victim.pid] = evolve(
+            processes.get(victim.pid, unlisted),
+            rss_bytes=victim.rss_bytes,
+            anon_bytes=victim.anon_bytes,
+            shmem_bytes=victim.shmem_bytes,
+        )
+
+    # Equal names with different scores belong to different containers.
+    groups: dict[tuple[str, int | None], list[Consumer]] = defaultdict(list)
+    for process in sorted(processes.values(), key=lambda process: -process.size_bytes):
+        groups[process.name, process.oom_score_adj].append(process)
+    largest = {key: evolve(group[0], count=len(group)) for key, group in groups.items()}
+
+    consumers = tuple(largest.values()) if has_table else ()
+    if victim and (row := processes.get(victim.pid)):
+        return consumers, largest[row.name, row.oom_score_adj]
+    return consumers, None
+
+
+def _processes_by_pid(event: OOMEvent, page_size: int) -> dict[int, Consumer]:
+    """Convert the task table to bytes. Return nothing if the assumed page size looks wrong."""
     processes = {
         task.pid: Consumer(
             name=task.name,
@@ -212,22 +249,5 @@ def _group_tasks(event: OOMEvent, page_size: int) -> tuple[tuple[Consumer, ...],
     # The next page size is four times as large, so the table then misses most of the memory.
     listed_bytes = sum(process.rss_bytes for process in processes.values())
     if event.page_size is None and event.cgroup_stats.get("anon", 0) > 2 * listed_bytes:
-        processes.clear()
-    has_table, victim = bool(processes), event.victim
-    own = processes.get(victim.pid) if victim else None
-    if victim and victim.rss_bytes:
-        row = own or Consumer(name=victim.name, oom_score_adj=victim.oom_score_adj, rss_bytes=0)
-        own = evolve(
-            row,
-            rss_bytes=victim.rss_bytes,
-            anon_bytes=victim.anon_bytes,
-            shmem_bytes=victim.shmem_bytes,
-        )
-        processes[victim.pid] = own
-    # Equal names with different scores belong to different containers.
-    groups: dict[tuple[str, int | None], list[Consumer]] = defaultdict(list)
-    for process in sorted(processes.values(), key=lambda process: -process.size_bytes):
-        groups[process.name, process.oom_score_adj].append(process)
-    largest = {key: evolve(group[0], count=len(group)) for key, group in groups.items()}
-    consumers = tuple(largest.values()) if has_table else ()
-    return consumers, largest[own.name, own.oom_score_adj] if own else None
+        return {}
+    return processes

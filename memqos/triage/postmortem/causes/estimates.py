@@ -1,4 +1,9 @@
-"""Estimate what an OOM report does not state."""
+"""Estimate who used how much memory, where the kernel's OOM report does not say.
+
+The report has *counters* for each kind of memory, and a *task table* with each process's RSS.
+Either can be missing. RSS alone misleads, because a shared page counts in every process that
+maps it, and only Linux 6.8 and later split it into anonymous and shared memory.
+"""
 
 from __future__ import annotations
 
@@ -19,29 +24,37 @@ _MAPPED_SHARE = 0.9
 
 
 def find_suspect(incident: Incident) -> Consumer | None:
-    """Return the process that can have had the most memory of its own."""
+    """Return the process with the most private memory, or the victim if there is no task table."""
     memory = incident.memory
     return max(memory.consumers, key=partial(private_bytes, incident), default=memory.victim)
 
 
 def private_bytes(incident: Incident, process: Consumer) -> int:
-    """Return how much of a process's size counts against it. This number is never printed."""
-    memory, size = incident.memory, process.anon_bytes
-    if size is None:
-        may_share = process.count > 1 and 2 * memory.size_of(MemoryKind.SHMEM) > process.rss_bytes
-        size = 0 if may_share else process.rss_bytes
-    if MemoryKind.UNEXPLAINED in memory.breakdown:
-        kinds = MemoryKind.ANON, MemoryKind.UNEVICTABLE, MemoryKind.UNEXPLAINED
-        size = min(size, memory.size_of(*kinds))
+    """Estimate the anonymous memory and swap of a process, to judge whether it is to blame.
+
+    Never print the estimate. Each size in a message must be one that the log shows.
+    """
+    memory = incident.memory
+    if process.anon_bytes is not None:
+        size = process.anon_bytes
+    elif process.count > 1 and 2 * memory.size_of(MemoryKind.SHMEM) > process.rss_bytes:
+        # Processes of the same name may all map one shared region that is most of their RSS.
+        size = 0
+    else:
+        size = process.rss_bytes
+    if memory.has_all_counters:  # A process cannot have more than all processes together.
+        may_be_anonymous = MemoryKind.ANON, MemoryKind.UNEVICTABLE, MemoryKind.UNEXPLAINED
+        size = min(size, memory.size_of(*may_be_anonymous))
     return size + process.swap_bytes
 
 
 def process_bytes(incident: Incident) -> int:
-    """Return the counter for anonymous memory, plus that for swap unless tmpfs used the swap."""
+    """Return the anonymous memory of all processes, plus the swap if most of it is theirs."""
     memory = incident.memory
-    swap = memory.size_of(MemoryKind.SWAP)
-    is_listed = 2 * sum(item.count * item.swap_bytes for item in memory.consumers) > swap
-    return memory.size_of(MemoryKind.ANON) + (swap if is_listed else 0)
+    anonymous, swap = memory.size_of(MemoryKind.ANON), memory.size_of(MemoryKind.SWAP)
+    # Files in tmpfs can use swap too, which the task table does not list.
+    listed_swap = sum(process.count * process.swap_bytes for process in memory.consumers)
+    return anonymous + swap if 2 * listed_swap > swap else anonymous
 
 
 def shared_memory_bytes(incident: Incident) -> int:
@@ -53,18 +66,21 @@ def shared_memory_bytes(incident: Incident) -> int:
 
 def shared_memory_user(incident: Incident) -> Consumer | None:
     """Return the process that maps nearly all shared memory, as a virtual machine does."""
-    memory, shared_bytes = incident.memory, shared_memory_bytes(incident)
-    cache_bytes = memory.size_of(MemoryKind.CACHE, MemoryKind.DIRTY)
-    other_bytes = cache_bytes + memory.size_of(MemoryKind.ANON, MemoryKind.UNEVICTABLE)
-    # Before Linux 6.8, the task table has only the RSS. It counts if other kinds of memory cannot
-    # explain most of it or, if nearly all shared memory is mapped, all of it.
-    is_mapped = memory.mapped_bytes - cache_bytes >= _MAPPED_SHARE * shared_bytes
-    min_rss_bytes = other_bytes if is_mapped else 2 * other_bytes
+    memory = incident.memory
+    nearly_all = _MAPPED_SHARE * shared_memory_bytes(incident)
+    cache = memory.size_of(MemoryKind.CACHE, MemoryKind.DIRTY)
+    not_shared = cache + memory.size_of(MemoryKind.ANON, MemoryKind.UNEVICTABLE)
+
+    # If only the RSS is logged, it is taken for shared memory when it is too large to be anything
+    # else. That needs a margin, unless the counters prove that something maps the shared memory.
+    is_known_to_be_mapped = memory.mapped_bytes - cache >= nearly_all
+    rss_threshold = not_shared if is_known_to_be_mapped else 2 * not_shared
+
     for process in filter(None, (*memory.consumers, memory.victim)):
         mapped = process.shmem_bytes
-        if mapped is None and process.rss_bytes > min_rss_bytes > 0:
+        if mapped is None and not_shared > 0 and process.rss_bytes > rss_threshold:
             mapped = process.rss_bytes
-        if mapped and mapped >= _MAPPED_SHARE * shared_bytes:
+        if mapped and mapped >= nearly_all:
             return process
     return None
 
@@ -72,7 +88,7 @@ def shared_memory_user(incident: Incident) -> Consumer | None:
 def missing_statistics(incident: Incident) -> tuple[SkippedCheck, ...]:
     """List the memory statistics that are missing from the kernel's report."""
     checks = []
-    if MemoryKind.UNEXPLAINED not in incident.memory.breakdown:
+    if not incident.memory.has_all_counters:
         checks.append("memory-breakdown")
     is_truncated = incident.event.outcome is KillOutcome.UNKNOWN
     if is_truncated or (incident.is_shared and lacks_tasks(incident)):
@@ -81,7 +97,10 @@ def missing_statistics(incident: Incident) -> tuple[SkippedCheck, ...]:
 
 
 def lacks_user_counters(incident: Incident) -> bool:
-    """Return whether the log omits the counters of user memory. cgroup v1 logs kmem apart."""
+    """Return whether the log omits the counters of anonymous memory and page cache.
+
+    The breakdown need not be empty then, because cgroup v1 logs kernel memory on another line.
+    """
     kinds = MemoryKind.ANON, MemoryKind.CACHE, MemoryKind.DIRTY, MemoryKind.SHMEM
     return not incident.memory.size_of(*kinds)
 

@@ -56,7 +56,7 @@ class KnownNode:
         killed_from_outside: The UIDs of those that count OOM kills, but no OOM of their own.
         capacity_bytes: The node's memory.
         allocatable_bytes: The part of it that pods can use.
-        above_request: See `NodeMemory`.
+        above_request: The name, usage and request in bytes of each pod far above its request.
         site: Its kubelet configuration and its distribution.
     """
 
@@ -105,11 +105,12 @@ class Incident:
         is_unlisted: Whether a pod list was supplied, but lacks the victim's pod.
         pinned: A description of the container or cgroup that `OOMEvent.cpuset` names.
         next_kills: The node-level kills that followed within a minute on the same node.
-        min_equals_max: See `explain_text`.
+        min_equals_max: The node's audited cgroups, by path. The value is the audit's advice if
+            ``memory.min`` equals the cgroup's limit, and otherwise None.
         is_blamed: Whether the advice for another event is to limit the victim's program.
         is_repeated: Whether the input has other Talos records of the same workload.
         is_aftermath: Whether Talos acted after most of the memory was freed; see `mark_aftermath`.
-        peak: See `ReachedLimit`.
+        peak: The workload's usage at an earlier event, if twice its limit would not hold that.
         replacement: A current pod of the same workload, if the victim's pod has ended.
     """
 
@@ -187,7 +188,7 @@ class Incident:
         """The ``namespace/name`` of the victim's pod, if any input shows it."""
         if self.manifest or self.event.pod:
             return self.pod
-        return self.node.pod_names.get(self.pod or "")
+        return self.node.pod_names.get(self.pod or "")  # Here, `pod` is a UID.
 
     @property
     def owner(self) -> str | None:
@@ -198,7 +199,9 @@ class Incident:
     @property
     def pod_exists(self) -> bool:
         """Whether the victim's pod is known to exist."""
-        return bool(self.manifest or self.event.termination) or self.pod in self.node.running_pods
+        if self.manifest or self.event.termination:
+            return True
+        return self.pod in self.node.running_pods  # The kernel identifies a pod by its UID.
 
     @property
     def qos(self) -> QOSClass | None:

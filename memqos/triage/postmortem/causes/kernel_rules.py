@@ -1,7 +1,13 @@
-"""Diagnose a kill by the kernel's OOM killer."""
+"""Diagnose a kill by the kernel's OOM killer, by running each rule and ranking the results.
+
+A cause is *certain* if the log proves it, and *possible* if the log only suggests it. Each rule
+requires positive evidence, so lines that are missing from a log never count as proof. The rules
+that weigh memory usage are in `memory_rules` and `process_rules`.
+"""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from attrs import evolve
@@ -9,6 +15,7 @@ from attrs import evolve
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
 from memqos.manifests.pod import pod_request, to_bytes
+from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.causes.estimates import (
@@ -19,22 +26,17 @@ from memqos.triage.postmortem.causes.estimates import (
 )
 from memqos.triage.postmortem.causes.incident import Incident, diagnosis, is_certain
 from memqos.triage.postmortem.causes.memory_rules import (
-    diagnose_dirty_pages,
     diagnose_hugepages,
     diagnose_kernel_memory,
-    diagnose_protected_page_cache,
+    diagnose_page_cache,
     diagnose_tmpfs,
     diagnose_unaccounted,
 )
 from memqos.triage.postmortem.causes.process_rules import (
+    Blame,
+    assign_blame,
     blamed_group_bytes,
-    diagnose_bystander,
-    diagnose_bystander_by_next_kill,
-    diagnose_other_filled_node,
-    diagnose_overcommitted,
     diagnose_own_limit,
-    diagnose_talos_service,
-    diagnose_victim_filled_node,
 )
 from memqos.triage.postmortem.causes.remedies.evidence import COLLECT_STATISTICS, collect_log
 from memqos.triage.postmortem.causes.remedies.processes import (
@@ -48,34 +50,63 @@ from memqos.triage.postmortem.causes.remedies.processes import (
 from memqos.triage.postmortem.causes.remedies.shortages import free_numa_nodes, usage_above_request
 from memqos.triage.postmortem.causes.shares import as_possible
 from memqos.triage.postmortem.causes.status_rules import diagnose_termination
-from memqos.triage.postmortem.events import KillCause, KillOutcome
+from memqos.triage.postmortem.events import RUNC_PREFIX, KillCause, KillOutcome
 
 
 # runc needs several MiB to start a container. Docker rejects a limit below this one.
 _MIN_RUNTIME_BYTES = 6 << 20
 _UNKILLABLE_SCORE_ADJ = -1000
+_TALOS_SERVICE = re.compile(r"/system/([a-z-]+)")  # /system/apid
 
 
 def diagnose_kernel_kill(incident: Incident) -> tuple[Finding, ...]:
-    """Return one or more diagnoses for a kernel OOM kill, with the main cause first."""
-    if finding := diagnose_termination(incident) or _limit_below_runtime(incident):
-        return (finding,)
-    if incident.cause is KillCause.SYSRQ:
-        evidence = "The kernel's report has order=-1, so no memory allocation failed."
-        return (diagnosis(rules.SYSRQ, evidence),)
-    causes = [finding for check in CAUSE_RULES if (finding := check(incident))]
-    causes.sort(key=is_certain, reverse=True)
-    main, *others = causes or [_undetermined(incident)]
+    """Return the main cause of a kernel OOM kill, then any other causes, and then remarks."""
+    # In these cases, the memory usage is either not in the input or does not matter.
+    if (
+        only_cause := diagnose_termination(incident)
+        or _limit_below_runtime(incident)
+        or _sysrq(incident)
+    ):
+        return (only_cause,)
+
+    blame = assign_blame(incident)
+    talos_service = _talos_service(incident)
+    # This rule advises a higher limit, which Talos does not allow, and a bystander does not need.
+    own_limit = None if talos_service or blame.bystander else diagnose_own_limit(incident)
+    most_specific_first = (
+        _nothing_killable(incident),
+        talos_service,
+        _numa_exhausted(incident),
+        diagnose_hugepages(incident),
+        diagnose_kernel_memory(incident),
+        diagnose_tmpfs(incident),
+        *diagnose_page_cache(incident),
+        blame.bystander,
+        blame.bystander_by_next_kill,
+        own_limit,
+        blame.victim_filled_node,
+        blame.other_filled_node,
+        diagnose_unaccounted(incident),
+        blame.overcommitted,
+    )
+    findings = _rank_causes(incident, [cause for cause in most_specific_first if cause])
+
+    if jvm_heap := _jvm_heap(incident, blame, filled_own_limit=own_limit is not None):
+        findings.append(jvm_heap)
+    if group_kill := _group_kill(incident, main_cause=findings[0]):
+        findings.append(group_kill)
+    if incident.event.outcome is KillOutcome.UNKNOWN:
+        # The log ends within the report, and the rest could disagree.
+        return tuple(as_possible(finding) for finding in findings)
+    return tuple(findings)
+
+
+def _rank_causes(incident: Incident, causes: list[Finding]) -> list[Finding]:
+    """Put the certain causes first. The first is the main cause, and the others are warnings."""
+    main, *others = sorted(causes, key=is_certain, reverse=True) or [_undetermined(incident)]
     if incident.cause is KillCause.PODS_LIMIT:
         main = evolve(main, message=" ".join((main.message, *_pods_above_request(incident))))
-    findings = (
-        main,
-        *(evolve(finding, severity=Severity.WARNING) for finding in others),
-        *filter(None, (_jvm_heap(incident), _group_kill(incident, main))),
-    )
-    if incident.event.outcome is KillOutcome.UNKNOWN:  # The rest of the report could disagree.
-        return tuple(map(as_possible, findings))
-    return findings
+    return [main, *(evolve(cause, severity=Severity.WARNING) for cause in others)]
 
 
 def _pods_above_request(incident: Incident) -> Iterator[str]:
@@ -100,21 +131,23 @@ def _limit_below_runtime(incident: Incident) -> Finding | None:
     if event.outcome is KillOutcome.UNKNOWN or limit is None or limit >= _MIN_RUNTIME_BYTES:
         return None
     names = [task.name for task in event.tasks] + [process.name for process in event.processes]
-    if not all(name.startswith("runc:[") for name in names):
+    if not all(name.startswith(RUNC_PREFIX) for name in names):
         return None
     evidence = "The memory limit is too low for the container runtime to start a container."
     return diagnosis(rules.LIMIT_BELOW_RUNTIME, evidence, fit_runtime(incident, limit))
 
 
+def _sysrq(incident: Incident) -> Finding | None:
+    if incident.cause is not KillCause.SYSRQ:
+        return None
+    return diagnosis(
+        rules.SYSRQ, "The kernel's report has order=-1, so no memory allocation failed."
+    )
+
+
 def _nothing_killable(incident: Incident) -> Finding | None:
     if incident.event.outcome is not KillOutcome.NO_VICTIM:
         return None
-    advice = (diagnose_unaccounted(incident) or _undetermined(incident)).advice
-    largest = find_suspect(incident)
-    # Stopping a small process, such as sshd, frees nothing and can lock the operator out.
-    share = incident.memory.share(private_bytes(incident, largest)) if largest else 0
-    if largest and incident.memory.total_bytes and share > POSSIBLE_SHARE:
-        advice = stop_unkillable(largest.name)
     evidence = "The kernel found no process that it could kill."
     if {task.oom_score_adj for task in incident.event.tasks} == {_UNKILLABLE_SCORE_ADJ}:
         evidence += (
@@ -122,7 +155,27 @@ def _nothing_killable(incident: Incident) -> Finding | None:
             "from OOM kills."
         )
     evidence += " Allocations stall or fail until memory is freed."
-    return diagnosis(rules.NOTHING_KILLABLE, evidence, advice)
+    return diagnosis(rules.NOTHING_KILLABLE, evidence, _advice_without_victim(incident))
+
+
+def _advice_without_victim(incident: Incident) -> Advice:
+    """Advise stopping a large process, or else finding out what holds the memory."""
+    memory, suspect = incident.memory, find_suspect(incident)
+    share = memory.share(private_bytes(incident, suspect)) if suspect else 0
+    # Stopping a small process, such as sshd, frees nothing and can lock the operator out.
+    if suspect and memory.total_bytes and share > POSSIBLE_SHARE:
+        return stop_unkillable(suspect.name)
+    unknown_holder = diagnose_unaccounted(incident) or _undetermined(incident)
+    return unknown_holder.advice
+
+
+def _talos_service(incident: Incident) -> Finding | None:
+    """Detect one of Talos' own services that reached its limit."""
+    match = _TALOS_SERVICE.fullmatch(incident.event.limited_cgroup or "")
+    if match is None:
+        return None
+    evidence = f"The limit of the {match[1]} service is built into Talos and cannot be changed."
+    return diagnosis(rules.TALOS_SERVICE, evidence)
 
 
 def _numa_exhausted(incident: Incident) -> Finding | None:
@@ -138,16 +191,15 @@ def _numa_exhausted(incident: Incident) -> Finding | None:
     )
 
 
-def _jvm_heap(incident: Incident) -> Finding | None:
+def _jvm_heap(incident: Incident, blame: Blame, *, filled_own_limit: bool) -> Finding | None:
+    """Point out the heap size if the victim is a JVM that used the memory, or may have."""
     victim = incident.event.victim
     if victim is None or victim.name != "java":
         return None
-    if lower_heap(incident) and diagnose_own_limit(incident):  # That fix names the option.
-        return None
-    lacks_statistics = not incident.is_shared and not incident.memory.breakdown
-    if not (
-        lacks_statistics or diagnose_own_limit(incident) or diagnose_victim_filled_node(incident)
-    ):
+    if filled_own_limit and lower_heap(incident):
+        return None  # The advice for the limit already names the JVM's option.
+    may_have_filled_limit = not incident.is_shared and not incident.memory.breakdown
+    if not (filled_own_limit or may_have_filled_limit or blame.victim_filled_node):
         return None
     return diagnosis(
         rules.JVM_HEAP,
@@ -158,17 +210,19 @@ def _jvm_heap(incident: Incident) -> Finding | None:
     )
 
 
-def _group_kill(incident: Incident, cause: Finding) -> Finding | None:
+def _group_kill(incident: Incident, main_cause: Finding) -> Finding | None:
+    """Explain why a whole container died, and how to avoid that if one kill might have done."""
     event = incident.event
     if not event.is_group or incident.pod is None or len(event.processes) < 2:
         return None
+    may_be_process_memory = main_cause.rule in (rules.PROCESS_MEMORY, rules.UNDETERMINED)
+    may_be_one_process = may_be_process_memory and not blamed_group_bytes(incident)
+
     processes = counted(len(event.processes), "process")
-    may_be_processes = cause.rule in (rules.PROCESS_MEMORY, rules.UNDETERMINED)
-    may_be_one_process = may_be_processes and not blamed_group_bytes(incident)
-    text = f"The kernel killed the whole container ({processes}), because memory.oom.group is set"
+    text = f"The kernel killed the whole container ({processes}), because memory.oom.group is set."
     if not may_be_one_process:
-        return diagnosis(rules.GROUP_KILL, f"{text}.", KEEP_GROUP_KILL)
-    text += ". kubelet sets it unless singleProcessOOMKill is true."
+        return diagnosis(rules.GROUP_KILL, text, KEEP_GROUP_KILL)
+    text += " kubelet sets it unless singleProcessOOMKill is true."
     return diagnosis(rules.GROUP_KILL, text, kill_single_process(incident))
 
 
@@ -180,23 +234,3 @@ def _undetermined(incident: Incident) -> Finding:
         evidence = "The kernel's memory statistics do not point to a single cause."
         advice = COLLECT_STATISTICS
     return diagnosis(rules.UNDETERMINED, evidence, advice, certain=False)
-
-
-#: Rules for what used the memory, most specific first.
-CAUSE_RULES = (
-    _nothing_killable,
-    diagnose_talos_service,
-    _numa_exhausted,
-    diagnose_hugepages,
-    diagnose_kernel_memory,
-    diagnose_tmpfs,
-    diagnose_dirty_pages,
-    diagnose_protected_page_cache,
-    diagnose_bystander,
-    diagnose_bystander_by_next_kill,
-    diagnose_own_limit,
-    diagnose_victim_filled_node,
-    diagnose_other_filled_node,
-    diagnose_unaccounted,
-    diagnose_overcommitted,
-)

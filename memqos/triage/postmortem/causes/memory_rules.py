@@ -1,4 +1,8 @@
-"""Blame a kind of memory."""
+"""Blame a kernel OOM kill on memory that is not a process's own, such as tmpfs or slab.
+
+Each rule measures one kind of memory in the kernel's report. It returns None unless that kind is
+a large share of the memory that ran out, which `diagnose_share` decides.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,7 @@ from attrs import evolve
 
 from memqos.base.quantity import format_bytes
 from memqos.manifests.pod import Pod
-from memqos.reporting.advice import AdviceType
+from memqos.reporting.advice import Advice, AdviceType
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.causes.accounting import MemoryKind
@@ -34,11 +38,11 @@ from memqos.triage.postmortem.causes.shares import as_possible, diagnose_share
 from memqos.triage.postmortem.events import KillCause
 
 
-_KERNEL_MEMORY = {
-    MemoryKind.SLAB: ("slab", FIND_SLAB_CACHE),
-    MemoryKind.OTHER_KERNEL: ("slab and other objects", FIND_SLAB_CACHE),
-    MemoryKind.PAGE_TABLES: ("page tables", SHRINK_PAGE_TABLES),
-    MemoryKind.SOCKETS: ("socket buffers", None),  # The advice depends on whose they are.
+_KERNEL_MEMORY_NAMES = {
+    MemoryKind.SLAB: "slab",
+    MemoryKind.OTHER_KERNEL: "slab and other objects",
+    MemoryKind.PAGE_TABLES: "page tables",
+    MemoryKind.SOCKETS: "socket buffers",
 }
 
 
@@ -52,14 +56,20 @@ def diagnose_hugepages(incident: Incident) -> Finding | None:
 
 def diagnose_kernel_memory(incident: Incident) -> Finding | None:
     """Detect large kernel allocations. The advice is for their largest kind."""
-    size = incident.memory.size_of(*_KERNEL_MEMORY)
-    largest, advice = _KERNEL_MEMORY[max(_KERNEL_MEMORY, key=incident.memory.size_of)]
-    advice = advice or find_sockets(incident)
-    holder = f"Kernel memory, mainly {largest},"
+    size = incident.memory.size_of(*_KERNEL_MEMORY_NAMES)
+    largest_kind = max(_KERNEL_MEMORY_NAMES, key=incident.memory.size_of)
+    if largest_kind is MemoryKind.SOCKETS:
+        advice = find_sockets(incident)
+    elif largest_kind is MemoryKind.PAGE_TABLES:
+        advice = SHRINK_PAGE_TABLES
+    else:
+        advice = FIND_SLAB_CACHE
+
+    holder = f"Kernel memory, mainly {_KERNEL_MEMORY_NAMES[largest_kind]},"
     detail = ""
     if caches := incident.event.slab_caches:
-        name, cache_bytes = max(caches.items(), key=lambda cache: cache[1])
-        detail = f"The largest slab cache in the log is {name} ({format_bytes(cache_bytes)})."
+        name = max(caches, key=lambda name: caches[name])
+        detail = f"The largest slab cache in the log is {name} ({format_bytes(caches[name])})."
     return diagnose_share(incident, rules.KERNEL_MEMORY, size, holder, advice, detail)
 
 
@@ -88,10 +98,21 @@ def diagnose_unaccounted(incident: Incident) -> Finding | None:
     return as_possible(finding) if finding else None
 
 
-def diagnose_dirty_pages(incident: Incident) -> Finding | None:
-    """Detect data that was written faster than the disk could take it."""
-    if _is_protection_confirmed(incident) and diagnose_protected_page_cache(incident):
-        return None  # That cause includes the dirty pages, and a higher limit would not cure it.
+def diagnose_page_cache(incident: Incident) -> list[Finding]:
+    """Detect page cache that the kernel could not reclaim, because it was dirty or protected."""
+    protected = None
+    if _may_have_protected_cache(incident):
+        # If the node was read, its audit has advice for each cgroup whose memory.min is its limit.
+        audit_advice = incident.min_equals_max.get(incident.event.limited_cgroup or "")
+        if audit_advice is None:
+            protected = _suspected_protection(incident)
+        elif confirmed := _confirmed_protection(incident, audit_advice):
+            # This cause includes the dirty pages, and a higher limit would not cure it.
+            return [confirmed]
+    return [finding for finding in (_dirty_pages(incident), protected) if finding]
+
+
+def _dirty_pages(incident: Incident) -> Finding | None:
     size = incident.memory.size_of(MemoryKind.DIRTY)
     holder = "Dirty and writeback pages"
     detail = "The kernel cannot reclaim dirty pages until they are written to disk."
@@ -99,48 +120,63 @@ def diagnose_dirty_pages(incident: Incident) -> Finding | None:
     return diagnose_share(incident, rules.DIRTY_PAGES, size, holder, advice, detail)
 
 
-def diagnose_protected_page_cache(incident: Incident) -> Finding | None:
-    """Detect page cache that memory.min kept from being reclaimed at a pod's limit.
+def _may_have_protected_cache(incident: Incident) -> bool:
+    """Return whether the report could show page cache that memory.min kept from being reclaimed.
 
-    memory.min exists only on cgroup v2, and does not apply at a cgroup's own limit.
+    memory.min exists only on cgroup v2. It does not apply at a cgroup's own limit, so it protects
+    a container's cache only when the pod reaches its limit.
     """
-    event, cgroup = incident.event, incident.event.limited_cgroup or ""
-    if incident.cause is not KillCause.POD_LIMIT or not event.is_cgroup_v2:
-        return None
-    if not event.cgroup_stats.keys() >= {"shmem", "file_dirty"}:  # The cache may not be clean.
-        return None
-    is_confirmed = _is_protection_confirmed(incident)
-    holder = "Clean page cache"
-    size = incident.memory.size_of(MemoryKind.CACHE) - event.cgroup_stats.get("unevictable", 0)
+    event = incident.event
+    shows_clean_cache = "shmem" in event.cgroup_stats and "file_dirty" in event.cgroup_stats
+    return incident.cause is KillCause.POD_LIMIT and event.is_cgroup_v2 and shows_clean_cache
+
+
+def _confirmed_protection(incident: Incident, audit_advice: Advice) -> Finding | None:
+    """Blame the page cache of a pod whose cgroups show that memory.min equals the limit."""
+    # Dirty pages count, because they stay protected after they are written to disk.
     dirty_bytes = incident.memory.size_of(MemoryKind.DIRTY)
-    if is_confirmed and dirty_bytes:  # These pages stay protected after they are written to disk.
-        holder = "Page cache"
-        size += dirty_bytes
-    advice = incident.min_equals_max.get(cgroup, lower_request(incident))
-    if advice is None:  # The current cgroups cannot rule out a past cause.
-        if incident.memory.share(size) <= CERTAIN_SHARE:
-            return None
-        advice = raise_limit_unless(incident, "memory.min equaled the limit")
-    elif advice.type is AdviceType.NO_ACTION:  # The audit did not see the killed container.
-        advice = lower_request(incident)
-    elif not is_confirmed and _requests_less_than_limit(incident.manifest):
-        return None
-    reason = "because memory.min equals" if is_confirmed else "probably because memory.min equaled"
-    detail = f"The kernel did not reclaim it, {reason} the limit."
-    rule = rules.PROTECTED_PAGE_CACHE
-    finding = diagnose_share(incident, rule, size, holder, advice, detail)
+    size = _clean_cache_bytes(incident) + dirty_bytes
+    # The audit advises nothing if the killed container was not running when the node was read.
+    advice = lower_request(incident) if audit_advice.type is AdviceType.NO_ACTION else audit_advice
+
+    holder = "Page cache" if dirty_bytes else "Clean page cache"
+    detail = "The kernel did not reclaim it, because memory.min equals the limit."
+    finding = diagnose_share(incident, rules.PROTECTED_PAGE_CACHE, size, holder, advice, detail)
     if finding is None:
         return None
     # Even if processes used more, reclaiming the cache would have avoided this kill.
-    return evolve(finding, evidence={**finding.evidence, "certain": is_confirmed})
+    return evolve(finding, evidence={**finding.evidence, "certain": True})
 
 
-def _is_protection_confirmed(incident: Incident) -> bool:
-    """Return whether the node's cgroups show that memory.min equals the limit that was reached."""
-    return incident.min_equals_max.get(incident.event.limited_cgroup or "") is not None
+def _suspected_protection(incident: Incident) -> Finding | None:
+    """Infer memory.min from clean page cache, which the kernel normally reclaims before a kill."""
+    size = _clean_cache_bytes(incident)
+    was_cgroup_read = incident.event.limited_cgroup in incident.min_equals_max
+    if was_cgroup_read:
+        # memory.min is below the limit now. It may have changed since the kill, but only a cache
+        # that held most of the memory suggests so.
+        if incident.memory.share(size) <= CERTAIN_SHARE:
+            return None
+        advice = raise_limit_unless(incident, "memory.min equaled the limit")
+    elif _requests_less_than_limit(incident.manifest):
+        return None  # kubelet derives memory.min from the request.
+    else:
+        advice = lower_request(incident)
+
+    holder = "Clean page cache"
+    detail = "The kernel did not reclaim it, probably because memory.min equaled the limit."
+    finding = diagnose_share(incident, rules.PROTECTED_PAGE_CACHE, size, holder, advice, detail)
+    return as_possible(finding) if finding else None
+
+
+def _clean_cache_bytes(incident: Incident) -> int:
+    """Return the page cache that is neither dirty nor locked."""
+    locked_bytes = incident.event.cgroup_stats.get("unevictable", 0)
+    return incident.memory.size_of(MemoryKind.CACHE) - locked_bytes
 
 
 def _requests_less_than_limit(pod: Pod | None) -> bool:
+    """Return whether only containers have limits, and each is above that container's request."""
     if pod is None or pod.limits:
         return False
     return all(

@@ -1,4 +1,8 @@
-"""Find the earlier usage of a workload."""
+"""Find out whether a workload already used more than twice the limit at which it was killed.
+
+The usual advice is to double a limit. That will not do for a workload that, for example, filled
+the node before it got its limit. Its *peak* is its highest usage in an earlier event of the log.
+"""
 
 from __future__ import annotations
 
@@ -16,32 +20,42 @@ from memqos.triage.postmortem.events import recorded_bytes
 
 
 class _User(NamedTuple):
-    """What used memory. The program stands in for a name that the input does not show."""
+    """Whose usage an event shows. A field is None unless it is needed to identify the user."""
 
-    workload: str | None = None
+    workload: str | None = None  # the pod's UID if its workload is unknown
     container: str | None = None
-    program: str | None = None
+    program: str | None = None  # stands in for the name of a container
 
 
 def add_peaks(kills: Sequence[Incident]) -> list[Incident]:
-    """Give each kill at a pod's own limit the earlier usage that twice the limit cannot hold."""
-    times = comparable_times(
-        {index: kill for index, kill in enumerate(kills) if kill.event.victim}
-    )
-
-    def order(index: int) -> float:
-        # A status has another clock than the kernel, so any usage may have preceded its kill.
-        return times.get(index, -math.inf if kills[index].event.eviction else math.inf)
-
-    peaks: Counter[_User] = Counter()
+    """Set `Incident.peak` on each kill at a pod's own limit that doubling would not have cured."""
+    peaks: Counter[_User] = Counter()  # in bytes
     result = list(kills)
-    for index in sorted(range(len(kills)), key=order):
+    for index in _indexes_by_time(kills):
         kill = kills[index]
         if kill.is_own_limit and (peak := _find_peak(kill, peaks)):
             result[index] = evolve(kill, peak=peak)
         for user, size in _usages(kill):
             peaks[user] = max(peaks[user], size)
     return result
+
+
+def _indexes_by_time(kills: Sequence[Incident]) -> list[int]:
+    """Order the events. Where the order is unknown, assume that a usage preceded a kill.
+
+    A pod's status has another clock than the kernel. Evictions, which show a usage, therefore come
+    before the kernel's kills. The kills in a status, which show none, come last.
+    """
+    kernel_times = comparable_times(
+        {index: kill for index, kill in enumerate(kills) if kill.event.victim}
+    )
+
+    def time_of(index: int) -> float:
+        if index in kernel_times:
+            return kernel_times[index]
+        return -math.inf if kills[index].event.eviction else math.inf
+
+    return sorted(range(len(kills)), key=time_of)
 
 
 def _usages(kill: Incident) -> Iterator[tuple[_User, int]]:
@@ -55,19 +69,27 @@ def _usages(kill: Incident) -> Iterator[tuple[_User, int]]:
             yield _User(workload, container=kill.container), kill.victim_bytes
         else:
             yield _User(workload, program=event.victim.name), kill.victim_bytes
-        # A kill at another limit is more likely that of another workload.
+        # A pod without a name that filled the node may belong to any workload with this program.
+        # One that was killed at a limit of its own is more likely another workload.
         if kill.pod_name is None and kill.is_shared:
             yield _User(program=event.victim.name), kill.victim_bytes
 
 
 def _find_peak(kill: Incident, peaks: Counter[_User]) -> Peak | None:
     """Return the container's or program's peak usage if doubling the limit would not cover it."""
-    limit, workload = reached_limit(kill), known_workload(kill) or kill.pod
+    limit = reached_limit(kill)
+    doubled = doubled_bytes(limit)
+    if not doubled:
+        return None
+    workload = known_workload(kill) or kill.pod
     program = kill.event.victim.name if kill.event.victim else None
-    same = _User(workload, container=limit.container), _User(workload, program=program)
-    candidates = (
-        Peak(max(peaks[user] for user in same), is_certain=True),
-        Peak(peaks[_User(program=program)], is_certain=False),
+
+    in_workload = max(
+        peaks[_User(workload, container=limit.container)], peaks[_User(workload, program=program)]
     )
-    doubled = doubled_bytes(limit) or math.inf
-    return next((peak for peak in candidates if peak.size_bytes > doubled), None)
+    if in_workload > doubled:
+        return Peak(in_workload, is_certain=True)
+    in_unknown_pod = peaks[_User(program=program)]
+    if in_unknown_pod > doubled:
+        return Peak(in_unknown_pod, is_certain=False)
+    return None

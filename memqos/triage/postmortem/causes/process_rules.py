@@ -1,10 +1,17 @@
-"""Blame a process."""
+"""Decide whether the victim, another process, or all processes together used up the memory.
+
+The kernel chooses its victim by a score that oom_score_adj can dominate, so the victim can be a
+*bystander*: a small process that died for a large one. The *suspect* is the process with the most
+private memory. In a *shortage* (`Incident.is_shared`), the node or all pods together ran out of
+memory, rather than one workload at its own limit.
+"""
 
 from __future__ import annotations
 
-import re
+from typing import NamedTuple
 
 from memqos.base.quantity import format_bytes
+from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.causes.accounting import Consumer
@@ -28,22 +35,56 @@ from memqos.triage.postmortem.events import KillCause, KilledProcess
 _BYSTANDER_RATIO = 2
 # Without statistics, only a process of this size is suspected of exhausting a node.
 _LARGE_PROCESS_BYTES = 1 << 30
-_TALOS_SERVICE = re.compile(r"/system/([a-z-]+)")
 
 
-def diagnose_bystander(incident: Incident) -> Finding | None:
+class Blame(NamedTuple):
+    """The result of each rule about whose memory caused a kill. Several can apply."""
+
+    bystander: Finding | None
+    bystander_by_next_kill: Finding | None = None
+    victim_filled_node: Finding | None = None
+    other_filled_node: Finding | None = None
+    overcommitted: Finding | None = None
+
+    @property
+    def is_on_other_process(self) -> bool:
+        """Whether the suspect in the task table is blamed, and is not the victim."""
+        return bool(self.bystander or self.other_filled_node)
+
+
+def assign_blame(incident: Incident) -> Blame:
+    """Compare the victim with the other processes. This decides which rule overrides which."""
+    bystander = _bystander(incident)
+    if not incident.is_shared:
+        return Blame(bystander)
+
+    by_next_kill = _bystander_by_next_kill(incident)
+    victim_filled = None if by_next_kill else _victim_filled_node(incident)
+    # Both of these rules blame the suspect, so one finding is enough.
+    other_filled = None if bystander else _other_filled_node(incident)
+    has_single_culprit = bystander or victim_filled or other_filled
+    overcommitted = None if has_single_culprit else _overcommitted(incident)
+    return Blame(bystander, by_next_kill, victim_filled, other_filled, overcommitted)
+
+
+def _bystander(incident: Incident) -> Finding | None:
     """Detect a victim that was much smaller than a process in another container."""
-    own, largest = incident.memory.victim, find_suspect(incident)
-    if own is None or largest is None or incident.cause is KillCause.CONTAINER_LIMIT:
+    if incident.cause is KillCause.CONTAINER_LIMIT:
         return None
-    is_same_container = not incident.is_shared and largest.oom_score_adj == own.oom_score_adj
-    size = max(own.size_bytes, incident.memory.group_bytes)
-    if is_same_container or private_bytes(incident, largest) < _BYSTANDER_RATIO * size:
+    victim, suspect = incident.memory.victim, find_suspect(incident)
+    if victim is None or suspect is None:
         return None
-    advice = limit_other_process(incident, largest.name, largest.oom_score_adj)
-    is_spared = was_spared_by_score(largest, own)
-    detail = f"Its oom_score_adj was only {largest.oom_score_adj}." if is_spared else ""
-    return diagnose_process(incident, rules.BYSTANDER, largest, advice, detail)
+    # The task table names no cgroups, but the processes of a container share its oom_score_adj.
+    is_same_container = not incident.is_shared and suspect.oom_score_adj == victim.oom_score_adj
+    killed_bytes = max(victim.size_bytes, incident.memory.group_bytes)
+    if is_same_container or private_bytes(incident, suspect) < _BYSTANDER_RATIO * killed_bytes:
+        return None
+
+    advice = limit_other_process(incident, suspect.name, suspect.oom_score_adj)
+    detail = ""
+    if was_spared_by_score(suspect, victim):
+        detail = f"Its oom_score_adj was only {suspect.oom_score_adj}."
+    return diagnose_process(incident, rules.BYSTANDER, suspect, advice, detail)
 
 
 def was_spared_by_score(rival: Consumer | KilledProcess, victim: Consumer) -> bool:
@@ -53,7 +94,7 @@ def was_spared_by_score(rival: Consumer | KilledProcess, victim: Consumer) -> bo
     return rival.oom_score_adj < victim.oom_score_adj
 
 
-def diagnose_bystander_by_next_kill(incident: Incident) -> Finding | None:
+def _bystander_by_next_kill(incident: Incident) -> Finding | None:
     """Detect a victim that probably did not cause the memory shortage.
 
     The evidence is that the kernel killed a much larger process soon afterward. This rule applies
@@ -80,101 +121,112 @@ def largest_next_victim(incident: Incident) -> KilledProcess | None:
     return max(victims, key=lambda process: process.rss_bytes, default=None)
 
 
-def diagnose_victim_filled_node(incident: Incident) -> Finding | None:
-    """Detect a victim that itself used up the memory that workloads share."""
-    own = incident.memory.victim
-    if own is None or not incident.is_shared or diagnose_bystander_by_next_kill(incident):
+def _victim_filled_node(incident: Incident) -> Finding | None:
+    """Detect a victim that caused the shortage itself."""
+    victim = incident.memory.victim
+    if victim is None:
         return None
-    advice, group = resize_victim(incident), blamed_group_bytes(incident)
-    if share := incident.memory.share(group or own.size_bytes):
-        if incident.cause is KillCause.PODS_LIMIT and share <= CERTAIN_SHARE:
-            # A higher request for the victim alone would move the kill to the next pod.
-            advice = reduce_overcommitment(incident)
-        if group:
-            holder = f"The {len(incident.event.processes)} processes of {incident.subject}"
-            return diagnose_share(incident, rules.PROCESS_MEMORY, group, holder, advice)
-        return diagnose_process(incident, rules.PROCESS_MEMORY, own, advice)
-    if private_bytes(incident, own) < _LARGE_PROCESS_BYTES:
+    group_bytes = blamed_group_bytes(incident)
+    share = incident.memory.share(group_bytes or victim.size_bytes)
+    if not share:  # The log has nothing to compare the victim with.
+        return _large_victim(incident, victim)
+
+    if incident.cause is KillCause.PODS_LIMIT and share <= CERTAIN_SHARE:
+        # A higher request for the victim alone would move the kill to the next pod.
+        advice = reduce_overcommitment(incident)
+    else:
+        advice = resize_victim(incident)
+    if group_bytes:
+        holder = f"The {len(incident.event.processes)} processes of {incident.subject}"
+        return diagnose_share(incident, rules.PROCESS_MEMORY, group_bytes, holder, advice)
+    return diagnose_process(incident, rules.PROCESS_MEMORY, victim, advice)
+
+
+def _large_victim(incident: Incident, victim: Consumer) -> Finding | None:
+    """Suspect a victim because of its absolute size alone."""
+    if private_bytes(incident, victim) < _LARGE_PROCESS_BYTES:
         return None
     return diagnosis(
         rules.PROCESS_MEMORY,
-        f"Process {own.name} used {format_bytes(own.rss_bytes)} RSS. The log does not show what "
-        "else used memory.",
-        advice,
+        f"Process {victim.name} used {format_bytes(victim.rss_bytes)} RSS. The log does not show "
+        "what else used memory.",
+        resize_victim(incident),
         certain=False,
     )
 
 
 def blamed_group_bytes(incident: Incident) -> int:
-    """Return the size of a killed group if it explains a shortage better than one process."""
+    """Return the size of a container that was killed whole, or 0 to judge only its victim.
+
+    The container explains a shortage better if it passes a threshold that the victim does not.
+    """
+    if not incident.is_shared:
+        return 0
     memory = incident.memory
-    own = memory.share(private_bytes(incident, memory.victim)) if memory.victim else 0
-    group = memory.share(memory.group_bytes)
-    is_better = any(own <= share < group for share in (POSSIBLE_SHARE, CERTAIN_SHARE))
-    return memory.group_bytes if incident.is_shared and is_better else 0
+    victim_share = memory.share(private_bytes(incident, memory.victim)) if memory.victim else 0
+    group_share = memory.share(memory.group_bytes)
+    for threshold in (POSSIBLE_SHARE, CERTAIN_SHARE):
+        if victim_share <= threshold < group_share:
+            return memory.group_bytes
+    return 0
 
 
-def diagnose_other_filled_node(incident: Incident) -> Finding | None:
-    """Detect a process that used up the memory, if the victim is large too, or is not named."""
-    own, largest = incident.memory.victim, find_suspect(incident)
-    if largest is None or largest == own or not incident.is_shared or diagnose_bystander(incident):
+def _other_filled_node(incident: Incident) -> Finding | None:
+    """Detect a suspect that caused the shortage, if the victim is large too, or is not named."""
+    victim, suspect = incident.memory.victim, find_suspect(incident)
+    if suspect is None or suspect == victim:
         return None
-    advice = limit_other_process(incident, largest.name, largest.oom_score_adj)
-    finding = diagnose_process(incident, rules.PROCESS_MEMORY, largest, advice)
-    return finding if finding and (own is None or is_certain(finding)) else None
+    advice = limit_other_process(incident, suspect.name, suspect.oom_score_adj)
+    finding = diagnose_process(incident, rules.PROCESS_MEMORY, suspect, advice)
+    if finding and victim and not is_certain(finding):
+        return None  # Next to a large victim, the suspect must have held most of the memory.
+    return finding
 
 
-def diagnose_overcommitted(incident: Incident) -> Finding | None:
+def _overcommitted(incident: Incident) -> Finding | None:
     """Detect a node whose memory was exhausted by many processes rather than by one."""
     event = incident.event
-    if not incident.is_shared or event.numa_nodes or lacks_tasks(incident) or not event.victim:
+    # If only some NUMA nodes were full, the task table omits the processes on the others.
+    may_omit_processes = event.numa_nodes or lacks_tasks(incident) or not event.victim
+    if may_omit_processes:
         return None
-    if (
-        diagnose_bystander(incident)
-        or diagnose_victim_filled_node(incident)
-        or diagnose_other_filled_node(incident)
-    ):
-        return None
-    size, holder = process_bytes(incident), "All processes together"
+    largest_pool = max(
+        incident.memory.consumers,
+        key=lambda process: process.count * private_bytes(incident, process),
+    )
     detail = "No single process used most of the memory."
-    pool = max(incident.memory.consumers, key=lambda it: it.count * private_bytes(incident, it))
-    if pool.count > 1:
-        detail += f" There were {pool.count} processes named {pool.name}."
-    advice = reduce_overcommitment(incident)
-    return diagnose_share(incident, rules.OVERCOMMITTED, size, holder, advice, detail)
+    if largest_pool.count > 1:
+        detail += f" There were {largest_pool.count} processes named {largest_pool.name}."
+    size, advice = process_bytes(incident), reduce_overcommitment(incident)
+    return diagnose_share(
+        incident, rules.OVERCOMMITTED, size, "All processes together", advice, detail
+    )
 
 
 def diagnose_own_limit(incident: Incident) -> Finding | None:
     """Detect a workload whose own processes used up its memory limit."""
     if incident.is_shared or not incident.event.by_limit:
         return None
-    if diagnose_talos_service(incident) or diagnose_bystander(incident):
-        return None
-    rule, advice, largest = rules.PROCESS_MEMORY, resize_victim(incident), find_suspect(incident)
-    finding = diagnose_share(incident, rule, process_bytes(incident), "Processes", advice)
-    if not finding and largest:
-        finding = diagnose_process(incident, rule, largest, advice)
-    return _victim_filled_limit(incident) or finding
+    advice = resize_victim(incident)
+    if finding := _victim_filled_limit(incident, advice):
+        return finding
+    size = process_bytes(incident)
+    if finding := diagnose_share(incident, rules.PROCESS_MEMORY, size, "Processes", advice):
+        return finding
+    # A filtered log can lack the cgroup's counters, and still show a large process.
+    suspect = find_suspect(incident)
+    return diagnose_process(incident, rules.PROCESS_MEMORY, suspect, advice) if suspect else None
 
 
-def _victim_filled_limit(incident: Incident) -> Finding | None:
+def _victim_filled_limit(incident: Incident, advice: Advice) -> Finding | None:
     """Detect a victim whose anonymous and shared memory fill the limit only together."""
-    victim, share = incident.event.victim, incident.memory.share
+    victim, memory = incident.event.victim, incident.memory
     if victim is None or not lacks_user_counters(incident):
         return None
-    sizes = victim.anon_bytes or 0, victim.shmem_bytes or 0
-    if not share(max(sizes)) <= CERTAIN_SHARE < share(sum(sizes)):
+    parts = victim.anon_bytes or 0, victim.shmem_bytes or 0
+    is_one_part_enough = memory.share(max(parts)) > CERTAIN_SHARE
+    if is_one_part_enough or memory.share(sum(parts)) <= CERTAIN_SHARE:
         return None
     holder = f"Process {victim.name}"
     detail = "This is the sum of its anonymous and shared memory."
-    advice = resize_victim(incident)
-    return diagnose_share(incident, rules.PROCESS_MEMORY, sum(sizes), holder, advice, detail)
-
-
-def diagnose_talos_service(incident: Incident) -> Finding | None:
-    """Detect one of Talos' own services that reached its limit."""
-    match = _TALOS_SERVICE.fullmatch(incident.event.limited_cgroup or "")
-    if match is None:
-        return None
-    evidence = f"The limit of the {match[1]} service is built into Talos and cannot be changed."
-    return diagnosis(rules.TALOS_SERVICE, evidence)
+    return diagnose_share(incident, rules.PROCESS_MEMORY, sum(parts), holder, advice, detail)

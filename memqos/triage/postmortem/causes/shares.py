@@ -1,4 +1,8 @@
-"""Diagnose a consumer by its share of the memory."""
+"""Turn a consumer's share of the exhausted memory into a diagnosis.
+
+Above `CERTAIN_SHARE`, the consumer is the cause of the kill. Above `POSSIBLE_SHARE`, it is a
+possible cause. If the log lacks the total, the share is an estimate, and no cause is certain.
+"""
 
 from __future__ import annotations
 
@@ -20,36 +24,53 @@ def diagnose_share(
     holder: str,
     advice: Advice | None = None,
     detail: str = "",
-    amount: str = "",
+    *,
+    size_text: str = "",
 ) -> Finding | None:
-    """Return a diagnosis if `size_bytes` is a large enough share of total memory to matter."""
+    """Return a diagnosis if `size_bytes` is a large enough share of the memory to matter.
+
+    The message reads "HOLDER used 6Gi (75% of the node's memory). DETAIL". `size_text` replaces
+    the size in it. The advice defaults to the rule's fix.
+    """
     share = incident.memory.share(size_bytes)
     if share <= POSSIBLE_SHARE:
         return None
     has_total = incident.memory.total_bytes is not None
     percent = int(share * 100)  # Rounding up could make several shares exceed 100%.
-    suffix = f" ({percent}% of {_describe_total(incident)})" if has_total else ""
-    message = f"{holder} used {amount or format_bytes(size_bytes)}{suffix}. {detail}".rstrip()
+
+    usage = size_text or format_bytes(size_bytes)
+    if has_total:
+        usage += f" ({percent}% of {_describe_total(incident)})"
+    message = f"{holder} used {usage}. {detail}".rstrip()
     finding = diagnosis(rule, message, advice, certain=has_total and share > CERTAIN_SHARE)
-    usage: Evidence = {"bytes": size_bytes, "percent": percent if has_total else None}
-    return evolve(finding, evidence={**finding.evidence, **usage})
+    numbers: Evidence = {"bytes": size_bytes, "percent": percent if has_total else None}
+    return evolve(finding, evidence={**finding.evidence, **numbers})
 
 
 def diagnose_process(
     incident: Incident, rule: Rule, process: Consumer, advice: Advice, detail: str = ""
 ) -> Finding | None:
-    """Return a diagnosis if one process used a large share of the memory."""
+    """Return a diagnosis if one process used a large share of the memory.
+
+    The message gives the logged RSS. Because that includes shared pages, the process's private
+    memory must pass the thresholds too.
+    """
+    private_share = incident.memory.share(private_bytes(incident, process))
+    if private_share <= POSSIBLE_SHARE:
+        return None
+
     holder = f"Process {process.name}"
     if process.count > 1:
         holder = f"The largest of {process.count} {process.name} processes"
-    amount = f"{format_bytes(process.rss_bytes)} RSS"
+    size_text = f"{format_bytes(process.rss_bytes)} RSS"
     if process.swap_bytes:
-        amount += f" and {format_bytes(process.swap_bytes)} of swap"
-    finding = diagnose_share(incident, rule, process.size_bytes, holder, advice, detail, amount)
-    share = incident.memory.share(private_bytes(incident, process))
-    if finding is None or share <= POSSIBLE_SHARE:
-        return None
-    return finding if share > CERTAIN_SHARE else as_possible(finding)
+        size_text += f" and {format_bytes(process.swap_bytes)} of swap"
+    finding = diagnose_share(
+        incident, rule, process.size_bytes, holder, advice, detail, size_text=size_text
+    )
+    if finding and private_share <= CERTAIN_SHARE:
+        return as_possible(finding)
+    return finding
 
 
 def as_possible(finding: Finding) -> Finding:

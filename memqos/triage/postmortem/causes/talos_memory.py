@@ -98,35 +98,50 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
             "the pressure had probably been freed already."
         )
         return evidence, fix("Correct the cause of the first kill of the series.", peaks)
-    holders, remedy = _HOLDERS[action.largest_class]
-    held, total = action.usage_bytes[action.largest_class], action.total_bytes
+    return _blame_largest_class(incident, action, action.largest_class, stalls, peaks)
+
+
+def _blame_largest_class(
+    incident: Incident,
+    action: TalosAction,
+    largest: OOMClass,
+    find_stalls: Step,
+    compare_peaks: Step,
+) -> tuple[str, Advice]:
+    holders, remedy = _HOLDERS[largest]
     evidence = (
-        f"Talos recorded {format_bytes(total)} including page cache, of which {holders} held "
-        f"{format_bytes(held)}."
+        f"Talos recorded {format_bytes(action.total_bytes)} including page cache, of which "
+        f"{holders} held {format_bytes(action.usage_bytes[largest])}."
     )
     if _victim_held_most(incident, action):
         evidence += (
             " If the node uses Talos' default ranking of victims, this victim held most of the "
             "recorded memory."
         )
-        return evidence, _fit_victim(incident, action, peaks)
+        return evidence, _fit_victim(incident, action, compare_peaks)
     if not incident.is_repeated and (size := describe_small_victim(incident)):
         evidence += f" {size}"
-    upgrade = f"{_UPGRADE_FIRST} " if suggests_unprotected_runtime(incident) else ""
+
+    may_need_upgrade = suggests_unprotected_runtime(incident)
     if _only_pods_stalled(action):
-        return (f"{evidence} Talos' own services hardly waited for memory."), fix(
-            f"{upgrade}{_RAISE_LIMIT} {_caveat(action)} Otherwise, {remedy}.", stalls, peaks
-        )
-    remedy += f". {IN_TEMPLATE}" if action.largest_class < OOMClass.PODRUNTIME else "."
-    explanation = f"{_caveat(action)} Otherwise, {remedy} You can also add RAM to the node."
-    if upgrade:
+        evidence += " Talos' own services hardly waited for memory."
+        explanation = f"{_RAISE_LIMIT} {_caveat(action)} Otherwise, {remedy}."
+        if may_need_upgrade:
+            explanation = f"{_UPGRADE_FIRST} {explanation}"
+        return evidence, fix(explanation, find_stalls, compare_peaks)
+
+    is_class_of_pods = largest < OOMClass.PODRUNTIME
+    remedy += f". {IN_TEMPLATE}" if is_class_of_pods else "."
+    if may_need_upgrade:
         evidence += (
             " The Podruntime services waited for memory more than the node as a whole "
             f"({action.node_stall_percent:g}% of the time)."
         )
-        explanation = f"{upgrade}If the kills continue, {remedy} {_caveat(action)}"
-    raises_request = action.largest_class < OOMClass.GUARANTEED
-    return evidence, evolve(fix(explanation, peaks), raises_request=raises_request)
+        explanation = f"{_UPGRADE_FIRST} If the kills continue, {remedy} {_caveat(action)}"
+    else:
+        explanation = f"{_caveat(action)} Otherwise, {remedy} You can also add RAM to the node."
+    raises_request = largest < OOMClass.GUARANTEED
+    return evidence, evolve(fix(explanation, compare_peaks), raises_request=raises_request)
 
 
 def mark_aftermath(incidents: Iterable[Incident]) -> Iterator[Incident]:

@@ -173,26 +173,7 @@ def _diagnose_eviction(incident: Incident, eviction: Eviction) -> Finding:
         evidence = f"kubelet reports: {eviction.reason}."
         advice = fix("Raise the pod's storage limit, or reduce the data that it writes.")
     elif eviction.resource == "memory":
-        usages = [
-            f"Container {container.name} used {_size(container.usage)} and requests "
-            f"{_size(container.request)}."
-            for container in eviction.containers
-        ]
-        evidence = " ".join(
-            ["The node's available memory fell below kubelet's eviction threshold.", *usages]
-        )
-        usage = recorded_bytes(eviction.containers[0].usage) if len(usages) == 1 else None
-        advice = fit_pod_to_node(incident, usage)
-        if incident.qos is not QOSClass.GUARANTEED and (runaway := find_runaway(eviction)):
-            advice = evolve(_fit_runaway(runaway, incident), container=runaway.name)
-        elif not usages and incident.qos in (None, QOSClass.BURSTABLE):
-            # kubelet's message names each container that is above its request.
-            evidence += " The input does not name any container that exceeded its request."
-            advice = fix(
-                "Find what used the node's memory. Look for pods that use more than they "
-                "request, and for system daemons that use more than is reserved for them. "
-                "Raising this pod's request will help only if the pod exceeded it."
-            )
+        return _diagnose_memory_eviction(incident, eviction)
     elif eviction.resource:
         evidence = f"The node was low on {eviction.resource}, not on memory."
         advice = fix(f"Find what uses the node's {eviction.resource}.")
@@ -209,6 +190,28 @@ def _diagnose_eviction(incident: Incident, eviction: Eviction) -> Finding:
             certain=False,
         )
     return diagnosis(rules.EVICTION, evidence, advice)
+
+
+def _diagnose_memory_eviction(incident: Incident, eviction: Eviction) -> Finding:
+    above_request = eviction.containers  # kubelet's message names only such containers.
+    sentences = ["The node's available memory fell below kubelet's eviction threshold."]
+    sentences += [
+        f"Container {item.name} used {_size(item.usage)} and requests {_size(item.request)}."
+        for item in above_request
+    ]
+    if incident.qos is not QOSClass.GUARANTEED and (runaway := find_runaway(eviction)):
+        advice = evolve(_fit_runaway(runaway, incident), container=runaway.name)
+    elif not above_request and incident.qos in (None, QOSClass.BURSTABLE):
+        sentences.append("The input does not name any container that exceeded its request.")
+        advice = fix(
+            "Find what used the node's memory. Look for pods that use more than they "
+            "request, and for system daemons that use more than is reserved for them. "
+            "Raising this pod's request will help only if the pod exceeded it."
+        )
+    else:
+        usage = recorded_bytes(above_request[0].usage) if len(above_request) == 1 else None
+        advice = fit_pod_to_node(incident, usage)
+    return diagnosis(rules.EVICTION, " ".join(sentences), advice)
 
 
 def find_runaway(eviction: Eviction) -> EvictedContainer | None:
@@ -260,18 +263,7 @@ def _diagnose_talos_event(incident: Incident) -> Report:
     event = incident.event
     if event.outcome is not KillOutcome.KILLED:
         return Report(findings=[_with_memory(_talos_without_victim(event), incident)])
-    evidence = _choice_by_class(incident)
-    missing = MissingInput.PODS if event.cgroup else None
-    if incident.manifest is not None:
-        try:
-            evidence, missing = _choice_by_manifest(incident.manifest), None
-        except MissingDependencyError:
-            missing = MissingInput.CEL_ENGINE
-    if is_below(event.cgroup or "", TALOS_WORKLOADS):
-        evidence, missing = _OWN_WORKLOAD, None
-    elif describe_small_victim(incident) and not incident.is_aftermath:
-        is_best_effort = incident.qos is QOSClass.BEST_EFFORT
-        evidence = f"{_DEFAULT_CHOICE} {'This pod is BestEffort.' if is_best_effort else evidence}"
+    evidence, missing = _explain_talos_choice(incident)
     if field := control_plane_limit(incident.manifest):
         evidence += f" The pod's memory limit is set with {field}."
     elif incident.manifest is None and (field := component_limit(event.programs)):
@@ -285,6 +277,27 @@ def _diagnose_talos_event(incident: Incident) -> Report:
         findings=[_with_memory(finding, incident)],
         skipped=[SkippedCheck("talos-ranking", missing)] if missing else [],
     )
+
+
+def _explain_talos_choice(incident: Incident) -> tuple[str, MissingInput | None]:
+    """Say why Talos chose the victim, and which input would give a better answer."""
+    if is_below(incident.event.cgroup, TALOS_WORKLOADS):
+        return _OWN_WORKLOAD, None
+    if incident.manifest is None:
+        reason = _choice_by_class(incident)
+        missing = MissingInput.PODS if incident.event.cgroup else None
+    else:
+        try:
+            reason, missing = _choice_by_manifest(incident.manifest), None
+        except MissingDependencyError:
+            reason, missing = _choice_by_class(incident), MissingInput.CEL_ENGINE
+
+    spared_larger_pods = describe_small_victim(incident) and not incident.is_aftermath
+    if not spared_larger_pods:
+        return reason, missing
+    if incident.qos is QOSClass.BEST_EFFORT:
+        return f"{_DEFAULT_CHOICE} This pod is BestEffort.", missing
+    return f"{_DEFAULT_CHOICE} {reason}", missing
 
 
 def _with_memory(finding: Finding, incident: Incident) -> Finding:

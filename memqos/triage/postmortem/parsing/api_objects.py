@@ -126,24 +126,32 @@ def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
         yield evolve(event, killer=Killer.KUBELET, eviction=eviction, when=_eviction_time(status))
     # kubelet itself sends SIGKILL to a pod that it stops, when the grace period ends.
     is_stopping = bool(eviction or metadata.get("deletionTimestamp") or status.get("reason"))
+    for kill in _parse_containers(pod, event):
+        if not (is_stopping and kill.killer is Killer.UNKNOWN):
+            yield kill
+
+
+def _parse_containers(pod: Mapping[str, Any], pod_facts: OOMEvent) -> Iterator[OOMEvent]:
+    """Yield the kills of each container, as copies of `pod_facts` with the details added."""
+    metadata, spec = _mapping(pod, "metadata"), _mapping(pod, "spec")
     # Each change to the spec raises the generation, and so does a deletion.
     generation = metadata.get("generation")
     unchanged = 2 if metadata.get("deletionTimestamp") else 1
     may_be_resized = isinstance(generation, int) and generation > unchanged
     for status_key, spec_key in _STATUS_LISTS.items():
-        specs = {_text(item, "name"): item for item in _mappings(_mapping(pod, "spec"), spec_key)}
-        for container in _mappings(status, status_key):
+        specs = {_text(item, "name"): item for item in _mappings(spec, spec_key)}
+        for container in _mappings(_mapping(pod, "status"), status_key):
             name = _text(container, "name")
             if not is_object_name(name):
                 continue
             # The status has the limit that is in effect during a resize.
-            limit = _memory_limit(container, specs.get(name), _mapping(pod, "spec"))
-            has_limit = None if limit is None or name not in specs else limit > 0
-            named = evolve(event, container=name, limit_bytes=limit or None)
-            termination = Termination(has_limit=has_limit, may_be_resized=may_be_resized)
-            for kill in _parse_states(named, container, termination):
-                if not (is_stopping and kill.killer is Killer.UNKNOWN):
-                    yield kill
+            limit = _memory_limit(container, specs.get(name), spec)
+            is_limit_known = limit is not None and name in specs
+            limit_facts = Termination(
+                has_limit=bool(limit) if is_limit_known else None, may_be_resized=may_be_resized
+            )
+            container_facts = evolve(pod_facts, container=name, limit_bytes=limit or None)
+            yield from _parse_states(container_facts, container, limit_facts)
 
 
 def _with_manifest(events: list[OOMEvent], pod: Mapping[str, Any]) -> list[OOMEvent]:
@@ -177,17 +185,19 @@ def _memory_limit(*holders: Mapping[str, Any] | None) -> int | None:
 
 
 def _parse_states(
-    event: OOMEvent, container: Mapping[str, Any], limits: Termination
+    event: OOMEvent, container: Mapping[str, Any], limit_facts: Termination
 ) -> Iterator[OOMEvent]:
     """Yield a container's kills. The killer is unknown if there is only the exit code."""
     restarts = container.get("restartCount")
     ends = [_mapping(_mapping(container, key), "terminated") for key in ("lastState", "state")]
     waiting = _mapping(_mapping(container, "state"), "waiting")
-    for state in filter(None, ends) if any(ends) else [waiting]:
+    # A container that never ran can be waiting because the runtime was killed while creating it.
+    states = [state for state in ends if state] or [waiting]
+    for state in states:
         reason, when = _text(state, "reason"), _text(state, "finishedAt")
         start, end = parse_timestamp(_text(state, "startedAt")), parse_timestamp(when)
         termination = evolve(
-            limits,
+            limit_facts,
             container_id=_text(state, "containerID").rpartition("/")[2] or None,
             restarts=restarts if isinstance(restarts, int) else None,
             # The start is the epoch if the container never ran.

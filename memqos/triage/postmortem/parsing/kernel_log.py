@@ -1,24 +1,29 @@
-"""Parse the kernel's OOM reports."""
+"""Read the values in the kernel's OOM reports.
+
+A complete report has a header, the cgroup statistics or Mem-Info, the task table, a *summary* that
+names the victim, and one line per killed process. Any part may be missing: logs get filtered, and
+the kernel rate-limits everything but the last part. Several kinds of line can therefore set
+``by_limit``, which says whether a cgroup reached its limit or the node was full.
+
+`kernel_patterns` has a sample of each line, and `kernel_reports` tracks which report it is in.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from enum import Enum, auto
 from re import Match
-from typing import Any
 
-from attrs import define, evolve, field
+from attrs import evolve
 
 from memqos.base._util import parse_int
 from memqos.cgroup.paths import is_below
 from memqos.triage.postmortem.events import KilledProcess, KillOutcome, OOMEvent, Task
 from memqos.triage.postmortem.parsing import kernel_patterns as patterns
+from memqos.triage.postmortem.parsing.kernel_reports import ReportSequence, ReportStage
 from memqos.triage.postmortem.parsing.log_lines import LogLine
-from memqos.triage.postmortem.parsing.log_times import min_seconds_between
 
 
 _PAGE_SIZES = (4 << 10, 16 << 10, 64 << 10)
-_MAX_GROUP_KILL_SECONDS = 5
 # The task table's columns between rss and oom_score_adj, by the total number of columns.
 _HEADLESS_COLUMNS = {
     7: "pgtables swapents",
@@ -26,6 +31,7 @@ _HEADLESS_COLUMNS = {
     9: "nr_ptes nr_pmds nr_puds swapents",
     10: "rss_anon rss_file rss_shmem pgtables_bytes swapents",
 }
+# The cgroup v2 name of each cgroup v1 statistic.
 _V2_STAT_NAMES = {
     "rss": "anon",
     "cache": "file",
@@ -35,45 +41,11 @@ _V2_STAT_NAMES = {
 }
 
 
-class _Stage(Enum):
-    UNCONFIRMED = auto()  # Statistics without a header, which may belong to another kind of dump.
-    UNRELATED = auto()
-    COLLECTING = auto()
-    VICTIM_CHOSEN = auto()
-    FINISHED = auto()
-
-
-@define
-class _Report:
-    """An OOM report that is still being parsed."""
-
-    event: OOMEvent
-    stage: _Stage = _Stage.UNCONFIRMED
-    processes: dict[int, KilledProcess] = field(factory=dict)
-    cgroup_stats: dict[str, int] = field(factory=dict)
-    node_pages: dict[str, int] = field(factory=dict)
-    slab_caches: dict[str, int] = field(factory=dict)
-    tasks: list[Task] = field(factory=list)
-    task_columns: list[str] = field(factory=list)
-    free_swap_bytes: int | None = None
-    active_anon_bytes: int = 0
-    has_group_line: bool = False
-
-    def record(self, **facts: Any) -> None:
-        """Set attributes of the event."""
-        self.event = evolve(self.event, **facts)
-
-
 class KernelLogParser:
     """A line-by-line parser for the kernel OOM reports of one node."""
 
     def __init__(self) -> None:
-        self._line = LogLine("")
-        self._position = 0
-        self._reports: list[_Report] = []
-        self._killed: dict[int, KilledProcess] = {}
-        # The reports of the PIDs in the current run of consecutive "Killed process" lines.
-        self._run: dict[int, _Report] = {}
+        self._reports = ReportSequence()
         self._handlers = (
             (patterns.HEADER, self._on_header),
             (patterns.TASK_ROW, self._on_task),
@@ -100,13 +72,12 @@ class KernelLogParser:
             (patterns.GROUP, self._on_group),
             (patterns.NO_VICTIM, self._on_no_victim),
         )
-        self._start()
 
     def feed(self, line: LogLine, position: int) -> bool:
         """Process the line at `position` in the log, and return whether it was recognized."""
         if not line.may_be_kernel:
             return False
-        self._line, self._position = line, position
+        self._reports.line, self._reports.position = line, position
         text = line.text.strip()
         for pattern, handler in self._handlers:
             if match := pattern.match(text):
@@ -116,263 +87,197 @@ class KernelLogParser:
 
     def events(self) -> Iterator[OOMEvent]:
         """Yield one event per report, including incomplete ones."""
-        for report in self._reports:
-            if report.stage not in (_Stage.UNCONFIRMED, _Stage.UNRELATED):
-                yield evolve(
-                    report.event,
-                    processes=tuple(report.processes.values()),
-                    cgroup_stats=report.cgroup_stats,
-                    node_pages=report.node_pages,
-                    slab_caches=report.slab_caches,
-                    tasks=tuple(report.tasks),
-                )
+        return self._reports.events()
 
-    @property
-    def _current(self) -> _Report:
-        return self._reports[-1]
-
-    def _start(self) -> _Report:
-        self._reports.append(_Report(OOMEvent(outcome=KillOutcome.UNKNOWN)))
-        return self._current
-
-    def _open_report(self) -> _Report:
-        """Return the OOM report that is being parsed. Start one if none is in progress."""
-        has_victim = self._current.stage in (_Stage.VICTIM_CHOSEN, _Stage.FINISHED)
-        return self._start() if has_victim else self._current
-
-    def _advance(self, stage: _Stage, outcome: KillOutcome = KillOutcome.KILLED) -> _Report:
-        """Record that parsing of the current OOM report has reached `stage`.
-
-        Also set the event's outcome and timestamp if they are not yet known.
-        """
-        report = self._start() if self._current.stage is _Stage.UNRELATED else self._open_report()
-        report.stage = stage
-        if report.event.outcome is KillOutcome.UNKNOWN:
-            report.record(
-                outcome=outcome,
-                node=self._line.node,
-                when=self._line.when,
-                position=self._position,
-            )
-        return report
+    # The start of a report
 
     def _on_header(self, match: Match[str]) -> None:
-        self._start()
-        report = self._advance(_Stage.COLLECTING, KillOutcome.UNKNOWN)
+        self._reports.start()
+        report = self._reports.advance(ReportStage.COLLECTING, KillOutcome.UNKNOWN)
         report.record(by_sysrq=" order=-1," in match[1])
 
     def _on_other_dump(self, _match: Match[str]) -> None:
-        if self._current.stage is not _Stage.COLLECTING:
-            self._start().stage = _Stage.UNRELATED
+        """Keep the Mem-Info of a failed allocation or of SysRq out of the next OOM report."""
+        if self._reports.current.stage is not ReportStage.COLLECTING:
+            self._reports.start().stage = ReportStage.UNRELATED
 
     def _on_charge_frame(self, _match: Match[str]) -> None:
-        if self._current.stage is _Stage.COLLECTING:  # Not in the call trace of a hung task.
-            self._current.record(by_limit=True)
+        """Infer a cgroup's limit from the call trace, unless that is the trace of a hung task."""
+        if self._reports.current.stage is ReportStage.COLLECTING:
+            self._reports.current.record(by_limit=True)
+
+    # The statistics of the cgroup or the node
 
     def _on_usage(self, match: Match[str]) -> None:
         usage, limit = map(_kilobytes, match.groups())
-        self._open_report().record(usage_bytes=usage, limit_bytes=limit, by_limit=True)
+        self._reports.open_report().record(usage_bytes=usage, limit_bytes=limit, by_limit=True)
 
     def _on_cgroup_swap(self, match: Match[str]) -> None:
-        report = self._open_report()
-        event, size = report.event, _kilobytes(match[2])
-        if not match[1]:
-            report.record(swap_bytes=size, is_cgroup_v2=True)
+        includes_memory, usage_kb, limit_kb = match.groups()
+        report = self._reports.open_report()
+        if not includes_memory:
+            report.record(swap_bytes=_kilobytes(usage_kb), is_cgroup_v2=True)
             return
         # cgroup v1 logs the sum of memory and swap, or 0 without swap accounting.
-        if event.usage_bytes is not None and size >= event.usage_bytes:
-            swap, limit = size - event.usage_bytes, _kilobytes(match[3] or "0")
-            # Without swap, this is the memory limit. The two usages are not read at the same time.
-            is_reached = abs(limit - size) <= limit // 100 < swap
-            report.record(swap_bytes=swap, combined_limit_bytes=limit if is_reached else None)
+        memory, combined = report.event.usage_bytes, _kilobytes(usage_kb)
+        if memory is None or combined < memory:
+            return
+        swap, limit = combined - memory, _kilobytes(limit_kb or "0")
+        tolerance = limit // 100  # The kernel does not read the two usages at the same time.
+        # If no swap is in use, it is the plain memory limit that was reached.
+        is_reached = abs(limit - combined) <= tolerance and swap > tolerance
+        report.record(swap_bytes=swap, combined_limit_bytes=limit if is_reached else None)
 
     def _on_node_swap(self, match: Match[str]) -> None:
-        report = self._open_report()
-        size = _kilobytes(match[2])
-        if match[1] == "Free":
-            report.free_swap_bytes = size
+        kind, size_kb = match.groups()
+        report = self._reports.open_report()
+        if kind == "Free":  # The total is on the next line.
+            report.free_swap_bytes = _kilobytes(size_kb)
         elif report.free_swap_bytes is not None and not report.event.by_limit:
-            report.record(swap_bytes=max(size - report.free_swap_bytes, 0))
+            report.record(swap_bytes=max(_kilobytes(size_kb) - report.free_swap_bytes, 0))
 
     def _on_kmem_usage(self, match: Match[str]) -> None:
-        self._open_report().cgroup_stats["kernel"] = _kilobytes(match[1])
+        self._reports.open_report().cgroup_stats["kernel"] = _kilobytes(match[1])
 
     def _on_stats_header(self, match: Match[str]) -> None:
-        report = self._advance(_Stage.COLLECTING, KillOutcome.UNKNOWN)
+        path, rest_of_line = match.groups()
+        report = self._reports.advance(ReportStage.COLLECTING, KillOutcome.UNKNOWN)
         # Old kernels print one line per cgroup, starting with the one that reached its limit.
-        cgroup = report.event.limited_cgroup or match[1]
+        cgroup = report.event.limited_cgroup or path
         report.record(limited_cgroup=cgroup, by_limit=True)
-        for name, size in _parse_v1_stats(match[2]).items():
+        for name, size in _parse_v1_stats(rest_of_line).items():
             report.cgroup_stats[name] = report.cgroup_stats.get(name, 0) + size
-        if first_stat := patterns.STAT.match(match[2].strip()):
+        if first_stat := patterns.STAT.match(rest_of_line.strip()):
             self._on_stat(first_stat)
 
     def _on_stat(self, match: Match[str]) -> None:
-        report = self._current
-        if report.stage is _Stage.COLLECTING and not report.task_columns:
-            name = match[1].removeprefix("total_")
-            report.cgroup_stats[_V2_STAT_NAMES.get(name, name)] = parse_int(match[2])
+        """Read a line of memory.stat. It is so plain that it counts only before a task table."""
+        key, size = match.groups()
+        report = self._reports.current
+        if report.stage is ReportStage.COLLECTING and not report.task_columns:
+            name = key.removeprefix("total_")
+            report.cgroup_stats[_V2_STAT_NAMES.get(name, name)] = parse_int(size)
 
     def _on_node_counters(self, match: Match[str]) -> None:
-        report = self._open_report()
-        report.record(by_limit=bool(report.event.by_limit))
+        report = self._reports.open_report()
+        if report.event.by_limit is None:  # Mem-Info alone means that the node was full.
+            report.record(by_limit=False)
         for name, pages in patterns.COUNTER.findall(match.string):
             report.node_pages[name] = parse_int(pages)
 
     def _on_numa_node_anon(self, match: Match[str]) -> None:
-        report = self._open_report()
+        """Infer the page size: the NUMA nodes list in kB what Mem-Info has counted in pages."""
+        report = self._reports.open_report()
         report.active_anon_bytes += _kilobytes(match[1])
         pages = report.node_pages.get("active_anon", 0)
         report.record(page_size=_infer_page_size(pages, report.active_anon_bytes))
 
     def _on_node_total(self, match: Match[str]) -> None:
-        self._open_report().node_pages[match[2]] = parse_int(match[1])
+        pages, kind = match.groups()
+        self._reports.open_report().node_pages[kind] = parse_int(pages)
 
     def _on_free_list(self, match: Match[str]) -> None:
-        self._open_report().record(page_size=_kilobytes(match[1]))
+        """Read the page size, which is the size of the smallest free block."""
+        self._reports.open_report().record(page_size=_kilobytes(match[1]))
 
     def _on_hugepages(self, match: Match[str]) -> None:
-        report = self._open_report()
-        size = _kilobytes(match[3])
+        """Add up the pools of each NUMA node and page size."""
+        total_pages, free_pages, size_kb = match.groups()
+        report = self._reports.open_report()
+        size = _kilobytes(size_kb)
         report.record(
-            hugepages_bytes=report.event.hugepages_bytes + parse_int(match[1]) * size,
-            free_hugepages_bytes=report.event.free_hugepages_bytes + parse_int(match[2]) * size,
+            hugepages_bytes=report.event.hugepages_bytes + parse_int(total_pages) * size,
+            free_hugepages_bytes=report.event.free_hugepages_bytes + parse_int(free_pages) * size,
         )
 
     def _on_slab_cache(self, match: Match[str]) -> None:
+        name, size_kb = match.groups()
         # Before Linux 5.9, each cgroup has its own copy of a cache.
-        caches = self._open_report().slab_caches
-        caches[match[1]] = caches.get(match[1], 0) + _kilobytes(match[2])
+        caches = self._reports.open_report().slab_caches
+        caches[name] = caches.get(name, 0) + _kilobytes(size_kb)
+
+    # The task table
 
     def _on_task_header(self, match: Match[str]) -> None:
-        self._open_report().task_columns = match[1].split()
+        self._reports.open_report().task_columns = match[1].split()
 
     def _on_task(self, match: Match[str]) -> None:
-        # The columns between rss and oom_score_adj depend on the kernel version.
-        report = self._current
+        """Read a row. Without a header, the number of cells shows which columns the kernel has."""
+        report = self._reports.current
         if not report.task_columns and (row := patterns.HEADLESS_TASK_ROW.match(match.string)):
-            report = self._open_report()
+            report = self._reports.open_report()
             middle = _HEADLESS_COLUMNS[len(row[2].split())]
             report.task_columns = f"uid tgid total_vm rss {middle} oom_score_adj".split()
-        columns = report.task_columns
-        *cells, name = match[2].split(maxsplit=len(columns))
-        if cells and len(cells) == len(columns) and all(map(patterns.INTEGER.fullmatch, cells)):
-            values = dict(zip(columns, map(parse_int, cells)))
-            task = Task(
-                pid=parse_int(match[1]),
-                name=name,
-                virtual_pages=values["total_vm"],
-                rss_pages=max(values["rss"], 0),
-                oom_score_adj=parse_int(cells[-1]),
-                anon_pages=values.get("rss_anon"),
-                shmem_pages=values.get("rss_shmem"),
-                swap_pages=max(values.get("swapents", 0), 0),
-            )
+        pid, cells = match.groups()
+        if task := _parse_task(pid, cells, report.task_columns):
             report.tasks.append(task)
 
+    # The victims
+
     def _on_summary(self, match: Match[str]) -> None:
-        report = self._advance(_Stage.VICTIM_CHOSEN)
+        report = self._reports.advance(ReportStage.VICTIM_CHOSEN)
         report.event = _apply_summary(report.event, match[1] or "NONE", match.string)
         if task := patterns.SUMMARY_TASK.search(match.string):
             victim = _parse_process(task)
             report.processes = {victim.pid: victim}
 
     def _on_legacy_summary(self, match: Match[str]) -> None:
-        if self._current.event.cgroup:
-            self._start()
-        report = self._advance(_Stage.COLLECTING)
+        if self._reports.current.event.cgroup:  # A report has one summary, so this is the next.
+            self._reports.start()
+        report = self._reports.advance(ReportStage.COLLECTING)
         cgroup, limited = match.groups()
-        is_intact = is_below(cgroup, [limited])
+        is_intact = is_below(cgroup, [limited])  # Otherwise, the end of the line was cut off.
         report.record(cgroup=cgroup, by_limit=True, limited_cgroup=limited if is_intact else None)
 
     def _on_legacy_choice(self, match: Match[str]) -> None:
+        """Read the victim that an old kernel announces, which a summary may have named already."""
         victim = _parse_process(match)
-        report = self._current
-        if report.stage is not _Stage.VICTIM_CHOSEN or victim.pid not in report.processes:
-            report = self._advance(_Stage.VICTIM_CHOSEN)
+        report = self._reports.current
+        if report.stage is not ReportStage.VICTIM_CHOSEN or victim.pid not in report.processes:
+            report = self._reports.advance(ReportStage.VICTIM_CHOSEN)
         report.processes = {victim.pid: victim}
-        report.record(by_limit=match["scope"] != "Out")
+        report.record(by_limit=match["scope"] == "Memory cgroup out")
 
     def _on_killed(self, match: Match[str]) -> None:
         process = _parse_process(match, match["details"])
-        if self._current.stage is not _Stage.FINISHED:
-            self._run.clear()
-        elif self._is_listed_again(process):
-            self._regroup(process.pid)
+        report = self._reports.add_killed(process)
+        if report is None:
             return
-        elif self._killed.get(process.pid) == process:
-            return  # The log repeats a line.
-        report = self._run[process.pid] = self._add_process(process)
         if match["scope"] and report.event.by_limit is None:
-            report.record(by_limit=match["scope"] != "Out")
+            report.record(by_limit=match["scope"] == "Memory cgroup out")
         if report.event.page_size is None and len(report.processes) == 1:
+            # The victim's virtual size is in pages in the task table, and in kB on this line.
             pages = next((row.virtual_pages for row in report.tasks if row.pid == process.pid), 0)
             total_vm = _parse_sizes(match["details"]).get("total-vm", 0)
             report.record(page_size=_infer_page_size(pages, total_vm))
 
-    def _is_listed_again(self, process: KilledProcess) -> bool:
-        report = self._run.get(process.pid)
-        if report is None or self._killed[process.pid].name != process.name:
-            return False
-        elapsed = min_seconds_between(report.event.when, self._line.when)
-        return 0 <= elapsed <= _MAX_GROUP_KILL_SECONDS
-
-    def _regroup(self, pid: int) -> None:
-        """Make one event of the kills since that of `pid`.
-
-        Only a group kill lists its victim twice, which identifies one in a filtered log.
-        """
-        report = self._run[pid]
-        if report.has_group_line:
-            return
-        if pid != next(iter(report.processes)):  # It was added to the previous group kill.
-            members = list(report.processes)
-            moved = {key: report.processes.pop(key) for key in members[members.index(pid) :]}
-            by_limit = report.event.by_limit
-            report = self._advance(_Stage.FINISHED)
-            report.processes, report.event = moved, evolve(report.event, by_limit=by_limit)
-        else:
-            later = []
-            while self._current is not report:
-                later.append(self._reports.pop())
-            for other in reversed(later):
-                report.processes.update(other.processes)
-        report.record(is_group=True)
-        self._run = {pid: report}
-
     def _on_reaped(self, match: Match[str]) -> None:
-        process = _parse_process(match)  # The line shows only what remains after reaping.
-        if process.pid not in self._killed:
-            self._run.clear()
-            self._add_process(process)
-
-    def _add_process(self, process: KilledProcess) -> _Report:
-        self._killed[process.pid] = process
-        report = self._current
-        elapsed = min_seconds_between(report.event.when, self._line.when)
-        if report.stage is _Stage.VICTIM_CHOSEN:
-            report.processes.clear()  # Old kernels may kill a child of the chosen process.
-            report.stage = _Stage.FINISHED
-        elif not report.event.is_group or elapsed > _MAX_GROUP_KILL_SECONDS:
-            report = self._advance(_Stage.FINISHED)
-        report.processes.setdefault(process.pid, process)
-        return report
+        # Ignore the sizes, which are only what remains after reaping.
+        self._reports.add_reaped(_parse_process(match))
 
     def _on_group(self, match: Match[str]) -> None:
-        previous = report = self._current
-        if previous.event.is_group or previous.event.outcome is not KillOutcome.KILLED:
-            report = self._advance(_Stage.FINISHED)
-        if previous.event.is_group and len(previous.processes) > 1:
-            # This report was rate-limited, so its victim was added to the previous group.
-            pid, victim = previous.processes.popitem()
-            report.processes[pid] = victim
-        report.stage, report.has_group_line = _Stage.FINISHED, True
-        self._run = {pid: report for pid in report.processes if pid in self._killed}
-        report.record(is_group=True, cgroup=report.event.cgroup or match[1])
+        self._reports.add_group_line(cgroup=match[1])
 
     def _on_no_victim(self, _match: Match[str]) -> None:
-        self._run.clear()
-        self._advance(_Stage.FINISHED, KillOutcome.NO_VICTIM)
+        self._reports.finish_without_victim()
+
+
+def _parse_task(pid: str, row: str, columns: list[str]) -> Task | None:
+    """Parse what follows the PID in a row of the task table, or return None if it does not fit."""
+    *cells, name = row.split(maxsplit=len(columns))
+    if not cells or len(cells) != len(columns) or not all(map(patterns.INTEGER.fullmatch, cells)):
+        return None
+    values = dict(zip(columns, map(parse_int, cells)))
+    return Task(
+        pid=parse_int(pid),
+        name=name,
+        virtual_pages=values["total_vm"],
+        rss_pages=max(values["rss"], 0),
+        oom_score_adj=parse_int(cells[-1]),
+        anon_pages=values.get("rss_anon"),
+        shmem_pages=values.get("rss_shmem"),
+        swap_pages=max(values.get("swapents", 0), 0),
+    )
 
 
 def _parse_v1_stats(text: str) -> dict[str, int]:

@@ -18,6 +18,7 @@ from memqos.triage.postmortem.parsing.api_objects import nodes_by_address, parse
 from memqos.triage.postmortem.parsing.parser import ParsedLog
 
 
+# An IPv4 or IPv6 address, such as "10.0.0.1".
 _ADDRESS = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:]+")
 # Talos publishes a record one sample after the kill, and both times have whole seconds.
 _SAME_KILL_SECONDS = 2

@@ -6,6 +6,7 @@ import pytest
 
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.triage.postmortem.causes.incident import KnownNode
+from memqos.triage.postmortem.comparison import split_by_change
 from memqos.triage.postmortem.current_node import CurrentNode
 from memqos.triage.postmortem.parsing.parser import parse_log
 from memqos.triage.postmortem.report import explain_log
@@ -42,7 +43,8 @@ def changes(
     files = (CgroupFiles(path, 0, item) for path, item in {**cgroups, "/kubepods": {}}.items())
     node = CurrentNode(CgroupTree(cgroups=tuple(files)), "-", logged, NAMES, is_live=False)
     return [
-        change.name if change else None for _, change in node.split(analysis, lambda _: None, 3600)
+        change.name if change else None
+        for _, change in split_by_change(analysis, node, lambda _: None, 3600)
     ]
 
 

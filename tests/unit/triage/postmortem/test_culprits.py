@@ -10,6 +10,7 @@ from memqos.formats.timestamps import parse_log_time
 from memqos.manifests.pod_spec import parse_pod
 from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.causes.incident import KnownNode
+from memqos.triage.postmortem.comparison import split_by_change
 from memqos.triage.postmortem.current_node import CurrentNode
 from memqos.triage.postmortem.explanations import KillExplanation
 from memqos.triage.postmortem.report import explain_text
@@ -51,7 +52,10 @@ def changes(
         for path, size in {"/kubepods": 0, **limits_mib}.items()
     )
     node = CurrentNode(CgroupTree(cgroups=tuple(files)), "-", (), {}, is_live=False)
-    return [change.name if change else None for _, change in node.split(analysis, age_of, 3600)]
+    return [
+        change.name if change else None
+        for _, change in split_by_change(analysis, node, age_of, 3600)
+    ]
 
 
 def replica(name: str, limit: str | None, evicted_at: str = "") -> dict[str, Any]:

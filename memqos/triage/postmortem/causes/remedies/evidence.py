@@ -1,4 +1,4 @@
-"""Advice for a kill whose cause is unknown."""
+"""Advice for an OOM kill whose cause the input does not show: what to collect next."""
 
 from __future__ import annotations
 
@@ -22,13 +22,14 @@ COLLECT_LOG = Step(
 
 
 def collect_log(incident: Incident) -> Advice:
-    """Advise collecting the kernel's full report."""
+    """Advise collecting the kernel's full report, or raising the limit if the usage is normal."""
     node = incident.event.node or "the node"
-    explanation = f"Collect the unfiltered kernel log of {node}, and pass it to memqos."
-    condition = f"{explanation} If you expect this much memory usage"
+    collect = f"Collect the unfiltered kernel log of {node}, and pass it to memqos."
+    if_normal = "If you expect this much memory usage"
     if incident.cause in (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT):
-        return evolve(with_higher_limit_as_fallback(incident, condition), steps=(COLLECT_LOG,))
+        advice = with_higher_limit_as_fallback(incident, collect, condition=if_normal)
+        return evolve(advice, steps=(COLLECT_LOG,))
     if reservation := talos_reservation(incident.event.limited_cgroup or ""):
-        explanation = f"{condition}, raise {reservation}, which sets this limit."
+        explanation = f"{collect} {if_normal}, raise {reservation}, which sets this limit."
         return fix(explanation, COLLECT_LOG, setting=ReservationChange(reservation))
-    return fix(explanation, COLLECT_LOG)
+    return fix(collect, COLLECT_LOG)

@@ -1,4 +1,8 @@
-"""Advice for tmpfs and page cache."""
+"""Advice for an OOM kill in which files used the memory: tmpfs, shared memory or page cache.
+
+Killing a process does not free such memory. Files in a pod's tmpfs stay until the pod is
+recreated. Page cache stays while it is dirty, or while memory.min protects it.
+"""
 
 from __future__ import annotations
 
@@ -49,9 +53,9 @@ def stop_tmpfs_growth(incident: Incident) -> Advice:
     return with_higher_limit_as_fallback(
         incident,
         "Make the program remove its old files from emptyDir volumes and /dev/shm, and keep the "
-        "emptyDir's sizeLimit below the memory limit. Then recreate the pod. If the program "
-        "needs all of these files",
-        _TMPFS_CAUTION,
+        "emptyDir's sizeLimit below the memory limit. Then recreate the pod.",
+        condition="If the program needs all of these files",
+        cautions=[_TMPFS_CAUTION],
     )
 
 
@@ -61,8 +65,9 @@ def recreate_pod(incident: Incident) -> Advice:
         incident,
         "Unless the container has since started, recreate the pod to free its shared memory. If "
         "the new pod fills up too, make the program remove its old files and shared memory "
-        "segments. If it needs them",
-        "Recreating the pod will delete the files in its emptyDir volumes.",
+        "segments.",
+        condition="If it needs them",
+        cautions=["Recreating the pod will delete the files in its emptyDir volumes."],
     )
 
 
@@ -74,7 +79,9 @@ def shrink_shared_memory(incident: Incident, name: str) -> Advice:
     )
     if incident.is_own_limit:
         return only_if(f"{reduce}. Alternatively", double_limit(reached_limit(incident)))
-    return fix(f"{reduce}, or {'add memory' if incident.is_shared else 'raise the limit'}.")
+    if incident.is_shared:
+        return fix(f"{reduce}, or add memory.")
+    return fix(f"{reduce}, or raise the limit.")
 
 
 def lower_request(incident: Incident) -> Advice:
@@ -99,17 +106,21 @@ def lower_request(incident: Incident) -> Advice:
 def reduce_dirty_pages(incident: Incident) -> Advice:
     """Return advice for memory that was full of data on its way to the disk."""
     event = incident.event
-    sync = "sure that the process that writes the files calls fsync regularly or uses direct I/O."
+    flush = (
+        "Make sure that the process that writes the files calls fsync regularly or uses direct "
+        "I/O."
+    )
     if not event.is_cgroup_v2:
-        sync += (
+        flush += (
             " If the node uses cgroup v1, migrate to cgroup v2, which throttles writers per "
             "cgroup."
         )
     if incident.is_own_limit and event.limit_bytes and event.limit_bytes < _SMALL_LIMIT_BYTES:
         advice = double_limit(reached_limit(incident))
-        return evolve(advice, explanation=f"{advice.explanation} Alternatively, make {sync}")
+        alternative = only_if("Alternatively", fix(flush))
+        return evolve(advice, explanation=f"{advice.explanation} {alternative.explanation}")
     return fix(
-        f"Make {sync} Alternatively, lower vm.dirty_bytes.",
+        f"{flush} Alternatively, lower vm.dirty_bytes.",
         side_effects=[
             "Writes will slow down, and a lower vm.dirty_bytes will affect the whole node."
         ],

@@ -1,4 +1,7 @@
-"""Advice for memory that the kernel holds."""
+"""Advice for an OOM kill in which the kernel held the memory.
+
+That is slab, page tables, the hugepage pool, or socket buffers. No process's RSS shows these.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +21,8 @@ FIND_SLAB_CACHE = fix(
 SHRINK_PAGE_TABLES = fix(
     "Run fewer processes that map the same large memory region, or use hugepages for that region."
 )
+
+# The Memory Manager's checkpoint records the size of the hugepage pool.
 _MOVE_CHECKPOINT = Step(
     "If the Memory Manager policy is Static, stop kubelet and rename the "
     "memory_manager_state file in kubelet's root directory.",
@@ -39,6 +44,7 @@ SHRINK_HUGEPAGES = fix(
         "With the Static policy, kubelet will not start if its old checkpoint is still in place."
     ],
 )
+
 _LIST_SOCKETS = ("ss", "--memory", "--processes", "--tcp", "--udp")
 _HOST_SOCKETS = command_step("List the sockets on the node:", *_LIST_SOCKETS, needs_root=True)
 _POD_SOCKETS = Step(
@@ -56,4 +62,6 @@ def find_sockets(incident: Incident) -> Advice:
     )
     if incident.cause is KillCause.NODE:
         return fix(explanation, _HOST_SOCKETS, _POD_SOCKETS)
-    return fix(explanation, _POD_SOCKETS if incident.pod or incident.is_shared else _HOST_SOCKETS)
+    if incident.pod or incident.cause is KillCause.PODS_LIMIT:
+        return fix(explanation, _POD_SOCKETS)
+    return fix(explanation, _HOST_SOCKETS)

@@ -1,6 +1,13 @@
-"""Advice for memory that processes used."""
+"""Advice for an OOM kill in which processes used the memory.
+
+The advice depends on which memory ran out (`Incident.cause`): that of a container, of a pod
+(`POD_LIMIT`), of all pods (`PODS_LIMIT`), of a cgroup outside the pods (`OTHER_LIMIT`), or of the
+node. Talos has no systemd, so advice about units carries a replacement in ``on_talos``.
+"""
 
 from __future__ import annotations
+
+from collections.abc import Sequence
 
 from attrs import evolve
 
@@ -16,6 +23,10 @@ from memqos.triage.postmortem.causes.remedies.services import (
 from memqos.triage.postmortem.causes.remedies.shortages import fit_pod_to_node
 from memqos.triage.postmortem.causes.remedies.victim_limit import reached_limit
 from memqos.triage.postmortem.events import KillCause
+
+
+# Below this size, a limit probably has the wrong unit.
+_MIN_INTENDED_LIMIT_BYTES = 1 << 20
 
 
 CAP_JVM_HEAP = fix(
@@ -48,7 +59,7 @@ def raise_limit_unless(incident: Incident, condition: str) -> Advice:
 
 
 def lower_heap(incident: Incident) -> Advice | None:
-    """Return advice for a container whose JVM may use nearly all of any limit for its heap."""
+    """Return advice for a JVM whose heap may take nearly all of any limit, or else None."""
     limit = reached_limit(incident)
     percent = limit.high_heap_percent
     if percent is None:
@@ -56,48 +67,66 @@ def lower_heap(incident: Incident) -> Advice | None:
     return with_higher_limit_as_fallback(
         incident,
         f"Lower -XX:MaxRAMPercentage of container {limit.container} from {percent:g} to about 75, "
-        "because the JVM also needs memory outside its heap. If the smaller heap is not enough",
-        "If the heap is too small, the JVM will throw OutOfMemoryError.",
+        "because the JVM also needs memory outside its heap.",
+        condition="If the smaller heap is not enough",
+        cautions=["If the heap is too small, the JVM will throw OutOfMemoryError."],
     )
 
 
-def with_higher_limit_as_fallback(incident: Incident, remedy: str, *side_effects: str) -> Advice:
-    """Add a higher limit to a remedy that ends in a condition. An edit would hide the remedy."""
+def with_higher_limit_as_fallback(
+    incident: Incident, remedy: str, *, condition: str, cautions: Sequence[str] = ()
+) -> Advice:
+    """Return advice that reads "REMEDY CONDITION, raise the limit".
+
+    It has no ready-made edit of the limit, because that would draw the reader past the remedy.
+    """
     limit = reached_limit(incident)
-    advice = only_if(remedy, double_limit(evolve(limit, pod=None)))
-    effects = (*side_effects, *advice.side_effects)
+    in_words_only = double_limit(evolve(limit, pod=None))  # Without a pod, there is no edit.
+    fallback = only_if(condition, in_words_only)
     return edit_memory(
         limit.target,
-        advice.explanation,
-        raises_request=advice.raises_request,
-        side_effects=effects,
+        f"{remedy} {fallback.explanation}",
+        raises_request=fallback.raises_request,
+        side_effects=(*cautions, *fallback.side_effects),
     )
 
 
 def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None) -> Advice:
-    """Return advice for a process that used up the memory but was not the victim."""
-    # Any pod can use these names, but only a few pods have a negative oom_score_adj.
+    """Return advice for a process that used up the memory but was not the victim.
+
+    The kernel does not log its cgroup, so only the limit that was reached shows where it runs.
+    """
+    # kubelet and the runtime must not get a limit. Any pod can give a process their names, but
+    # most pods have a positive oom_score_adj.
     is_node_service = NODE_SERVICE.fullmatch(name) and (oom_score_adj or 0) <= 0
     if is_node_service and incident.cause is KillCause.OTHER_LIMIT:
-        return resize_victim(incident)
+        return raise_service_limit(incident)
     if is_node_service and incident.cause is KillCause.NODE:
         return node_service_advice(name)
-    start = f"Reduce or limit the memory of process {name}. To set a limit, use"
-    in_pod = "resources.limits.memory for a pod"
+
+    reduce = f"Reduce or limit the memory of process {name}."
+    in_pod = f"{reduce} To set a limit, use resources.limits.memory for a pod."
     if incident.cause is KillCause.POD_LIMIT:  # The process is in the victim's pod.
-        return edit_memory(reached_limit(incident).target, f"{start} {in_pod}.")
-    advice = edit_memory(None, f"{start} {in_pod}.", for_any_pod=True)
-    if incident.cause is KillCause.PODS_LIMIT:
-        return advice
-    on_talos = resize_victim(incident) if incident.cause is KillCause.OTHER_LIMIT else advice
-    explanation = f"{start} MemoryMax= for a systemd unit, or {in_pod}."
-    advice = edit_memory(None, explanation, for_any_pod=True)
-    return evolve(limit_daemon(advice), on_talos=on_talos)
+        return edit_memory(reached_limit(incident).target, in_pod)
+    if incident.cause is KillCause.PODS_LIMIT:  # It is in some pod.
+        return edit_memory(None, in_pod, for_any_pod=True)
+
+    anywhere = (
+        f"{reduce} To set a limit, use MemoryMax= for a systemd unit, or resources.limits.memory "
+        "for a pod."
+    )
+    advice = limit_daemon(edit_memory(None, anywhere, for_any_pod=True))
+    if incident.cause is KillCause.OTHER_LIMIT:
+        return evolve(advice, on_talos=raise_service_limit(incident))
+    return evolve(advice, on_talos=edit_memory(None, in_pod, for_any_pod=True))
 
 
 def fit_runtime(incident: Incident, limit_bytes: int | None) -> Advice | None:
-    """Return advice for a limit that is too low for the runtime, or None to suspect its unit."""
-    if limit_bytes is None or limit_bytes < 1 << 20:
+    """Return advice for a limit that is too low for the runtime to start a container.
+
+    Return None to keep the rule's own fix, which asks to check the unit of the limit.
+    """
+    if limit_bytes is None or limit_bytes < _MIN_INTENDED_LIMIT_BYTES:
         return None
     target = reached_limit(incident).target
     return edit_memory(target, "Raise resources.limits.memory of the pod's containers.")
@@ -114,16 +143,21 @@ def stop_unkillable(name: str) -> Advice:
 def kill_single_process(incident: Incident) -> Advice:
     """Return how to keep the kernel from killing a whole container."""
     distribution = incident.event.distribution
-    then = "" if distribution.generates_config else ", restart kubelet"
+    # Leave out the steps that the distribution takes itself when it rolls out a change.
+    steps = ["set singleProcessOOMKill: true in the kubelet configuration (1.32 or later)"]
+    if not distribution.generates_config:
+        steps.append("restart kubelet")
     if not distribution.rollout_resets_checkpoints:
-        then += ", and recreate the pod"
-    effect = (
-        "After this change, any container on the node will be able to keep running after one of "
-        "its processes is killed."
-    )
+        steps.append("and recreate the pod")
+    cautions = [
+        (
+            "After this change, any container on the node will be able to keep running after "
+            "one of its processes is killed."
+        )
+    ]
+    if distribution.rollout_caution:
+        cautions.append(distribution.rollout_caution)
     advice = workaround(
-        "To kill only the largest process, set singleProcessOOMKill: true in the kubelet "
-        f"configuration (1.32 or later){then}.",
-        side_effects=filter(None, (effect, distribution.rollout_caution)),
+        f"To kill only the largest process, {', '.join(steps)}.", side_effects=cautions
     )
     return evolve(advice, setting="singleProcessOOMKill")

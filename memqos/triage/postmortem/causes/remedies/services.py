@@ -1,6 +1,12 @@
-"""Advice for a victim outside the pods."""
+"""Advice for a victim outside the pods, such as a systemd service or a Docker container.
+
+Its cgroup path shows which setting limits it. A *node service*, such as kubelet or the container
+runtime, gets a reservation instead of a limit, because every pod depends on it.
+"""
 
 from __future__ import annotations
+
+import posixpath
 
 from attrs import evolve
 
@@ -15,7 +21,7 @@ from memqos.memory_qos.sizing import (
 )
 from memqos.reporting.advice import Advice, ReservationChange, fix
 from memqos.triage.postmortem.causes.incident import Incident
-from memqos.triage.postmortem.events import CONTAINER_ID
+from memqos.triage.postmortem.events import CONTAINER_ID, OOMEvent
 
 
 # The cgroups that kubelet limits on Talos if it enforces a reservation.
@@ -26,14 +32,21 @@ _LOWERED_LIMIT_RATIO = 1.1
 
 def fit_service_to_node(incident: Incident) -> Advice:
     """Return advice for a victim outside the pods that used up the node's memory."""
-    event, subject = incident.event, incident.subject
-    for name in (event.victim.name if event.victim else "", event.cgroup.rpartition("/")[2]):
+    event = incident.event
+    process_name = event.victim.name if event.victim else ""
+    for name in (process_name, posixpath.basename(event.cgroup)):
         if NODE_SERVICE.fullmatch(name):
             return node_service_advice(name)
-    start = f"Reduce the memory usage of {subject}"
-    name = talos_reservation(event.cgroup) or "systemReserved"
-    on_talos = fix(f"{start}, add memory, or raise {name}.", setting=ReservationChange(name))
-    advice = fix(f"{start}, or cap it with {_limit_setting(subject)}.")
+
+    subject = incident.subject  # Outside a pod, this is the cgroup's path if the log has it.
+    advice = fix(
+        f"Reduce the memory usage of {subject}, or cap it with {_limit_setting(subject)}."
+    )
+    reservation = talos_reservation(event.cgroup) or "systemReserved"
+    on_talos = fix(
+        f"Reduce the memory usage of {subject}, add memory, or raise {reservation}.",
+        setting=ReservationChange(reservation),
+    )
     return evolve(_with_unit_cautions(advice, subject), on_talos=on_talos)
 
 
@@ -48,15 +61,14 @@ def node_service_advice(name: str) -> Advice:
 
 def raise_service_limit(incident: Incident) -> Advice:
     """Return advice for a cgroup outside the pods that reached its own limit."""
-    event = incident.event
-    cgroup = event.limited_cgroup or ""
+    cgroup = incident.event.limited_cgroup or ""
+    name = posixpath.basename(cgroup)
     if reservation := talos_reservation(cgroup):
         return fix(
             f"The limit of {cgroup} comes from {reservation}, which kubelet enforces. Raise "
             f"{reservation} above the peak usage.",
             setting=ReservationChange(reservation),
         )
-    name = cgroup.rpartition("/")[2]
     if NODE_SERVICE.fullmatch(name):
         advice = fix(
             f"Remove the limit of {name}, because every pod on the node depends on this service. "
@@ -64,38 +76,54 @@ def raise_service_limit(incident: Incident) -> Advice:
             setting=ReservationChange("kubeReserved"),
         )
         return change_unit(advice, "MemoryMax=infinity", cgroup)
-    size, usage = event.combined_limit_bytes or event.limit_bytes, event.usage_bytes
-    earlier_usage = ""
-    if size and usage and usage > size * _LOWERED_LIMIT_RATIO:
-        earlier_usage = f", which already used {format_bytes(usage)} when it got this limit"
     if incident.is_blamed:
+        look_for_leak = _leak_sentence(incident.subject, _usage_before_limit(incident.event))
         return fix(
-            f"Look for a memory leak in {incident.subject}{earlier_usage}. Keep the limit, "
-            "because the same program also used up memory that other processes need. If the kill "
-            "stopped the program, start it again."
+            f"{look_for_leak} Keep the limit, because the same program also used up memory that "
+            "other processes need. If the kill stopped the program, start it again."
         )
-    setting = _limit_setting(cgroup)
+    return _with_unit_cautions(_raise_unless_leaking(incident, cgroup), cgroup)
+
+
+def _raise_unless_leaking(incident: Incident, cgroup: str) -> Advice:
+    """Advise a higher limit, with a condition if someone may have set it to contain a leak."""
+    event = incident.event
     if event.combined_limit_bytes:
         setting = "memory.memsw.limit_in_bytes (--memory-swap of docker or podman)"
-    if earlier_usage:
-        advice = fix(
-            f"Look for a memory leak in {name}{earlier_usage}. If that usage is normal, set "
-            f"{setting} above it."
-        )
     else:
-        limit = ReachedLimit(
-            size_bytes=size,
-            setting=setting,
-            node_bytes=incident.node.capacity_bytes,
+        setting = _limit_setting(cgroup)
+
+    if usage := _usage_before_limit(event):
+        look_for_leak = _leak_sentence(posixpath.basename(cgroup), usage)
+        return fix(f"{look_for_leak} If that usage is normal, set {setting} above it.")
+    size = event.combined_limit_bytes or event.limit_bytes
+    advice = double_limit(
+        ReachedLimit(size_bytes=size, setting=setting, node_bytes=incident.node.capacity_bytes)
+    )
+    if cgroup.endswith(".service"):  # Nothing records what it used before it got the limit.
+        return only_if(
+            "If you set this limit to contain a leak, keep it, and start the service again if "
+            "the kill stopped it. Otherwise",
+            advice,
         )
-        advice = double_limit(limit)
-        if name.endswith(".service"):  # Nothing records what it used before it got the limit.
-            advice = only_if(
-                "If you set this limit to contain a leak, keep it, and start the service again if "
-                "the kill stopped it. Otherwise",
-                advice,
-            )
-    return _with_unit_cautions(advice, cgroup)
+    return advice
+
+
+def _usage_before_limit(event: OOMEvent) -> int | None:
+    """Return the cgroup's usage if the kill came from setting a limit below that usage."""
+    limit, usage = event.combined_limit_bytes or event.limit_bytes, event.usage_bytes
+    if limit and usage and usage > limit * _LOWERED_LIMIT_RATIO:
+        return usage
+    return None
+
+
+def _leak_sentence(subject: str, usage_before_limit: int | None) -> str:
+    if usage_before_limit is None:
+        return f"Look for a memory leak in {subject}."
+    return (
+        f"Look for a memory leak in {subject}, which already used "
+        f"{format_bytes(usage_before_limit)} when it got this limit."
+    )
 
 
 def talos_reservation(cgroup: str) -> str | None:
@@ -105,7 +133,8 @@ def talos_reservation(cgroup: str) -> str | None:
 
 def _limit_setting(cgroup: str) -> str:
     """Return the name of the setting that controls the memory limit of a non-pod cgroup."""
-    name = cgroup.removesuffix("/container").rpartition("/")[2]
+    # crun runs a container in a child cgroup named "container".
+    name = posixpath.basename(cgroup.removesuffix("/container"))
     if cgroup.startswith("/lxc"):
         return "lxc.cgroup2.memory.max"
     if CONTAINER_ID.search(name):
@@ -121,11 +150,11 @@ def _with_unit_cautions(advice: Advice, cgroup: str) -> Advice:
     """Complete advice that changes the `_limit_setting` of a cgroup, if it is a systemd unit."""
     if not _is_unit(cgroup):
         return advice
-    if cgroup.endswith(".slice"):
+    if cgroup.endswith(".slice"):  # kubelet may set a slice's limit from a reservation.
         advice = evolve(advice, setting=ReservationChange("systemReserved"))
     return limit_daemon(advice)
 
 
 def _is_unit(cgroup: str) -> bool:
-    is_container = cgroup.startswith("/lxc") or CONTAINER_ID.search(cgroup.rpartition("/")[2])
+    is_container = cgroup.startswith("/lxc") or CONTAINER_ID.search(posixpath.basename(cgroup))
     return not is_container and cgroup.endswith((".slice", ".service", ".scope"))

@@ -1,4 +1,8 @@
-"""Advice for pods after shared memory ran out."""
+"""Advice for pods after the node, a NUMA node, or the cgroup of all pods ran out of memory.
+
+A higher limit does not help here. Requests must match the usage, so that the scheduler leaves
+enough room, and no limit should let one container take most of the node.
+"""
 
 from __future__ import annotations
 
@@ -20,31 +24,49 @@ _LARGE_LIMIT_BYTES = 8 << 30
 
 
 def fit_pod_to_node(incident: Incident, usage_bytes: int | None = None) -> Advice:
-    """Return advice for a pod that was killed because memory that it shares ran out.
+    """Return advice for a pod that was killed or evicted in a shortage.
 
-    `usage_bytes` is the container's usage, if that can have been normal.
+    `usage_bytes` is the container's usage, if that can have been normal. The new request is based
+    on it. Without it, the advice proposes no size.
     """
-    if incident.qos is not QOSClass.GUARANTEED:
-        explanation = f"Set resources.requests.memory of {incident.subject} to its normal usage"
-        limit = declared_limit(incident, incident.container)
-        is_filled = usage_bytes and incident.node.is_filled_by(usage_bytes)
-        peak = usage_bytes if is_filled else usage_above_request(incident)
-        if limit is None:
-            explanation += ", and set a memory limit that fits on the node"
-        elif incident.is_limit_above_node or (
-            peak and peak < limit and may_fill_node(incident, limit)
-        ):
-            usage_bytes = None  # A request of the peak would exceed the new limit.
-            explanation += f", and {lower_limit_clause(incident, limit)}"
-        return raise_request(reached_limit(incident), f"{explanation}.", usage_bytes)
-    start = "The pod is Guaranteed, so it used no more than it requests."
-    move = "pods that exceed their requests to other nodes."
+    if incident.qos is QOSClass.GUARANTEED:
+        return _make_room_for_guaranteed_pod(incident)
+
+    target = reached_limit(incident)
+    limit_bytes = declared_limit(incident, incident.container)
+    set_request = f"Set resources.requests.memory of {incident.subject} to its normal usage"
+    if limit_bytes is None:
+        explanation = f"{set_request}, and set a memory limit that fits on the node."
+        return raise_request(target, explanation, usage_bytes)
+    if _is_limit_too_high(incident, limit_bytes, usage_bytes):
+        explanation = f"{set_request}, and {lower_limit_clause(incident, limit_bytes)}."
+        # Propose no size, because a request of this usage would exceed the new limit.
+        return raise_request(target, explanation, None)
+    return raise_request(target, f"{set_request}.", usage_bytes)
+
+
+def _is_limit_too_high(incident: Incident, limit_bytes: int, usage_bytes: int | None) -> bool:
+    """Return whether the node runs out of memory before the limit can stop this container."""
+    if incident.is_limit_above_node:
+        return True
+    # A large limit is at fault only if the container used most of the node, or more than the pod
+    # requests, and still did not reach it.
+    used_most_of_node = usage_bytes and incident.node.is_filled_by(usage_bytes)
+    excessive_usage = usage_bytes if used_most_of_node else usage_above_request(incident)
+    if not excessive_usage:
+        return False
+    return excessive_usage < limit_bytes and may_fill_node(incident, limit_bytes)
+
+
+def _make_room_for_guaranteed_pod(incident: Incident) -> Advice:
+    not_at_fault = "The pod is Guaranteed, so it used no more than it requests."
     if incident.event.numa_nodes is not None:
-        return fix(f"{start} Run fewer pinned workloads on those NUMA nodes.")
+        return fix(f"{not_at_fault} Run fewer pinned workloads on those NUMA nodes.")
     if incident.cause is KillCause.PODS_LIMIT:
-        return fix(f"{start} Move {move}")
+        return fix(f"{not_at_fault} Move pods that exceed their requests to other nodes.")
     return fix(
-        f"{start} Raise systemReserved, or move {move}",
+        f"{not_at_fault} Raise systemReserved, or move pods that exceed their requests to other "
+        "nodes.",
         setting=ReservationChange("systemReserved"),
     )
 
@@ -61,7 +83,7 @@ def reduce_overcommitment(incident: Incident) -> Advice:
             raises_request=True,
         )
         return evolve(advice, setting=ReservationChange("systemReserved"))
-    # A larger reservation would lower the limit that was reached.
+    # The pods' combined limit is what the reservations leave, so a larger one would lower it.
     explanation = (
         "Raise resources.requests.memory of the pods that use more than they request, so that "
         "the scheduler places some pods on other nodes."
@@ -76,21 +98,25 @@ def reduce_overcommitment(incident: Incident) -> Advice:
 def free_numa_nodes(incident: Incident) -> Advice:
     """Return advice for the process that needed memory on full NUMA nodes, not for the victim."""
     if incident.pinned is None:
-        remedy = (
-            ", or widen the cpuset or memory policy of the process that invoked the OOM killer"
+        explanation = (
+            "Free up memory on the full NUMA nodes, or widen the cpuset or memory policy of the "
+            "process that invoked the OOM killer."
         )
-    elif CONTAINER_ID.search(incident.event.cpuset or ""):  # kubelet owns a container's cpuset.
-        remedy = (
-            f" for {incident.pinned}. Pinned pods that share a NUMA node can fill it, and so can "
-            "workloads that are not pinned. Limit the largest of them, or run them on another node"
+    elif CONTAINER_ID.search(incident.event.cpuset or ""):
+        # kubelet owns a container's cpuset, so the operator cannot widen it.
+        explanation = (
+            f"Free up memory on the full NUMA nodes for {incident.pinned}. Pinned pods that share "
+            "a NUMA node can fill it, and so can workloads that are not pinned. Limit the largest "
+            "of them, or run them on another node."
         )
         if incident.node.capacity_bytes is None:  # Otherwise, doctor has just read the node.
-            remedy += ". 'memqos doctor' reports any incorrect pinning"
+            explanation += " 'memqos doctor' reports any incorrect pinning."
     else:
-        remedy = f", or widen the cpuset of {incident.pinned}"
+        explanation = (
+            f"Free up memory on the full NUMA nodes, or widen the cpuset of {incident.pinned}."
+        )
     return fix(
-        f"Free up memory on the full NUMA nodes{remedy}.",
-        command_step("Show the free memory of each NUMA node:", "numastat", "-m"),
+        explanation, command_step("Show the free memory of each NUMA node:", "numastat", "-m")
     )
 
 
@@ -102,13 +128,16 @@ def usage_above_request(incident: Incident) -> int | None:
 
 def may_fill_node(incident: Incident, limit_bytes: int) -> bool:
     """Return whether a limit may let one container use most of the node."""
-    return limit_bytes > (_node_bytes(incident) // 2 or _LARGE_LIMIT_BYTES)
+    if half_of_node := _node_bytes(incident) // 2:
+        return limit_bytes > half_of_node
+    return limit_bytes > _LARGE_LIMIT_BYTES
 
 
 def lower_limit_clause(incident: Incident, limit_bytes: int) -> str:
-    """Return the clause that advises a lower limit, with a condition if the node is unknown."""
-    end = "to fit on the node" if _node_bytes(incident) else "unless that fits on the node"
-    return f"lower its {format_bytes(limit_bytes)} limit {end}"
+    """Advise a lower limit, with a condition if the size of the node is unknown."""
+    if _node_bytes(incident):
+        return f"lower its {format_bytes(limit_bytes)} limit to fit on the node"
+    return f"lower its {format_bytes(limit_bytes)} limit unless that fits on the node"
 
 
 def _node_bytes(incident: Incident) -> int:

@@ -1,4 +1,7 @@
-"""Find the limit that advice should edit."""
+"""Find the container and the limit that the advice for an OOM event should edit.
+
+That is not always the victim's container: at a pod's limit, the kernel can kill in any of them.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ from memqos.manifests.pod import limit_bytes_of, qos_class
 from memqos.memory_qos.sizing import ReachedLimit
 from memqos.oom.killable import control_plane_limit
 from memqos.triage.postmortem.causes.incident import Incident
-from memqos.triage.postmortem.events import KillCause
+from memqos.triage.postmortem.events import RUNC_PREFIX, KillCause
 
 
 def reached_limit(incident: Incident) -> ReachedLimit:
@@ -30,21 +33,23 @@ def reached_limit(incident: Incident) -> ReachedLimit:
 
 
 def _container_to_resize(incident: Incident) -> tuple[str | None, str]:
-    """Return the name of the container that used the memory, if known, and a description."""
+    """Return the name of the container that used the memory, and words to use if it is unknown."""
     victim, consumers = incident.event.victim, incident.memory.consumers
     if incident.manifest and len(incident.manifest.containers) == 1:
         return incident.manifest.containers[0].name, "the container"
-    if incident.cause is KillCause.POD_LIMIT and victim:  # The kernel kills in any container.
+    if incident.cause is KillCause.POD_LIMIT and victim:
         if consumers and consumers[0] != incident.memory.victim:
+            # Another process was larger, but the kernel logs only the victim's cgroup.
             return None, _container_of(consumers[0].name)
-        if victim.name == "pause":
+        if victim.name == "pause":  # The pod's sandbox has no limit that could be edited.
             return None, "the pod's containers"
     name = incident.container if incident.has_container_name else None
-    return name, _container_of(victim.name) if victim else "the container"
+    description = _container_of(victim.name) if victim else "the container"
+    return name, description
 
 
 def _container_of(process: str) -> str:
-    is_runtime = process.startswith("runc:[")
+    is_runtime = process.startswith(RUNC_PREFIX)
     return "the starting container" if is_runtime else f"the container that runs {process}"
 
 

@@ -1,0 +1,204 @@
+"""Decide what has changed on a node since each kill, so that a fixed problem is no error.
+
+A kill at a workload's own limit is compared with that limit today. A kill or eviction on a full
+node is compared with the limit of its *culprit*, the container or service that filled the node.
+A pod that is gone counts as a change, unless it is part of a *series*, in which each new pod is
+killed in turn. A change of None means that the kill still stands as it was diagnosed.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from attrs import evolve
+
+from memqos.cgroup.paths import find_pod
+from memqos.manifests.owners import workload_name
+from memqos.reporting.rules.postmortem import PROTECTED_PAGE_CACHE
+from memqos.triage.postmortem.analysis import OOMAnalysis
+from memqos.triage.postmortem.changes import (
+    CAUSE_GONE,
+    POD_GONE,
+    ChangeSinceKill,
+    cause_limited,
+    limit_identity,
+    limit_raised,
+    no_memory_min,
+    recurring_kills,
+)
+from memqos.triage.postmortem.culprits import Culprit, find_culprits, stands_out
+from memqos.triage.postmortem.current_node import CurrentNode
+from memqos.triage.postmortem.events import KillCause
+from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
+from memqos.triage.postmortem.grouping import group_events
+from memqos.triage.postmortem.series import Series, SeriesKey, find_series, series_key, series_of
+
+
+_OWN_LIMITS = (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT, KillCause.OTHER_LIMIT)
+
+
+def split_by_change(
+    analysis: OOMAnalysis,
+    node: CurrentNode,
+    age_of: Callable[[KillExplanation], float | None],
+    recent_seconds: float,
+) -> Iterator[tuple[KillGroup, ChangeSinceKill | None]]:
+    """Split groups by what has changed, so that a fixed replica does not hide one that is not.
+
+    `age_of` returns the seconds from a kill until the node was read, or None if unknown.
+    A series is over after `recent_seconds` at the latest.
+    """
+    comparison = _Comparison(analysis.events, node, age_of, recent_seconds)
+    for group in _join_series(analysis.groups, comparison.series):
+        changes = [comparison.change_since(kill) for kill in group.events]
+        changes = _reconsider_gone_pods(group, changes, comparison.series)
+
+        parts = defaultdict(list)
+        for kill, change in zip(group.events, changes):
+            workload = _workload_of_deleted_pod(kill, change)
+            parts[change, workload].append(evolve(kill, workload=workload) if workload else kill)
+        for (change, _), kills in parts.items():
+            yield group_events(kills, node.source), change
+
+
+class _Comparison:
+    """Judges one kill at a time, with what the whole log shows about its limit and its culprit."""
+
+    def __init__(
+        self,
+        kills: Sequence[KillExplanation],
+        node: CurrentNode,
+        age_of: Callable[[KillExplanation], float | None],
+        recent_seconds: float,
+    ) -> None:
+        self._node = node
+        self._age_of = age_of
+        self._culprits = find_culprits(kills, age_of)
+
+        at_own_limit = self._oldest_first([kill for kill in kills if kill.cause in _OWN_LIMITS])
+        self._last_kill_by_limit = {limit_identity(kill): kill for kill in at_own_limit}
+
+        killed_culprits = self._culprits.own_kills()
+        self.series = find_series([*at_own_limit, *killed_culprits], age_of, recent_seconds)
+        for kill in killed_culprits:
+            if (key := series_key(kill)) and self._ends_series(kill):
+                del self.series[key]
+
+    def change_since(self, kill: KillExplanation) -> ChangeSinceKill | None:
+        """Return what has changed since a kill or an eviction."""
+        culprit = self._culprits.of(kill)
+        if culprit and self._precedes_reading(kill):
+            return self._change_of_culprit(kill, culprit)
+        if kill.cause in _OWN_LIMITS:
+            return self._change_of_limit(kill)
+        return None
+
+    def _change_of_limit(self, kill: KillExplanation) -> ChangeSinceKill | None:
+        # Compare with the latest kill, because a higher limit is no cure if it was reached too.
+        last_kill = self._last_kill_by_limit[limit_identity(kill)]
+        if not self._precedes_reading(last_kill):
+            return None
+        if self._is_pod_gone(kill, kill.event.limited_cgroup or ""):
+            return POD_GONE
+        then, now = last_kill.event.limit_bytes, self._node.current_limit(kill)
+        if then is not None and now is not None and now > then:
+            return limit_raised(kill, then, now)
+        if kill.diagnoses[0].rule is PROTECTED_PAGE_CACHE and self._node.has_no_memory_min(kill):
+            return no_memory_min(kill)
+        return None
+
+    def _change_of_culprit(
+        self, kill: KillExplanation, culprit: Culprit
+    ) -> ChangeSinceKill | None:
+        limit = self._node.limit_of_culprit(culprit)
+        if limit < culprit.usage_bytes:
+            return cause_limited(kill, culprit.label, limit)
+        if kill.event.eviction:  # The remaining changes describe OOM kills.
+            return None
+        # The kernel logs only a victim's cgroup, so the pod of a surviving culprit is unknown.
+        if culprit.kill is None or not self._is_pod_gone(culprit.kill, culprit.cgroup):
+            return None
+        if series := series_of(culprit.kill, self.series):
+            # The culprit will be back, so nothing has changed for its other victims.
+            return recurring_kills(kill, series) if kill is culprit.kill else None
+        # The removal of one of several large pods is no change.
+        return CAUSE_GONE if stands_out(culprit, kill) else None
+
+    def _ends_series(self, kill: KillExplanation) -> bool:
+        """Return whether this is the last pod of a series, and its workload has a limit now.
+
+        The earlier pods may have no names by which to find their workload.
+        """
+        series, culprit = series_of(kill, self.series), self._culprits.of(kill)
+        if series is None or culprit is None or series.last_pod != kill.pod:
+            return False
+        return (
+            self._precedes_reading(kill)
+            and self._node.limit_of_culprit(culprit) < culprit.usage_bytes
+        )
+
+    def _is_pod_gone(self, kill: KillExplanation, cgroup: str) -> bool:
+        """Return whether a victim's cgroup is in a pod that is neither listed nor on the node."""
+        pod = find_pod(cgroup)
+        return pod is not None and kill.manifest is None and self._node.is_gone(pod.uid)
+
+    def _precedes_reading(self, kill: KillExplanation) -> bool:
+        """Return False for a kill after the snapshot, which cannot show what has changed since."""
+        return self._node.is_live or (self._age_of(kill) or 0) >= 0
+
+    def _oldest_first(self, kills: list[KillExplanation]) -> list[KillExplanation]:
+        """Sort kills if all their ages are known. Rotated logs are often joined newest first."""
+        if any(self._age_of(kill) is None for kill in kills):
+            return kills
+        return sorted(kills, key=lambda kill: self._age_of(kill) or 0, reverse=True)
+
+
+def _join_series(
+    groups: Sequence[KillGroup], all_series: Mapping[SeriesKey, Series]
+) -> list[KillGroup]:
+    """Move the deleted pods of each series into the group of its last pod, if that is listed.
+
+    They were grouped apart, because only a pod in the pod list is named after its workload.
+    """
+    group_of_last_pod = {}
+    for index, group in enumerate(groups):
+        for kill in group.events:
+            series = series_of(kill, all_series)
+            if series and kill.manifest and kill.pod == series.last_pod:
+                group_of_last_pod[series_key(kill), kill.diagnoses[0].code] = index
+
+    events_by_group: dict[int, tuple[KillExplanation, ...]] = defaultdict(tuple)
+    for index, group in enumerate(groups):
+        kill = group.example
+        target = group_of_last_pod.get((series_key(kill), kill.diagnoses[0].code))
+        if kill.manifest is None and target is not None:
+            events_by_group[target] = group.events + events_by_group[target]  # oldest first
+        else:
+            events_by_group[index] += group.events
+    return [KillGroup(events) for events in events_by_group.values()]
+
+
+def _reconsider_gone_pods(
+    group: KillGroup, changes: list[ChangeSinceKill | None], all_series: Mapping[SeriesKey, Series]
+) -> list[ChangeSinceKill | None]:
+    """Withdraw `POD_GONE` from the changes of a group if its problem lives on in newer pods."""
+    judged = list(zip(group.events, changes))
+    for kill, change in reversed(judged):
+        if change is POD_GONE and (series := series_of(kill, all_series)):
+            # The pod that still exists, and so has no change, is part of the series too.
+            recurring = recurring_kills(kill, series)
+            return [recurring if item in (None, POD_GONE) else item for item in changes]
+    may_still_leak = any(kill.may_leak and change is None for kill, change in judged)
+    if may_still_leak:
+        return [None if item is POD_GONE else item for item in changes]
+    return changes
+
+
+def _workload_of_deleted_pod(kill: KillExplanation, change: ChangeSinceKill | None) -> str:
+    """Name the workload of a deleted pod that still has a log directory, or return ``""``.
+
+    Such kills were grouped by their process name, which several workloads can share.
+    """
+    is_deleted = change is POD_GONE or (kill.is_shared and kill.is_unlisted)
+    return workload_name(kill.pod_name or "") if is_deleted else ""
