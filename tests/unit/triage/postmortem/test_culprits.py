@@ -254,3 +254,11 @@ def test_stopped_service_has_the_limit_at_which_it_was_killed_later(
     at_limit = log_text(cgroup_report(AGENT, name="agent"), f"[{second}.000000] ")
 
     assert changes(analyze(log_text(BYSTANDER) + at_limit), limits_mib)[0] == change
+
+
+def test_bystander_without_a_task_table_follows_the_next_victim() -> None:
+    small, large = node_report(5)[-2:], node_report(7000)[-2:]
+    later = log_text(large).replace(CONTAINER, SERVICE)
+    later = later.replace("pid=8", "pid=9").replace("process 8", "process 9")
+
+    assert changes(analyze(log_text(small) + later), {SERVICE: 512}) == [LIMITED, LIMITED]

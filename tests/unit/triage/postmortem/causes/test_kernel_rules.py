@@ -773,3 +773,53 @@ def test_dirty_pages_count_as_protected_only_if_the_cgroups_confirm_it(
     (kill,) = explain_text(log, min_equals_max=tree).events
 
     assert [(item.code, item.evidence["bytes"]) for item in kill.diagnoses] == [(code, 500 << 20)]
+
+
+def test_negative_oom_score_adj_explains_why_a_larger_process_survived() -> None:
+    log = log_text(node_report(5, [("agent", 7000)]))
+    log = log.replace(" 984 app", " 0 app").replace(" 0 agent", " -900 agent")
+
+    assert "-900 protected process agent" in explain_text(log).events[0].message
+
+
+def test_jvm_that_did_not_use_the_memory_gets_no_advice_about_its_heap() -> None:
+    (kill,) = explain(*cgroup_report(name="java", anon=9, file=500, shmem=500))
+
+    assert [item.code for item in kill.diagnoses] == ["tmpfs"]
+
+
+def test_guaranteed_pod_at_the_limit_of_all_pods_gets_no_larger_reservation() -> None:
+    log = log_text(cgroup_report("/kubepods")).replace("/burstable", "")
+
+    advice = explain_text(log).events[0].diagnoses[0].advice
+
+    assert "Move pods that exceed their requests" in advice.explanation
+    assert "systemReserved" not in advice.explanation
+
+
+def test_limit_of_memory_plus_swap_is_the_one_to_raise() -> None:
+    lines = cgroup_report(f"/docker/{ID}")
+    lines[2] = "memory+swap: usage 614400kB, limit 614400kB"
+
+    assert "--memory-swap" in explain(*lines)[0].diagnoses[0].advice.explanation
+
+
+def test_node_service_that_fills_its_slice_gets_a_larger_reservation() -> None:
+    lines = cgroup_report("/podruntime", anon=5)
+    lines[4:5] = [f"anon {500 << 20}", "[ 9] 0 9 125000 125000 4096 0 -999 kubelet"]
+
+    cause = explain(*lines)[0].diagnoses[0]
+
+    assert cause.code == "bystander"
+    assert "Raise kubeReserved" in cause.advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("shortage", "name"),
+    [(node_report(7000), "app"), (node_report(5, [("agent", 7000)]), "agent")],
+)
+def test_program_that_filled_the_node_keeps_its_limit(shortage: list[str], name: str) -> None:
+    at_limit = cgroup_report("/system.slice/a.service", name=name)
+    log = log_text([*shortage, *at_limit]).replace(" 984 ", " 0 ").replace("adj:984", "adj:0")
+
+    assert "Keep the limit" in explain_text(log).events[1].diagnoses[0].advice.explanation
