@@ -325,3 +325,14 @@ def test_computed_flags_do_not_fail_or_block_a_repair(
 
     (root / "var/lib/kubelet/memory_manager_state").unlink()
     assert verdict(root)[0] != "FAIL"
+
+
+def test_masked_unit_comes_before_the_fix_of_each_rejected_setting(tmp_path: Path) -> None:
+    refused_node(tmp_path, "masked")
+    invalid = {"memoryThrottlingFactor": 2, "topologyManagerPolicy": "numa"}
+    (tmp_path / CONFIG).write_text(nodes.config_text(nodes.FIELDS | invalid))
+
+    findings = memqos("validate-checkpoint", "--root", tmp_path, "-ojson").json["findings"]
+
+    conditions = [item["advice"]["condition"] for item in findings if item["severity"] == "error"]
+    assert conditions == ["kubelet's unit has been corrected."] * 2

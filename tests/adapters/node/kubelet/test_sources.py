@@ -1,4 +1,4 @@
-"""Tests for the sources of a kubelet whose installation is only partly visible."""
+"""Tests for the sources of a kubelet whose installation is incomplete or damaged."""
 
 from pathlib import Path
 
@@ -6,6 +6,7 @@ import pytest
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.config import KubeletReader
+from memqos.errors import InputError
 from tests.support import installations as nodes
 
 
@@ -42,3 +43,22 @@ def test_k3s_without_a_unit_appends_its_arguments_to_its_file(
     node = nodes.Node(files, ["/usr/local/bin/k3s", "server", *arguments], "/k3s.service")
 
     assert system_reserved(tmp_path, node, is_audit=is_audit) == reserved
+
+
+def test_configz_leaves_an_edit_of_the_unit_unchecked(tmp_path: Path) -> None:
+    root = nodes.write_node(tmp_path / "node", nodes.kubeadm_deb, nodes.RAISED)
+    (tmp_path / "configz").write_text('{"kubeletconfig": {"maxPods": 110}}')
+
+    config = KubeletReader(Host(str(root)), [tmp_path / "configz"]).config
+
+    start = config.source.next_start if config else None
+    assert start is not None
+    assert not start.has_full_command
+    assert [edit.flag for edit in start.edits] == ["system-reserved"]
+
+
+def test_given_file_does_not_hide_a_misspelled_flag(tmp_path: Path) -> None:
+    root = nodes.write_node(tmp_path, nodes.kubeadm_deb, nodes.MISSPELLED)
+
+    with pytest.raises(InputError, match="kube-reserverd"):
+        KubeletReader(Host(str(root)), [root / nodes.CONFIG]).config_or_gap()
