@@ -5,7 +5,11 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs.host import Host
+from memqos.adapters.node.cpus import read_hardware
+from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.root_dir import find_root_dir
+from memqos.kubelet.validation.next_start import explain_failures
+from memqos.kubelet.validation.review import review_config
 from tests.support import installations as nodes
 from tests.support.installations import CONFIG, FLAGS, KUBELET, START, UNIT, service, variable
 from tests.support.processes import add_process
@@ -336,3 +340,17 @@ def test_masked_unit_comes_before_the_fix_of_each_rejected_setting(tmp_path: Pat
 
     conditions = [item["advice"]["condition"] for item in findings if item["severity"] == "error"]
     assert conditions == ["kubelet's unit has been corrected."] * 2
+
+
+def test_masked_unit_withholds_the_edit_of_a_rejected_setting(tmp_path: Path) -> None:
+    refused_node(tmp_path, "masked")
+    (tmp_path / CONFIG).write_text(nodes.config_text(nodes.FIELD.fields))
+    host = Host(str(tmp_path))
+    config = KubeletReader(host).config
+    assert config is not None
+    report = review_config(config, 34, read_hardware(host), kep_6232=True).report
+    assert report.findings[0].advice.steps
+
+    advice = explain_failures(report, config).findings[0].advice
+
+    assert (advice.condition, advice.steps) == ("kubelet's unit has been corrected.", ())
