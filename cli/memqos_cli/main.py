@@ -54,7 +54,7 @@ TYPO_SIMILARITY = 0.75
 
 def _unknown_command_text(arguments: list[str]) -> str:
     """Correct a misspelled command. For a guessed one, name the command that reads its file."""
-    from memqos_cli.options.named_files import suggest_command  # noqa: PLC0415 - slow
+    from memqos_cli.options.wrong_files import suggest_command  # noqa: PLC0415 - slow
 
     name = arguments[0]
     # Only the first matches are suggested, and someone who types "oom" probably needs explain-oom.

@@ -9,8 +9,8 @@ import click
 from memqos.base.wording import did_you_mean, format_names, nearest
 from memqos_cli.main import COMMANDS, TYPO_SIMILARITY, cli
 from memqos_cli.options.common import argument_hint
-from memqos_cli.options.named_files import suggest_command
 from memqos_cli.options.plugin import COMMAND_INPUTS, PLUGIN_OPTIONS, long_name
+from memqos_cli.options.wrong_files import suggest_command
 
 
 _LISTED_COMMANDS = 3

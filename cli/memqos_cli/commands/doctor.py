@@ -26,10 +26,10 @@ from memqos_cli.options.common import (
     snapshot_options,
     verbosity_options,
 )
-from memqos_cli.options.named_files import refuse_wrong_files
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source
 from memqos_cli.options.suppressions import load_suppressions
+from memqos_cli.options.wrong_files import refuse_wrong_files
 from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen
 from memqos_cli.output.model import Output
 from memqos_cli.output.report import finish

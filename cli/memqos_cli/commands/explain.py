@@ -11,7 +11,7 @@ from memqos.base.wording import did_you_mean
 from memqos.memory_manager.reports.kubelet_log import is_kubelet_log
 from memqos_cli.options.common import verbosity_options
 from memqos_cli.options.defaults import SettingsCommand
-from memqos_cli.options.named_files import suggest_command
+from memqos_cli.options.wrong_files import suggest_command
 from memqos_cli.output.codes import entry_text, index_text
 from memqos_cli.output.screen import sections
 from memqos_cli.output.terminal import write

@@ -23,9 +23,9 @@ from memqos_cli.options.common import (
     require_one_stdin,
     verbosity_options,
 )
-from memqos_cli.options.named_files import failed_start_notes
 from memqos_cli.options.pod_names import load_pods
 from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.options.wrong_files import failed_start_notes
 from memqos_cli.output.model import Output
 from memqos_cli.output.oom.postmortem import LOG_HINTS, analysis_screen
 from memqos_cli.output.report import finish

@@ -25,8 +25,8 @@ from memqos_cli.options.common import (
     verbosity_options,
 )
 from memqos_cli.options.comparison import ComparisonOptions, comparison_options
-from memqos_cli.options.named_files import refuse_wrong_files
 from memqos_cli.options.report import ReportCommand, report_options
+from memqos_cli.options.wrong_files import refuse_wrong_files
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.events import COMPARISON_HINTS, event_metrics, events_screen
 from memqos_cli.output.memory_qos.labels import display_names

@@ -30,12 +30,8 @@ from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source
 from memqos_cli.options.suppressions import SuppressionOptions, suppression_options
 from memqos_cli.options.what_if import what_if_options
-from memqos_cli.output.memory_qos.plan import (
-    change_notice,
-    note_plan_state,
-    plan_hints,
-    plan_screen,
-)
+from memqos_cli.output.memory_qos.plan import plan_hints, plan_screen
+from memqos_cli.output.memory_qos.plan_view import change_notice, note_plan_state
 from memqos_cli.output.memory_qos.usage_plot import draw_usage
 from memqos_cli.output.model import CI_FORMATS, Output
 from memqos_cli.output.plot import plot_option

@@ -16,7 +16,7 @@ from memqos_cli.collectors import MetricsCache, NodeCollectors
 from memqos_cli.options.common import duration_option, require_rereadable, verbosity_options
 from memqos_cli.options.kubelet import CheckpointOptions, checkpoint_options
 from memqos_cli.options.listen import listen_option
-from memqos_cli.options.named_files import FileCommand
+from memqos_cli.options.wrong_files import FileCommand
 from memqos_cli.output.progress import disable_progress
 from memqos_cli.output.terminal import note
 

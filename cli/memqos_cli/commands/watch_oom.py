@@ -25,9 +25,9 @@ from memqos_cli.options.common import (
     require_distinct_files,
     verbosity_options,
 )
-from memqos_cli.options.named_files import FileCommand
 from memqos_cli.options.oom import Policy, layout_options, policy_options, timed_guard_options
 from memqos_cli.options.watch import Destinations, destination_options
+from memqos_cli.options.wrong_files import FileCommand
 from memqos_cli.output.advice import note_text
 from memqos_cli.output.oom.watch import Console
 from memqos_cli.output.progress import disable_progress

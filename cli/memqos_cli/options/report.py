@@ -15,8 +15,8 @@ from memqos.reporting.findings import Report, Severity
 from memqos.reporting.rules import RuleGroup
 from memqos.reporting.serialize import document
 from memqos_cli.options.common import VERBOSE, Command, option_group, output_option
-from memqos_cli.options.named_files import FileCommand
 from memqos_cli.options.source import find_source
+from memqos_cli.options.wrong_files import FileCommand
 from memqos_cli.output.model import CI_FORMATS, DOCUMENT_FORMATS, Output
 from memqos_cli.output.report import write_report
 
