@@ -1,4 +1,9 @@
-"""Tell the user where a file belongs, if it was passed to the wrong option or command."""
+"""Tell the user where a file belongs, if it was passed to the wrong option or command.
+
+For ``memqos doctor dmesg.txt``, a parser could only say that the file is invalid. So after an
+error, memqos recognizes the file by its content, and says "this is a kernel log; pass it with
+--kernel-log". A *parameter* is an option or an argument, and is named here as in the help.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +26,7 @@ from memqos.errors import (
 from memqos.reporting.findings import Note
 from memqos_cli.options.common import passed_parameters
 from memqos_cli.options.defaults import SettingsCommand
-from memqos_cli.options.named_files import OUTPUT_PARAMETERS, help_names, string_values
+from memqos_cli.options.named_files import has_name, help_names, is_output, string_values
 
 
 class _Place(NamedTuple):
@@ -33,16 +38,22 @@ class _Place(NamedTuple):
         command: The command to suggest if none of them exists.
         only_in: The commands in which `parameters` take it. By default, they do in every command.
         also_read_by: Other parameters that accept it, but that are never suggested.
+        is_useful_alone: Whether `command` can check it without a node, and is therefore
+            suggested even if the current command has an option for it.
     """
 
     parameters: tuple[str, ...]
     command: str
     only_in: tuple[str, ...] = ()
     also_read_by: tuple[str, ...] = ()
+    is_useful_alone: bool = False
 
 
+# tests/cli/options/test_named_files.py tries these names on the real commands.
 _PLACES = {
-    FileKind.KUBELET_CONFIG: _Place(("--kubelet-config",), "plan-cgroups --kubelet-config"),
+    FileKind.KUBELET_CONFIG: _Place(
+        ("--kubelet-config",), "plan-cgroups --kubelet-config", is_useful_alone=True
+    ),
     FileKind.OOM_CONFIG: _Place(("--config", "--config-patch", "FILE"), "check-oom-config"),
     FileKind.POD_LIST: _Place(("--filename", "PATH", "LOG"), "plan-cgroups"),
     FileKind.MANIFESTS: _Place(
@@ -65,7 +76,7 @@ _PLACES = {
         only_in=("validate-checkpoint",),
         also_read_by=("--kernel-log", "--machine-info", "LOG"),
     ),
-    FileKind.KERNEL_LOG: _Place(("--kernel-log", "LOG"), "explain-oom"),
+    FileKind.KERNEL_LOG: _Place(("--kernel-log", "LOG"), "explain-oom", is_useful_alone=True),
     FileKind.SNAPSHOT: _Place(
         ("--before", "--root", "--after", "SNAPSHOT", "CHECKPOINT", "BEFORE"), "doctor"
     ),
@@ -87,8 +98,8 @@ class FileCommand(SettingsCommand):
         try:
             with super().reporting_errors(ctx):
                 yield
-        except WrongFileError as error:
-            raise _redirect(ctx, error.kind, error.source) from None
+        except WrongFileError as error:  # The parser has already recognized the file.
+            raise _wrong_place_error(ctx, error.kind, error.source) from None
         except UnexpectedManifestsError as error:
             message = f"{error.message}. To check manifests, use 'memqos plan-cgroups'"
             raise InputError(message + _killable_hint(ctx), source=error.source) from None
@@ -96,6 +107,7 @@ class FileCommand(SettingsCommand):
             refuse_wrong_files(ctx, [error.source])
             raise
         except HostIOError as error:
+            # After an error such as "permission denied", there is no content to recognize.
             was_readable = error.errno in (None, errno.EISDIR)
             refuse_wrong_files(ctx, [error.path] if was_readable else [])
             raise
@@ -104,16 +116,20 @@ class FileCommand(SettingsCommand):
 def refuse_wrong_files(ctx: click.Context, suspects: Container[str | None]) -> None:
     """Raise InputError if a suspect file in the arguments belongs to another option or command.
 
-    A directory that is passed as a node is always suspect, because errors name the files below it.
+    `suspects` names the files as errors do. A directory that is passed as a node's root is always
+    suspect, because errors name the files below it.
     """
     for param in passed_parameters(ctx):
-        takes_node = not help_names(param).isdisjoint(_PLACES[FileKind.SNAPSHOT].parameters)
+        takes_node = has_name(param, _PLACES[FileKind.SNAPSHOT].parameters)
         for name in string_values(ctx.params.get(str(param.name))):
-            is_root = takes_node and os.path.isdir(name)  # noqa: PTH112 - Path can raise
-            source = "standard input" if name == "-" else name
-            kinds = _recognize(name) if is_root or name in suspects or source in suspects else ()
-            if kinds and not any(_takes(ctx, param, kind) for kind in kinds):
-                raise _redirect(ctx, kinds[0], source) from None
+            is_node_root = takes_node and os.path.isdir(name)  # noqa: PTH112 - Path can raise
+            name_in_errors = "standard input" if name == "-" else name
+            is_suspect = is_node_root or name in suspects or name_in_errors in suspects
+            if not is_suspect:
+                continue
+            kinds = _recognize(name)
+            if kinds and not any(_accepts(ctx, param, kind) for kind in kinds):
+                raise _wrong_place_error(ctx, kinds[0], name_in_errors) from None
 
 
 def suggest_command(arguments: Iterable[str]) -> str:
@@ -134,46 +150,60 @@ def failed_start_notes(text: str, name: str) -> list[Note]:
 
 
 def _recognize(name: str) -> tuple[FileKind, ...]:
+    """Return all that a file can be used as. Messages name only the first kind."""
     from memqos.adapters.fs.file_kinds import recognize_file  # noqa: PLC0415 - slow
 
     return recognize_file(name)
 
 
-def _takes(ctx: click.Context, param: click.Parameter, kind: FileKind) -> bool:
+def _accepts(ctx: click.Context, param: click.Parameter, kind: FileKind) -> bool:
+    """Return whether a file of this kind is a proper value for the parameter."""
     if param.name == "diff" and kind in (FileKind.KUBELET_CONFIG, FileKind.OOM_CONFIG):
-        is_oom_command = _find_parameter(ctx, FileKind.OOM_CONFIG) is not None
+        # --diff takes a proposed version of whichever configuration the command reads.
+        is_oom_command = _parameter_to_suggest(ctx, FileKind.OOM_CONFIG) is not None
         return kind is (FileKind.OOM_CONFIG if is_oom_command else FileKind.KUBELET_CONFIG)
-    labels = (*_parameters(ctx, kind), *_PLACES[kind].also_read_by, *OUTPUT_PARAMETERS)
-    return not help_names(param).isdisjoint(labels)
+    if is_output(param):  # The file's present content is not input.
+        return True
+    return has_name(param, (*_intended_parameters(ctx, kind), *_PLACES[kind].also_read_by))
 
 
-def _find_parameter(ctx: click.Context, kind: FileKind) -> click.Parameter | None:
-    inputs = (
-        param for param in ctx.command.params if help_names(param).isdisjoint(OUTPUT_PARAMETERS)
-    )
-    params = {label: param for param in inputs for label in help_names(param)}
-    return next((params[name] for name in _parameters(ctx, kind) if name in params), None)
+def _parameter_to_suggest(ctx: click.Context, kind: FileKind) -> click.Parameter | None:
+    """Return the current command's parameter for a kind of file, if it has one."""
+    inputs = (param for param in ctx.command.params if not is_output(param))
+    inputs_by_name = {name: param for param in inputs for name in help_names(param)}
+    for name in _intended_parameters(ctx, kind):
+        if name in inputs_by_name:
+            return inputs_by_name[name]
+    return None
 
 
-def _parameters(ctx: click.Context, kind: FileKind) -> tuple[str, ...]:
+def _intended_parameters(ctx: click.Context, kind: FileKind) -> tuple[str, ...]:
+    """Return the names that a parameter for this kind can have in the current command."""
     place = _PLACES[kind]
-    return place.parameters if not place.only_in or ctx.info_name in place.only_in else ()
+    if place.only_in and ctx.info_name not in place.only_in:
+        return ()
+    return place.parameters
 
 
-def _redirect(ctx: click.Context, kind: FileKind, name: str | None) -> InputError:
-    param = _find_parameter(ctx, kind)
-    if param is None:
-        hint = _run_hint(kind, name)
-    elif isinstance(param, click.Option):
-        hint = f"pass it with {param.opts[0]}"
-        needs_no_node = kind in (FileKind.KUBELET_CONFIG, FileKind.KERNEL_LOG)
-        if needs_no_node and ctx.info_name != "plan-cgroups":
-            hint += f", or run '{_command_line(kind, name)}'"
-    else:
-        hint = "pass it as the argument, without an option"
+def _wrong_place_error(ctx: click.Context, kind: FileKind, name: str | None) -> InputError:
+    hint = _place_hint(ctx, kind, name)
     if kind in (FileKind.MANIFESTS, FileKind.POD_LIST):
         hint += _killable_hint(ctx)
     return InputError(f"this is {kind.value}; {hint}", source=name)
+
+
+def _place_hint(ctx: click.Context, kind: FileKind, name: str | None) -> str:
+    """Say how to pass a file to the current command, or else which command reads it."""
+    param = _parameter_to_suggest(ctx, kind)
+    if param is None:
+        return _run_hint(kind, name)
+    if not isinstance(param, click.Option):
+        return "pass it as the argument, without an option"
+    hint = f"pass it with {param.opts[0]}"
+    # plan-cgroups would only suggest itself, with the same option.
+    if _PLACES[kind].is_useful_alone and ctx.info_name != "plan-cgroups":
+        hint += f", or run '{_command_line(kind, name)}'"
+    return hint
 
 
 def _run_hint(kind: FileKind, name: str | None) -> str:
@@ -183,6 +213,7 @@ def _run_hint(kind: FileKind, name: str | None) -> str:
 def _command_line(kind: FileKind, name: str | None) -> str:
     from memqos.adapters.fs.file_kinds import path_to_pass  # noqa: PLC0415 - slow
 
+    # If the name is not a path, the content came from standard input.
     argument = shlex.quote(path_to_pass(name)) if name and os.path.lexists(name) else "-"
     return f"memqos {_PLACES[kind].command} {argument}"
 

@@ -1,18 +1,28 @@
-"""Format the findings of a screen. See "The layout of a screen" in CONTRIBUTING.md."""
+"""Format the findings of a screen, so that a hundred equal ones do not fill a hundred blocks.
+
+With -v, each finding has its own block. Otherwise, they are merged in three steps:
+
+1. The findings with the same code form a *section*.
+2. In a section, the replicas of a workload become one *entry*. Entries above a limit are counted.
+3. Entries that need the same advice, or similar edits, share a *block*, which gives it once.
+
+See "The layout of a screen" in CONTRIBUTING.md.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Sequence
+from collections.abc import Hashable, Sequence
+from typing import NamedTuple
 
 from attrs import evolve
 
 from memqos.base.wording import counted, sentence
 from memqos.cgroup.paths import find_pod
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step
-from memqos.reporting.findings import NO_FURTHER_CAUSE, Finding, Report, Severity
+from memqos.reporting.findings import NO_FURTHER_CAUSE, Finding
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD
-from memqos_cli.output.advice import advice_text, steps_text, without_repeats
-from memqos_cli.output.model import Describe, Output, Screen
+from memqos_cli.output.advice import advice_text, steps_text
+from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.replicas import group_by
 from memqos_cli.output.screen import (
     file_location,
@@ -20,216 +30,211 @@ from memqos_cli.output.screen import (
     paragraph,
     sections,
 )
+from memqos_cli.output.shown_advice import AdviceFilter, AdviceHistory
 from memqos_cli.output.terminal import printable
 
 
 _MAX_PER_CODE = 5
-# For a list of edits. Each after the first takes only a few lines.
+# A screen that lists edits to files shows more, because each takes only a few lines.
 _MAX_EDITS_PER_CODE = 25
 
 
-def main_problem(report: Report, fail_on: Collection[str]) -> Finding | None:
-    """Return the finding for the headline: the worst failure, or else the first warning."""
-    problems = report.failures(fail_on) or report.failures([Severity.WARNING])
-    return max(problems, key=lambda item: (item.prevents_startup, item.severity), default=None)
+class _Entry(NamedTuple):
+    """A finding as the screen words it."""
+
+    finding: Finding
+    subject: str  # It also counts the other replicas that the finding stands for.
+    message: str
 
 
 class FindingFormatter:
-    """Formats the findings of one screen in order, and remembers what it has already said."""
+    """Formats the findings of one screen. Use it once, because a block can refer to one above."""
 
-    def __init__(self, report: Report, screen: Screen, output: Output) -> None:
+    def __init__(self, advice_filter: AdviceFilter, screen: Screen, output: Output) -> None:
+        self._filter = advice_filter
         self._screen = screen
         self._output = output
-        self._main = main_problem(report, output.fail_on)
-        self._said: set[object] = set()
-        self._first_with_fix: dict[Advice, Finding] = {}
-        self._more_replicas: dict[int, int] = {}  # by the id of the finding that stands for them
+        self._history = AdviceHistory()
 
-    def _decides(self, finding: Finding) -> bool:
-        """Return whether a finding decides the result."""
-        if self._main is None:
-            return False
-        if self._output.fails(self._main):
-            return self._output.fails(finding)
-        return finding.code == self._main.code
-
-    def shows_fix(self, finding: Finding) -> bool:
-        """Return whether the screen has a finding's fix, and not only its problem."""
-        has_all_fixes = self._output.verbose or self._screen.lists_edits or self._main is None
-        return has_all_fixes or self._decides(finding)
-
-    def advice(self, finding: Finding) -> Advice:
-        """Return a finding's advice, without an alternative or annotation that needs -v."""
-        if self._output.verbose or self._output.fails(finding):
-            return finding.advice
-        alternative = finding.advice.alternative if self._decides(finding) else None
-        return evolve(finding.advice, alternative=alternative, annotation=None)
-
-    def blocks(self, findings: Sequence[Finding]) -> str:
+    def format(self, findings: Sequence[Finding]) -> str:
         """Format findings by code, starting with those that decide the result."""
-        ranked = sorted(findings, key=lambda it: (self._decides(it), it.severity), reverse=True)
-        return sections(*map(self._code_text, group_by(ranked, self._code_key)))
+        ranked = sorted(
+            findings,
+            key=lambda finding: (self._filter.decides_result(finding), finding.severity),
+            reverse=True,
+        )
+        return sections(*map(self._section_text, group_by(ranked, self._section_key)))
 
-    def _code_key(self, finding: Finding) -> Hashable:
-        # The limit on each code must not hide a different reason.
-        reason = finding.message if finding.code in self._screen.always_shown else None
-        return finding.code, reason, self.shows_fix(finding)
+    # Step 1: sections
 
-    def _code_text(self, findings: Sequence[Finding]) -> str:
-        """Format findings that have the same code. Without -v, count those above a limit."""
+    def _section_key(self, finding: Finding) -> Hashable:
+        # If a code is always shown, each message has a section, so that no limit can hide it.
+        message = finding.message if finding.code in self._screen.always_shown else None
+        return finding.code, message, self._filter.shows_fix(finding)
+
+    def _section_text(self, findings: Sequence[Finding]) -> str:
         if self._output.verbose:
-            return sections(*map(self._verbose_text, findings))
-        limit = _MAX_EDITS_PER_CODE if self._screen.lists_edits else _MAX_PER_CODE
-        has_fix = self.shows_fix(findings[0])
-        replicas = group_by(findings, self._replica_key)[: limit if has_fix else 1]
-        self._more_replicas = {id(first): len(others) for first, *others in replicas}
-        shown = [items[0] for items in replicas]
-        omitted = len(findings) - sum(map(len, replicas))
-        rest = _omitted_line(omitted, findings[0].code, indent=0 if has_fix else 2)
-        if not has_fix:
-            return _problem_text(shown[0], self._describe) + rest
-        if self._screen.lists_edits and all(item.pod for item in findings):
-            return sections(*map(self._group_text, group_by(shown, self._edit_key)), rest)
-        return sections(*map(self._shared_text, group_by(shown, self.advice)), rest)
+            return sections(*map(self._verbose_block, findings))
 
-    def _edit_key(self, finding: Finding) -> Hashable:
-        """Return a key that is equal for findings whose edits can share their cautions."""
-        advice = finding.advice
-        # This rule covers unrelated mistakes.
-        mistake = advice.explanation if finding.rule is INVALID_WORKLOAD else None
-        return finding.severity, self._output.fails(finding), advice.side_effects, mistake
+        replica_groups = group_by(findings, self._replica_key)
+        if not self._filter.shows_fix(findings[0]):
+            example, *omitted = replica_groups
+            return _problem_text(self._entry(example)) + _omitted_line(omitted, indent=2)
+
+        limit = _MAX_EDITS_PER_CODE if self._screen.lists_edits else _MAX_PER_CODE
+        entries = [self._entry(replicas) for replicas in replica_groups[:limit]]
+        if self._screen.lists_edits and all(finding.pod for finding in findings):
+            groups = group_by(entries, self._similar_edits_key)
+            blocks = [self._similar_edits_block(group) for group in groups]
+        else:
+            groups = group_by(entries, lambda entry: self._filter.advice(entry.finding))
+            blocks = [self._same_advice_block(group) for group in groups]
+        return sections(*blocks, _omitted_line(replica_groups[limit:], indent=0))
+
+    # Step 2: entries
 
     def _replica_key(self, finding: Finding) -> Hashable:
         """Return a key that is equal for findings that say the same about replicas."""
         workload = self._screen.workloads.get(finding.pod or "")
         if workload is None or workload == finding.pod:
-            return id(finding)
+            return id(finding)  # Without an owner, it has no replicas to merge with.
         advice = finding.advice
-        # A command or manual step that names one pod or cgroup does not fix the others.
+        # One edit fixes all replicas, but a command that names a pod or cgroup fixes only that.
         steps = repr([step.edit.fields if step.edit else step for step in advice.steps])
         in_pod = find_pod(finding.path or "")
         cgroup = finding.container or (in_pod and in_pod.child)  # A sandbox has no name.
         problem = cgroup, finding.severity, finding.message, finding.evidence.get("diagnosis")
         return workload, problem, advice.explanation, steps, advice.side_effects
 
-    def _describe(self, finding: Finding) -> tuple[str, str]:
-        subject, message = self._screen.describe(finding)
-        if count := self._more_replicas.get(id(finding)):
-            subject += f" and {counted(count, 'more replica')}"
-        return subject, message
+    def _entry(self, replicas: Sequence[Finding]) -> _Entry:
+        first, *others = replicas
+        subject, message = self._screen.describe(first)
+        if others:
+            subject += f" and {counted(len(others), 'more replica')}"
+        return _Entry(first, subject, message)
 
-    def _group_text(self, findings: Sequence[Finding]) -> str:
-        """Format the first finding of a rule with its fix, and of the others only what differs."""
-        first, *others = findings
-        text = self._shared_text([first])
+    # Step 3: blocks
+
+    def _same_advice_block(self, entries: Sequence[_Entry]) -> str:
+        """Format each distinct problem, and then the advice that all entries share."""
+        problems = group_by(entries, _problem_key)
+        text = sections(*map(_problem_with_subjects, problems))
+        if len(problems) > 1:
+            text += "\n" + paragraph(f"For the {len(entries)} findings above:")
+        finding = entries[0].finding
+        return text + advice_text(_without_target(self._record_advice(finding), finding), indent=2)
+
+    def _similar_edits_key(self, entry: _Entry) -> Hashable:
+        """Return a key that is equal for entries whose edits can share their cautions."""
+        finding, advice = entry.finding, entry.finding.advice
+        # A workload can be invalid for unrelated reasons, which are not "the same problem".
+        mistake = advice.explanation if finding.rule is INVALID_WORKLOAD else None
+        return finding.severity, self._output.fails(finding), advice.side_effects, mistake
+
+    def _similar_edits_block(self, entries: Sequence[_Entry]) -> str:
+        """Format the first entry with its fix, and of the others only what differs from it."""
+        first, *others = entries
+        text = self._same_advice_block([first])
         if others:
             text += paragraph("The same problem affects:", indent=2)
-        shared, *fixes = (_without_target(self.advice(item), item) for item in findings)
+        first_fix, *other_fixes = (
+            _without_target(self._filter.advice(entry.finding), entry.finding) for entry in entries
+        )
         # All show their steps or none does, so that a workload never seems to need no edit.
-        has_own_steps = any(advice.steps != shared.steps for advice in fixes)
-        for finding, advice in zip(others, fixes):
-            subject, message = self._describe(finding)
-            if location := finding.location:
-                subject += f" ({file_location(location.file, location.line)})"
-            parts = [] if finding.message == first.message else [message]
-            if advice.explanation != shared.explanation:
-                parts.append(advice.explanation)
-            line = f"{subject}: {' '.join(parts)}" if parts else subject
-            text += paragraph(line, indent=4, hanging=2)
-            if has_own_steps:
-                text += steps_text(advice, indent=6)
+        shows_steps = any(fix.steps != first_fix.steps for fix in other_fixes)
+        for entry, fix in zip(others, other_fixes):
+            differences = []
+            if entry.finding.message != first.finding.message:
+                differences.append(entry.message)
+            if fix.explanation != first_fix.explanation:
+                differences.append(fix.explanation)
+            text += _also_affected_line(entry, differences)
+            if shows_steps:
+                text += steps_text(fix, indent=6)
         return text
 
-    def _shared_text(self, findings: Sequence[Finding]) -> str:
-        """Format findings that have the same advice, and then that advice."""
-        groups = group_by(findings, _problem_key)
-        problems = sections(*map(self._same_problem_text, groups))
-        if len(groups) > 1:
-            problems += "\n" + paragraph(f"For the {len(findings)} findings above:")
-        advice = _without_target(self._new_advice(findings[0]), findings[0])
-        return problems + advice_text(advice, indent=2)
+    def _verbose_block(self, finding: Finding) -> str:
+        """Format a finding with its symptoms, which are the other findings with the same cause.
 
-    def _same_problem_text(self, findings: Sequence[Finding]) -> str:
-        """Format the problem of the first finding, and only the subjects of the others."""
-        first, *others = findings
-        text = _problem_text(first, self._describe)
-        if others:
-            text += paragraph("The same problem affects:", indent=2)
-        subjects = (self._describe(finding)[0] for finding in others)
-        return text + "".join(paragraph(subject, indent=4, hanging=2) for subject in subjects)
-
-    def _verbose_text(self, finding: Finding) -> str:
-        """Format a finding with all of its advice, and the other findings with the same cause."""
-        text = _problem_text(finding, self._describe)
-        fixes = advice_text(self._new_advice(finding), indent=2)
-        actions = _actions(finding.advice)
+        A symptom that the fixes so far cure is listed above them. Any other follows with its own.
+        """
+        problems = _problem_text(self._entry([finding]))
+        fixes = advice_text(self._record_advice(finding), indent=2)
+        shown_actions = _actions(finding.advice)
         for symptom in finding.symptoms:
             subject, _ = self._screen.describe(symptom)
             problem = _symptom_clause(symptom, finding)
             line = paragraph(
                 f"The same cause also affects {subject}, where {problem}.", indent=2, hanging=2
             )
-            if _actions(symptom.advice) <= actions:
-                text += line
+            if _actions(symptom.advice) <= shown_actions:
+                problems += line
             else:
-                fixes += line + advice_text(self._new_advice(symptom), indent=4)
-                actions |= _actions(symptom.advice)
-        return text + fixes
+                fixes += line + advice_text(self._record_advice(symptom), indent=4)
+                shown_actions |= _actions(symptom.advice)
+        return problems + fixes
 
-    def _new_advice(self, finding: Finding) -> Advice:
-        """Return the advice to print next. A fix that serves several codes is printed once."""
-        advice = self.advice(finding)
-        cautions = tuple(sorted(advice.side_effects))  # Each finding lists its own first.
-        main_fix = evolve(advice, side_effects=cautions, alternative=None, annotation=None)
-        first = self._first_with_fix.setdefault(main_fix, finding)
-        has_several_sentences = bool(advice.side_effects) or ". " in advice.explanation
-        reference = ""
-        if finding.prevents_startup and advice.steps:
-            reference = "The steps above also correct this error."
-        elif has_several_sentences and main_fix == next(iter(self._first_with_fix)):
-            reference = "The advice for the first finding also applies here."
-        if reference and first.code != finding.code:
-            is_covered = _alternative_fields(finding) <= _alternative_fields(first)
-            alternative = None if is_covered else advice.alternative
-            advice = Advice(advice.type, reference, (), (), advice.annotation, alternative)
-        return without_repeats(advice, self._said)
+    def _record_advice(self, finding: Finding) -> Advice:
+        """Mark a finding's advice as printed, and return the part that is not already above."""
+        return self._history.add(finding, self._filter.advice(finding))
 
 
-def _alternative_fields(finding: Finding) -> set[str]:
-    step = finding.advice.alternative
-    return set(step.edit.fields) if step and step.edit else set()
-
-
-def _omitted_line(count: int, code: str, indent: int) -> str:
-    text = f"Pass -v to see {counted(count, 'more finding')} of this kind [{code}]."
-    return paragraph(text, indent) if count else ""
+def _omitted_line(replica_groups: Sequence[Sequence[Finding]], indent: int) -> str:
+    omitted = [finding for replicas in replica_groups for finding in replicas]
+    if not omitted:
+        return ""
+    count = counted(len(omitted), "more finding")
+    return paragraph(f"Pass -v to see {count} of this kind [{omitted[0].code}].", indent)
 
 
 def _without_target(advice: Advice, finding: Finding) -> Advice:
     """Omit where to make the only edit, if the finding's heading names that workload or file."""
     if len(advice.steps) != 1 or (edit := advice.steps[0].edit) is None:
         return advice
+    if finding.path:  # The heading may name this path instead.
+        return advice
     if finding.pod:
-        is_named = edit.target == finding.pod and not finding.path
+        is_named = edit.target == finding.pod
     else:
         is_in_config = bool(finding.location) and finding.setting in edit.fields
-        is_named = is_in_config and not finding.path and edit.target == KUBELET_CONFIGURATION
+        is_named = is_in_config and edit.target == KUBELET_CONFIGURATION
     if not is_named:
         return advice
     return evolve(advice, steps=(evolve(advice.steps[0], edit=evolve(edit, target="")),))
 
 
-def _problem_key(finding: Finding) -> Hashable:
-    """Return a key that is equal for findings that say the same about different pods."""
+def _problem_key(entry: _Entry) -> Hashable:
+    """Return a key that is equal for entries that say the same about different pods."""
+    finding = entry.finding
     if finding.pod is None or finding.location:
-        return id(finding)
+        return id(finding)  # It keeps its own heading, which has any file and line.
     return finding.severity, finding.message, finding.evidence.get("diagnosis")
 
 
-def _problem_text(finding: Finding, describe: Describe) -> str:
+def _problem_with_subjects(entries: Sequence[_Entry]) -> str:
+    """Format the problem of the first entry, and only the subjects of the others."""
+    first, *others = entries
+    text = _problem_text(first)
+    if others:
+        text += paragraph("The same problem affects:", indent=2)
+    return text + "".join(paragraph(entry.subject, indent=4, hanging=2) for entry in others)
+
+
+def _also_affected_line(entry: _Entry, differences: Sequence[str]) -> str:
+    line = entry.subject
+    if location := entry.finding.location:
+        line += f" ({file_location(location.file, location.line)})"
+    if differences:
+        line += f": {' '.join(differences)}"
+    return paragraph(line, indent=4, hanging=2)
+
+
+def _problem_text(entry: _Entry) -> str:
+    """Format the heading and message of an entry, with any quoted lines and known cause."""
+    finding, subject, message = entry
     place = finding.location
     location = file_location(place.file, place.line) if place else None
-    text = finding_block(finding.severity, finding.code, *describe(finding), location=location)
+    text = finding_block(finding.severity, finding.code, subject, message, location=location)
     for line in finding.evidence.get("excerpt", "").splitlines():
         text += f" {printable(line)}\n"
     diagnosis = finding.evidence.get("diagnosis")

@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from memqos.manifests.owners import workload_name
 from memqos.reporting.findings import Finding, Report, Severity, Status, object_path, without_kind
-from memqos_cli.output.findings import main_problem
 from memqos_cli.output.model import Screen
 from memqos_cli.output.screen import sentence
+from memqos_cli.output.shown_advice import main_problem
 from memqos_cli.output.terminal import WIDTH, printable
 
 

@@ -44,6 +44,7 @@ from memqos_cli.output.model import (
 from memqos_cli.output.notes import print_notes
 from memqos_cli.output.replicas import risks_text
 from memqos_cli.output.screen import paragraph, sections, sentence, status_line
+from memqos_cli.output.shown_advice import AdviceFilter
 from memqos_cli.output.terminal import note, write
 
 
@@ -184,12 +185,12 @@ def report_text(
     """Format a screen. The order of its parts is the same for every command."""
     findings = report.findings if screen.findings is None else screen.findings
     visible = _visible(findings, output, screen.always_shown)
-    formatter = FindingFormatter(report, screen, output)
+    advice_filter = AdviceFilter(report, screen, output)
     footer = _counts(report, screen) if screen.has_summary else []
     if report.failures(output.fail_on) and not report.failures():
         footer.append("The check fails because of --fail-on.")
     if not output.verbose:
-        footer += _verbose_hint(findings, visible, screen, formatter)
+        footer += _verbose_hint(findings, visible, screen, advice_filter)
     shown = {screen.reason, *screen.shown_notes}
     unchecked = [item for item in report.unchecked if item not in shown]
     explained = {item.needs for item in unchecked}.union(screen.requested)
@@ -201,7 +202,7 @@ def report_text(
         _unchecked_text(evolve(report, unchecked=unchecked), hints),
         risks_text(screen.risks, headline(report, output.fail_on, screen), verbose=output.verbose),
         screen.body,
-        formatter.blocks(visible),
+        FindingFormatter(advice_filter, screen, output).format(visible),
         screen.background,
         skipped_text(skipped, hints) + (paragraph(" ".join(footer)) if footer else ""),
     )
@@ -256,14 +257,14 @@ def _verbose_hint(
     findings: Sequence[Finding],
     visible: Sequence[Finding],
     screen: Screen,
-    formatter: FindingFormatter,
+    advice_filter: AdviceFilter,
 ) -> list[str]:
     additions = []
-    unfixed = [item for item in visible if not formatter.shows_fix(item)]
+    unfixed = [item for item in visible if not advice_filter.shows_fix(item)]
     if any(item.advice.type is not AdviceType.NO_ACTION for item in unfixed):
         additions.append("the other fixes")
     elif screen.has_details or any(
-        item.symptoms or formatter.advice(item) != item.advice for item in visible
+        item.symptoms or advice_filter.advice(item) != item.advice for item in visible
     ):
         additions.append("details")
     if hidden := len(findings) - len(visible):

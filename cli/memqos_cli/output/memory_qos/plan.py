@@ -1,30 +1,45 @@
-"""Render a cgroup plan as text."""
+"""Assemble the screen of plan-cgroups: the verdict, and what the reader must know to trust it.
+
+A plan can rest on overridden settings, on one node that stands for many, or on a repository that
+was only partly rendered. Each of these adds a remark below the headline. `plan_view` supplies
+the values themselves. A *target* is a Helm chart or kustomization, which is rendered by itself.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from itertools import product
+from typing import NamedTuple
 
 from attrs import evolve
 
 from memqos.base.quantity import format_bytes
-from memqos.base.wording import sentence
+from memqos.base.wording import counted, sentence
+from memqos.manifests.pod import workloads_by_pod
+from memqos.manifests.rendering import Cause, target_kind
 from memqos.manifests.scan_record import ScanRecord
-from memqos.memory_qos.model import ChangeSummary, Plan
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.assumed_version import depends_on_version
 from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED
 from memqos.memory_qos.plan.what_if import what_if_note
 from memqos.reporting.advice import MissingInput
-from memqos.reporting.findings import Severity, Status
-from memqos.reporting.rules.manifests import NOT_RENDERED
-from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
+from memqos.reporting.findings import Finding, Note, Severity, Status
+from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_RENDERED
+from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED, THROTTLED_WITHOUT_SWAP
 from memqos_cli.output.advice import HINTS
-from memqos_cli.output.findings import main_problem
 from memqos_cli.output.memory_qos.change import (
     affected_text,
 )
-from memqos_cli.output.memory_qos.plan_view import lists_values, values_screen
-from memqos_cli.output.model import Output, Screen
+from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
+from memqos_cli.output.memory_qos.plan_tables import (
+    exact_table,
+)
+from memqos_cli.output.memory_qos.plan_view import has_unknown_high, lists_values, plan_view
+from memqos_cli.output.model import Output, Screen, describe_workload
 from memqos_cli.output.replicas import MAX_ROWS
 from memqos_cli.output.screen import paragraph
+from memqos_cli.output.shown_advice import main_problem
 from memqos_cli.output.unrendered import group_unrendered
 
 
@@ -40,6 +55,21 @@ PLAN_HINTS = HINTS | {
 }
 
 
+class _Remark(NamedTuple):
+    """Text that qualifies the verdict. It is empty if it does not apply."""
+
+    text: str = ""
+    shown_notes: Sequence[Note] = ()  # The notes that would only repeat it on standard error.
+
+
+class _Answer(NamedTuple):
+    """The opening of the screen. Without a headline, `Screen` derives one from the findings."""
+
+    headline: str | None = None
+    caveat: str = ""
+    header: str = ""
+
+
 def plan_hints(plan: Plan) -> dict[MissingInput, str]:
     """Return `PLAN_HINTS`, without a second way to get pods if a finding already gives one."""
     if any(finding.rule is NOTHING_PREVIEWED for finding in plan.report.findings):
@@ -52,66 +82,75 @@ def plan_hints(plan: Plan) -> dict[MissingInput, str]:
 def plan_screen(
     plan: Plan, scan_record: ScanRecord, output: Output, *, has_config: bool, has_baseline: bool
 ) -> Screen | str:
-    """Format the plan for a scan's manifests as ``text``, ``wide``, ``tree`` or ``table``."""
-    screen = values_screen(plan, output, has_config=has_config)
-    if isinstance(screen, str):
-        return screen
-    repeats = (  # Each target that renders an invalid object has its own note about the error.
-        item
-        for item, finding in product(plan.report.unchecked, plan.report.failures())
-        if finding.location and item.message.startswith(f"{finding.location.file}, ")
-        if sentence(item.message).endswith(finding.message)
+    """Lay out a plan as ``text``, ``wide`` or ``tree``, or return the bare ``table``."""
+    if output.format == "table" and plan.has_values:
+        return exact_table(plan, with_paths=False)
+
+    workloads = workloads_by_pod(plan.pods)
+    view = plan_view(plan, workloads, output, has_config=has_config)
+    change = _change_answer(plan, output, has_baseline=has_baseline)
+    overrides = _overrides_remark(plan, has_config=has_config)
+    node_size = _node_size_remark(plan)
+    unrendered = _unrendered_remark(plan, scan_record, output)
+
+    is_unknown = plan.report.status(output.fail_on) is Status.UNKNOWN
+    version_decides = plan.report.is_conclusive and depends_on_version(plan)
+    must_name_version = version_decides and not view.names_version
+    findings = None
+    if scan_record.shortfall and not output.verbose:
+        findings = group_unrendered(plan.report.findings, output.fail_on)
+
+    return Screen(
+        headline=_unknown_headline(plan, scan_record) if is_unknown else change.headline,
+        reason=_missing_settings_note(plan) if is_unknown else None,
+        subject="" if is_unknown else _checked_subject(plan, has_config=has_config),
+        name_subject=_name_subject,
+        has_baseline=has_baseline,
+        caveat=" ".join(text for text in (change.caveat, node_size.text, unrendered.text) if text),
+        assumed=f"kubelet 1.{plan.config.minor_version}" if must_name_version else "",
+        header=overrides.text + view.header + change.header,
+        risks=_risks_in_large_cluster(plan, workloads),
+        body=view.body,
+        findings=findings,
+        always_shown=_always_shown_codes(scan_record, output),
+        describe=partial(_describe, omits_version=version_decides and not output.verbose),
+        lists_edits=True,
+        workloads=workloads,
+        background=view.background,
+        has_details=bool(plan.changes) and not lists_values(plan, output),
+        scope=_footer_scope(plan) if plan.has_values else "",
+        shown_notes=(
+            *view.needless_notes,
+            *_notes_that_repeat_errors(plan),
+            *overrides.shown_notes,
+            *unrendered.shown_notes,
+            *node_size.shown_notes,
+        ),
     )
-    screen = evolve(screen, has_baseline=has_baseline, shown_notes=(*screen.shown_notes, *repeats))
-    if plan.what_if:
-        screen = _what_if_screen(screen, plan, has_config=has_config)
-    if shortfall := scan_record.shortfall:
-        problem = main_problem(plan.report, output.fail_on)
-        leads = not scan_record.is_conclusive or (problem and problem.rule is NOT_RENDERED)
-        grouped = group_unrendered(plan.report.findings, output.fail_on)
-        screen = evolve(
-            screen,
-            caveat="" if leads and len(scan_record.failures) == 1 else sentence(shortfall.message),
-            findings=None if output.verbose else grouped,
-            always_shown={*screen.always_shown, NOT_RENDERED.code},  # Each cause has an entry.
-            shown_notes=(*screen.shown_notes, shortfall),
-        )
-    screen = _cluster_screen(screen, plan)
-    if plan.report.status(output.fail_on) is Status.UNKNOWN:
-        screen = evolve(screen, headline=_unknown_headline(plan, scan_record), subject="")
-        unchecked = plan.report.unchecked
-        settings = (MissingInput.COMPLETE_KUBELET_CONFIG, MissingInput.RESERVATIONS)
-        if unchecked and all(item.needs in settings for item in unchecked):
-            screen = evolve(screen, reason=unchecked[0])
-    return screen if plan.summary is None else _change_screen(screen, plan, plan.summary, output)
 
 
-def _cluster_screen(screen: Screen, plan: Plan) -> Screen:
-    """For the pods of several nodes, say which node the plan is for, and lead with the risks."""
-    nodes = {pod.node for pod in plan.pods if pod.node}
-    caveat = ""
-    if nodes and plan.node.is_assumed:
-        caveat = (
-            f"This plan uses the size and version of the largest node, {plan.node.name}, for the "
-            "pods of all nodes."
+# The headline
+
+
+def _change_answer(plan: Plan, output: Output, *, has_baseline: bool) -> _Answer:
+    """Count the containers that a change affects. This is the headline if the check passes."""
+    summary = plan.summary
+    if summary is None or not summary.containers:
+        return _Answer()
+
+    affected = affected_text(summary)
+    caveats = []
+    if has_unknown_high(plan) and summary.affected_containers < summary.containers:
+        affected += ", and possibly more"
+        caveats.append(
+            "This count leaves out the memory.high values that memqos could not calculate."
         )
-        selection = [note for note in plan.report.notes if note.needs is MissingInput.NODE_NAME]
-        screen = evolve(screen, shown_notes=(*screen.shown_notes, *selection))
-    elif len(nodes) > 1 and plan.node.capacity_bytes:
-        size = format_bytes(plan.node.capacity_bytes)
-        option = " --diff FILE" if plan.what_if or plan.summary else ""
-        caveat = (
-            f"memqos assumed that every node has {size} of memory. If your nodes differ in size, "
-            f"do not set a capacity, or run 'kubectl memqos status{option}'."
-        )
-    risks = (
-        (item, screen.workloads[item.pod], 1)
-        for item in plan.report.findings
-        if item.pod and item.pod in screen.workloads
-    )
-    if len(nodes) > MAX_ROWS:
-        screen = evolve(screen, risks=list(risks))
-    return evolve(screen, caveat=f"{caveat} {screen.caveat}".strip())
+
+    if (plan.report + output.added).status(output.fail_on) is not Status.OK:
+        return _Answer(header=paragraph(" ".join([sentence(affected), *caveats])))
+    if has_baseline and not plan.report.failures([Severity.WARNING]):
+        caveats.append("memqos found no new problems.")
+    return _Answer(headline=sentence(affected), caveat=" ".join(caveats))
 
 
 def _unknown_headline(plan: Plan, scan_record: ScanRecord) -> str:
@@ -127,31 +166,167 @@ def _unknown_headline(plan: Plan, scan_record: ScanRecord) -> str:
     return "memqos cannot tell whether kubelet will start."
 
 
-def _what_if_screen(screen: Screen, plan: Plan, *, has_config: bool) -> Screen:
-    """Say which settings the options override."""
-    label = what_if_note(plan.what_if)
-    text, shown = sentence(label.message), [label]
+def _missing_settings_note(plan: Plan) -> Note | None:
+    """Return the note that explains UNKNOWN, if all that is missing are kubelet's settings."""
+    unchecked = plan.report.unchecked
+    settings = (MissingInput.COMPLETE_KUBELET_CONFIG, MissingInput.RESERVATIONS)
+    if unchecked and all(note.needs in settings for note in unchecked):
+        return unchecked[0]
+    return None
+
+
+# The remarks below the headline
+
+
+def _overrides_remark(plan: Plan, *, has_config: bool) -> _Remark:
+    """Say which settings are overridden by options such as --memory-throttling-factor."""
+    if not plan.what_if:
+        return _Remark()
+    overrides = what_if_note(plan.what_if)
+    text, shown_notes = sentence(overrides.message), [overrides]
     if not has_config and plan.summary is None:
         text += " It uses kubelet's defaults for all other settings."
-        shown.append(DEFAULTS_ASSUMED)
-    return evolve(
-        screen, header=paragraph(text) + screen.header, shown_notes=(*screen.shown_notes, *shown)
-    )
+        shown_notes.append(DEFAULTS_ASSUMED)
+    return _Remark(paragraph(text), shown_notes)
 
 
-def _change_screen(screen: Screen, plan: Plan, summary: ChangeSummary, output: Output) -> Screen:
-    """Lead with the number of containers that a change affects."""
-    screen = evolve(screen, has_details=bool(plan.changes) and not lists_values(plan, output))
-    if not summary.containers:
-        return screen
-    affected = sentence(affected_text(summary))
-    reason = ""
-    is_unknown = any("memory.high" in cgroup.unknown_files for cgroup in plan.cgroups)
-    if is_unknown and summary.affected_containers < summary.containers:
-        affected = sentence(f"{affected_text(summary)}, and possibly more")
-        reason = "This count leaves out the memory.high values that memqos could not calculate."
-    if (plan.report + output.added).status(output.fail_on) is Status.OK:
-        if screen.has_baseline and not plan.report.failures([Severity.WARNING]):
-            reason += " memqos found no new problems."
-        return evolve(screen, headline=affected, caveat=f"{reason} {screen.caveat}".strip())
-    return evolve(screen, header=screen.header + paragraph(f"{affected} {reason}".strip()))
+def _node_size_remark(plan: Plan) -> _Remark:
+    """Say which size the plan assumes, if the pods can be on nodes of different sizes."""
+    node_count = _count_nodes(plan)
+    if node_count and plan.node.is_assumed:
+        return _Remark(
+            f"This plan uses the size and version of the largest node, {plan.node.name}, for the "
+            "pods of all nodes.",
+            [note for note in plan.report.notes if note.needs is MissingInput.NODE_NAME],
+        )
+    if node_count > 1 and plan.node.capacity_bytes:
+        size = format_bytes(plan.node.capacity_bytes)
+        option = " --diff FILE" if plan.what_if or plan.summary else ""
+        return _Remark(
+            f"memqos assumed that every node has {size} of memory. If your nodes differ in size, "
+            f"do not set a capacity, or run 'kubectl memqos status{option}'."
+        )
+    return _Remark()
+
+
+def _count_nodes(plan: Plan) -> int:
+    return len({pod.node for pod in plan.pods if pod.node})
+
+
+def _unrendered_remark(plan: Plan, scan_record: ScanRecord, output: Output) -> _Remark:
+    """Count the targets that were not rendered, unless the headline reports the only one."""
+    count_note = scan_record.shortfall  # Such as "1 of 3 kustomizations was not rendered".
+    if count_note is None:
+        return _Remark()
+    problem = main_problem(plan.report, output.fail_on)
+    is_main_problem = problem is not None and problem.rule is NOT_RENDERED
+    is_in_headline = is_main_problem or not scan_record.is_conclusive
+    if is_in_headline and len(scan_record.failures) == 1:
+        return _Remark(shown_notes=[count_note])
+    return _Remark(sentence(count_note.message), [count_note])
+
+
+# The findings
+
+
+def _risks_in_large_cluster(
+    plan: Plan, workloads: Mapping[str, str]
+) -> list[tuple[Finding, str, int]]:
+    """Return each finding with its workload and its number of pods, for an overview at the top.
+
+    Only a large cluster needs one: its findings fill several screens, and name few workloads.
+    """
+    if _count_nodes(plan) <= MAX_ROWS:
+        return []
+    return [
+        (finding, workloads[finding.pod], 1)
+        for finding in plan.report.findings
+        if finding.pod and finding.pod in workloads
+    ]
+
+
+def _always_shown_codes(scan_record: ScanRecord, output: Output) -> set[str]:
+    codes = set(ALWAYS_SHOWN)
+    if output.is_wide:
+        codes.add(THROTTLED_WITHOUT_SWAP.code)
+    if scan_record.shortfall:  # List every reason why a target was not rendered.
+        codes.add(NOT_RENDERED.code)
+    return codes
+
+
+def _notes_that_repeat_errors(plan: Plan) -> Iterator[Note]:
+    """Yield the notes that start with an error's file and end with its message.
+
+    An invalid object is one error, but each target that renders it adds such a note.
+    """
+    for note, error in product(plan.report.unchecked, plan.report.failures()):
+        is_same_file = error.location and note.message.startswith(f"{error.location.file}, ")
+        if is_same_file and sentence(note.message).endswith(error.message):
+            yield note
+
+
+def _describe(finding: Finding, *, omits_version: bool) -> tuple[str, str]:
+    """Describe a finding, optionally without the kubelet version that the screen already names."""
+    if finding.rule is NOTHING_PREVIEWED:
+        return "manifests", finding.message
+    if omits_version and finding.short_message:
+        finding = evolve(finding, message=finding.short_message)
+    return describe_finding(finding, names={}, wide=False)
+
+
+def _name_subject(finding: Finding) -> str | None:
+    """Name the workload, file, Helm chart or kustomization that a finding is about."""
+    file = finding.location.file if finding.location else None
+    if file and finding.rule is NOT_RENDERED:
+        is_chart = finding.evidence.get("reason") is Cause.HELM  # `file` can be a template.
+        return f"{'Helm chart' if is_chart else target_kind(file).capitalize()} {finding.pod}"
+    if file and file == finding.pod:  # No workload is known. "-" is standard input.
+        return None if file == "-" else f"File {file}"
+    return describe_workload(finding)
+
+
+# What was checked
+
+
+def _checked_subject(plan: Plan, *, has_config: bool) -> str:
+    """Name what was checked. A plan without pods must not pass for a check of workloads."""
+    if scope := _counts_text(plan):
+        return scope
+    if not has_config:
+        return "the manifests, which define no pods"
+    if plan.config.kubelet.source.is_partial:
+        return "this part of the kubelet configuration"
+    return "the kubelet configuration"
+
+
+def _footer_scope(plan: Plan) -> str:
+    """Name what was checked, to complete "Found 1 error in".
+
+    "Found 1 error in 2 pods" blames those pods, so a problem that may be elsewhere is found
+    "in a check of 2 pods".
+    """
+    counts = _counts_text(plan)
+    if counts and _may_have_problem_outside_pods(plan):
+        return f"a check of {counts}"
+    return counts
+
+
+def _may_have_problem_outside_pods(plan: Plan) -> bool:
+    problems = plan.report.failures([Severity.WARNING])
+    if problems and plan.mapping_count:  # It may be in a 'resources' block, as in Helm values.
+        return True
+    limit_ranges = {amount.subject for amount in plan.amounts if amount.is_limit_range}
+    for problem in problems:
+        is_about_node = problem.pod is None
+        has_no_planned_pod = problem.rule in (INVALID_WORKLOAD, NOT_RENDERED)
+        if is_about_node or has_no_planned_pod or problem.pod in limit_ranges:
+            return True
+    return False
+
+
+def _counts_text(plan: Plan) -> str:
+    pods = sum(cgroup.pod is not None and cgroup.container is None for cgroup in plan.cgroups)
+    parts = [counted(pods, "pod")] if pods else []
+    if blocks := plan.mapping_count:
+        parts.append(counted(blocks, "other 'resources' block" if pods else "'resources' block"))
+    return " and ".join(parts)

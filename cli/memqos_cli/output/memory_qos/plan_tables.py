@@ -1,4 +1,9 @@
-"""Format the values of a cgroup plan as tables."""
+"""Format the values of a cgroup plan as tables, or as a tree.
+
+A cgroup belongs to a container, to a pod, or to the node, as kubepods does. Its *role* names it
+without a path, as in ``kubepods`` or ``pod:NAME``. Each *target*, which is a Helm chart or a
+kustomization, is planned separately, and so has its own copy of the node's cgroups.
+"""
 
 from __future__ import annotations
 
@@ -27,49 +32,55 @@ _ALL_FILES = (*MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 def workload_table(
     plan: Plan, files: Sequence[str], workloads: Mapping[str, str], *, verbose: bool
 ) -> str:
-    """Format a table with a row for each container.
+    """Format a row for each container, with a column for each of `files`, and for swap if any.
 
-    A pod gets its own row only if its values differ from the sum of its containers' values.
     Unless `verbose` is set, equal replicas share a row, and only the most relevant rows are shown.
+    `workloads` has the owner of each pod.
     """
+    cgroups = _cgroups_with_rows(plan)
+    if not cgroups:
+        return ""
     has_swap = any(cgroup.files.get(_SWAP_FILE, "0") != "0" for cgroup in plan.cgroups)
     if has_swap or plan.node.swap_bytes:
         files = (*files, _SWAP_FILE)
+
+    def replica_key(cgroup: PlannedCgroup) -> Hashable:
+        return workloads[cgroup.pod or ""], cgroup.container, cgroup.qos, *cgroup.all_files.items()
+
+    if verbose:
+        groups = [[cgroup] for cgroup in cgroups]
+    else:
+        groups = _most_relevant(group_by(cgroups, replica_key), plan)
+
+    short_names = _workload_names(plan)
+    rows = []
+    for replicas in groups:
+        cgroup = replicas[0]
+        pod = cgroup.pod or ""
+        name = group_name(short_names[pod], workloads[pod], len(replicas))
+        container = cgroup.container or "(whole pod)"
+        rows.append((name, container, str(cgroup.qos), *_cells(cgroup.all_files, files)))
+    header = ("WORKLOAD", "CONTAINER", "QOS", *_titles(files))
+    text = table(header, rows, align_right=range(3, len(header)))
+    return text + omitted_rows_text(len(cgroups), groups)
+
+
+def _cgroups_with_rows(plan: Plan) -> list[PlannedCgroup]:
+    """Return the containers, and the pods whose values are not the sum of their containers'."""
     listed: list[PlannedCgroup] = []
-    for workload, group in groupby(plan.cgroups, key=lambda cgroup: cgroup.pod):
-        if workload is None:
+    for pod, group in groupby(plan.cgroups, key=attrgetter("pod")):
+        if pod is None:
             continue
         cgroups = list(group)
         containers = [cgroup for cgroup in cgroups if cgroup.container]
         listed += (item for item in cgroups if item.container or not _is_sum(item, containers))
-
-    def values(item: PlannedCgroup) -> Hashable:
-        return workloads[item.pod or ""], item.container, item.qos, *item.all_files.items()
-
-    shown = (
-        [[item] for item in listed] if verbose else _most_relevant(group_by(listed, values), plan)
-    )
-    names = _workload_names(plan)
-    rows = [
-        (
-            group_name(names[item.pod or ""], workloads[item.pod or ""], 1 + len(replicas)),
-            item.container or "(whole pod)",
-            str(item.qos),
-            *_cells(item.all_files, files),
-        )
-        for item, *replicas in shown
-    ]
-    header = ("WORKLOAD", "CONTAINER", "QOS", *_titles(files))
-    if not rows:
-        return ""
-    text = table(header, rows, align_right=range(3, len(header)))
-    return text + omitted_rows_text(len(listed), shown)
+    return listed
 
 
 def _is_sum(pod: PlannedCgroup, containers: Sequence[PlannedCgroup]) -> bool:
     """Return whether each cgroup memory setting of a pod equals the total for its containers."""
     if len(containers) == 1 and pod.files.items() <= containers[0].files.items():
-        return True
+        return True  # The usual case needs no arithmetic.
     for file, value in pod.files.items():
         values = (container.files.get(file, "0") for container in containers)
         total = sum(parse_int(item) for item in values if item != "max")
@@ -84,14 +95,15 @@ def _most_relevant(groups: Sequence[list[PlannedCgroup]], plan: Plan) -> list[li
     With throttling, those without a limit rank last: their memory.high is near the node's size.
     """
     problems = (item for item in plan.report.findings if item.severity is not Severity.INFO)
+    # A pod's most severe problem comes last, and so replaces its others.
     worst = {item.pod: item.severity for item in sorted(problems, key=attrgetter("severity"))}
 
     def relevance(index: int) -> tuple[Severity, bool, int]:
         group = groups[index]
         sizes = (parse_int(value) for value in group[0].files.values() if value != "max")
         severity = max(worst.get(item.pod, Severity.INFO) for item in group)
-        is_preferred = plan.config.throttles and "memory.max" in group[0].files
-        return severity, is_preferred, max(sizes, default=0)
+        is_throttled_below_limit = plan.config.throttles and "memory.max" in group[0].files
+        return severity, is_throttled_below_limit, max(sizes, default=0)
 
     indexes = sorted(range(len(groups)), key=relevance, reverse=True)[:MAX_ROWS]
     return [groups[index] for index in sorted(indexes)]
@@ -105,17 +117,17 @@ def node_table(plan: Plan) -> str:
     """
     has_totals = all(item.needs is not MissingInput.POD_PLACEMENT for item in plan.report.skipped)
     cgroups = [item for item in plan.cgroups if item.pod is None]
-    first = {item.role: item.files for item in reversed(cgroups)}
-    differing = {item.role for item in cgroups if item.files != first[item.role]}
-    rows = dict.fromkeys(  # A cgroup that is the same for all targets has one row.
-        (
-            _with_target(cgroup.role, cgroup) if cgroup.role in differing else cgroup.role,
-            *_cells(cgroup.all_files, MAIN_FILES),
-        )
-        for cgroup in cgroups
-        if (has_totals or cgroup.child_qos is None)
-        and any(value != "0" for value in cgroup.files.values())
-    )
+    files_by_role = {item.role: item.files for item in cgroups}
+    varying_roles = {item.role for item in cgroups if item.files != files_by_role[item.role]}
+    rows = []
+    for cgroup in cgroups:
+        holds_pods = cgroup.child_qos is not None
+        is_unset = all(value == "0" for value in cgroup.files.values())
+        if is_unset or (holds_pods and not has_totals):
+            continue
+        name = _with_target(cgroup.role, cgroup) if cgroup.role in varying_roles else cgroup.role
+        rows.append((name, *_cells(cgroup.all_files, MAIN_FILES)))
+    rows = list(dict.fromkeys(rows))  # A cgroup that is the same for all targets has one row.
     header = ("NODE CGROUP", *_titles(MAIN_FILES))
     return table(header, rows, align_right=range(1, len(header))) if rows else ""
 
@@ -174,18 +186,13 @@ def change_tables(plan: Plan, *, exact: bool) -> str:
     def name_of(change: PlanChange) -> str:
         if change.role in names:
             return change.role if exact else names[change.role]
-        return (
-            f"{change.role}@{change.target or '(plain manifests)'}" if has_targets else change.role
-        )
+        if has_targets:
+            return f"{change.role}@{change.target or '(plain manifests)'}"
+        return change.role
 
     header = ("CGROUP", "FILE", "CURRENT", "PROPOSED")
     tables = []
-    groups: dict[str, list[PlanChange]] = {}
-    for change in sorted(plan.changes, key=lambda change: list(When).index(change.when)):
-        is_pod = change.kind == "pod"
-        event = describe_event(change.when, plan.node.runtime, is_pod=is_pod)
-        groups.setdefault(event, []).append(change)
-    for event, changes in groups.items():
+    for event, changes in _changes_by_event(plan).items():
         rows = [
             (
                 name_of(change),
@@ -200,6 +207,15 @@ def change_tables(plan: Plan, *, exact: bool) -> str:
             + table(header, rows, align_right=(2, 3))
         )
     return sections(*tables)
+
+
+def _changes_by_event(plan: Plan) -> dict[str, list[PlanChange]]:
+    """Group the changes by the phrase that says when they take effect, in the order of `When`."""
+    groups: dict[str, list[PlanChange]] = {}
+    for change in sorted(plan.changes or (), key=lambda change: list(When).index(change.when)):
+        event = describe_event(change.when, plan.node.runtime, is_pod=change.kind == "pod")
+        groups.setdefault(event, []).append(change)
+    return groups
 
 
 def _workload_names(plan: Plan) -> dict[str, str]:
