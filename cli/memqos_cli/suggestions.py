@@ -34,6 +34,7 @@ def _suggest_choice(message: str) -> str:
     if not middle:
         return message
     value = head.rpartition(": ")[2].strip("'")
+    # click lists the choices as in "'text', 'json', 'yaml'."
     hint = did_you_mean(value, re.findall(r"[^', ]+", choices.rstrip(".")))
     return f"{head} is not recognized; {hint}" if hint else message
 

@@ -202,7 +202,9 @@ def command(
         option = "--diff-version" if diff_version else "--kubelet-version"
         raise click.UsageError(f"{error}; select a version with {option}") from None
     sources = inputs.sources(plan, source_dir or ".")
-    notes = [_DIFF_NOTE] if inputs.proposed_files == (diff,) else []
+    # If the --diff file is a patch, the files that it patches are listed before it.
+    diff_replaces_config = inputs.proposed_files == (diff,)
+    notes = [_DIFF_NOTE] if diff_replaces_config else []
     notes += sources.notes() if output.format in CI_FORMATS else ()
     plan = evolve(plan, report=plan.report + Report(notes=notes))
     if plot is not None:

@@ -161,6 +161,8 @@ def command(
         since_trigger_ns=time_since_trigger,
         follow_kills=follow_kills,
     )
+    # Without any policy option, Talos' default stands in for the node's unknown configuration.
+    has_no_policy_options = policy == Policy()
     result = replay_file(
         recording,
         configs,
@@ -168,11 +170,11 @@ def command(
         limits=RecordingLimits(max_size, max_samples),
         keep_all=output.format in DOCUMENT_FORMATS or plot is not None,
         metrics=metrics or plot is not None,
-        is_assumed=policy == Policy(),
+        is_assumed=has_no_policy_options,
     )
     # Each version has its own default trigger.
-    is_decisive = any(TRIGGER_FIELD in config.default_fields for config in configs)
-    assumed = assumed_talos(configs[0].talos.version) if is_decisive else ""
+    uses_default_trigger = any(TRIGGER_FIELD in config.default_fields for config in configs)
+    assumed_version = assumed_talos(configs[0].talos.version) if uses_default_trigger else ""
     if isinstance(result, ActionsResult):
         _reject_recording_options()
         if policy.ranking is not None or policy.strict is not None:
@@ -185,16 +187,22 @@ def command(
             )
         is_detailed = output.verbose or output.is_wide
         screen = partial(
-            actions_screen, result, pod_names, assumed=assumed, is_detailed=is_detailed
+            actions_screen, result, pod_names, assumed=assumed_version, is_detailed=is_detailed
         )
-        finish(result, output, screen)
+        finish(result, output, screen)  # This exits. The rest is for a recording.
+
     result = evolve(result, metrics=metrics, summed=bool(sum_children))
     if plot is not None:
         steps = [item.steps for item in result.replays]
         output = output.after_saving(partial(draw, steps, pod_names, plot))
     talos = talos_label(configs[0].talos.version)
     screen = partial(
-        replay_screen, result, pod_names, talos=talos, assumed=assumed, is_wide=output.is_wide
+        replay_screen,
+        result,
+        pod_names,
+        talos=talos,
+        assumed=assumed_version,
+        is_wide=output.is_wide,
     )
     finish(result, output, screen)
 

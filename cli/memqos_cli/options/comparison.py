@@ -19,6 +19,7 @@ from memqos_cli.options.common import file_option, option_group
 from memqos_cli.output.progress import start_stage
 
 
+# NAME=QUERY, as in "rate=up". PromQL's operators == and =~ do not end a name.
 _NAMED_QUERY = re.compile(r"(\w[\w .%/-]*)=(?![=~])\s*(\S.*)", re.DOTALL)
 
 

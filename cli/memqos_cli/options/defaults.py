@@ -96,7 +96,11 @@ class SettingsCommand(GroupedCommand):
 
     @contextmanager
     def reporting_errors(self, ctx: click.Context) -> Iterator[None]:
-        """Run a block that reads the command's input, unless the settings file is unusable."""
+        """Run a block that reads the command's input, unless the settings file is unusable.
+
+        The file is unusable if it could not be read, or if a path in it leaves the repository.
+        Subclasses extend this method to reword and report the errors of the block.
+        """
         if error := ctx.meta.get(_SETTINGS_ERROR):
             raise error
         for name, option in _applied_presets(ctx):

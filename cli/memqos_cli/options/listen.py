@@ -11,6 +11,7 @@ from memqos.base._util import parse_int
 from memqos_cli.options.common import parsed_with
 
 
+# "[::1]:9810", "127.0.0.1:9810" or ":9810". The groups are an IPv6 host, another host, the port.
 _ADDRESS = re.compile(r"(?:\[([^][]+)\]|([^][:]*)):([0-9]{1,5})")
 
 

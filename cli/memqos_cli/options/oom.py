@@ -42,7 +42,7 @@ from memqos_cli.output.terminal import note, printable, write
 
 
 _T = TypeVar("_T")
-# A pod UID, or a prefix that is long enough to identify one pod.
+# A pod UID, or a prefix that is long enough to identify one pod, such as "0b1c2d3e".
 _UID = re.compile(r"[0-9a-f][0-9a-f-]{7,35}")
 
 
@@ -172,6 +172,7 @@ class Policy:
         return self._load(partial(check_config, names=names))
 
     def _load(self, parse: Callable[..., _T]) -> _T:
+        # Each field besides `config` has the name of a keyword argument of `parse`.
         arguments = asdict(self)
         del arguments["config"]
         source = None if self.config is None else read_input(self.config)

@@ -140,6 +140,7 @@ def parse_arguments(arguments: Sequence[str]) -> PluginArguments:
     rest = []
     words = iter(arguments)
     for word in words:
+        # As in kubectl, "-nshop" means "-n=shop".
         name, equals, value = re.sub("^(-[lns])(?=[^=])", r"\1=", word).partition("=")
         name = long_name(name)
         if name not in PLUGIN_OPTIONS:
@@ -150,6 +151,6 @@ def parse_arguments(arguments: Sequence[str]) -> PluginArguments:
         if not value or (value.startswith("-") and name in NODE_OPTIONS):
             raise click.UsageError(f"{name} requires a value")
         if name == "--node":
-            value = re.sub("^nodes?/(?=.)", "", value)  # as printed by kubectl get -o name
+            value = re.sub("^nodes?/(?=.)", "", value)  # kubectl get -o name prints "node/NAME".
         options.append((name, value))
     return PluginArguments(tuple(options), tuple(rest))

@@ -162,13 +162,15 @@ def explanation_text(advice: Advice, indent: int, prefix: str = "", hanging: int
     undo, inner = advice.undo, indent + hanging
     if undo is None:
         return _paragraph(prefix + advice.explanation, indent, hanging)
-    before, _, after = advice.explanation.partition(str(undo))
+    # The explanation contains the undo as prose, which the list replaces. What follows it is the
+    # other choice, so it gets a paragraph of its own.
+    before, _, other_choice = advice.explanation.partition(str(undo))
     lines = [_paragraph(f"{prefix}{before}{undo.introduction}:", indent, hanging)]
     for step in undo.steps:
         lines.append(_paragraph(f"- {step.text}", inner))
         lines += [" " * (inner + 4) + escape(line) for line in step.lines]
     lines.append(_paragraph(undo.follow_up, inner, hanging=0))
-    lines.append(_paragraph(after.lstrip(), indent, hanging))  # This is the other choice.
+    lines.append(_paragraph(other_choice.lstrip(), indent, hanging))
     return "\n".join(filter(str.strip, lines))
 
 
@@ -261,8 +263,10 @@ def _paragraph(text: str, indent: int, hanging: int = 2) -> str:
 def _step_lines(step: Step, marker: str, indent: int) -> list[str]:
     description = step.introduction
     literals = []
-    if step.edit and (literals := edit_lines(step.edit)) and step.edit.target:
-        description = description or f"Set in {step.edit.target}:"
+    if step.edit:
+        literals = edit_lines(step.edit)
+        if literals and step.edit.target and not description:
+            description = f"Set in {step.edit.target}:"
     if step.command:
         literals.append(command_line(step.command))
     lines = []

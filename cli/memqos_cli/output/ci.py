@@ -62,7 +62,8 @@ def junit(
         ET.SubElement(properties, "property", name=name, value=str(value))
 
     def add_case(name: str) -> ET.Element:
-        time = seconds if len(suite) == 1 else "0"
+        is_first_case = len(suite) == 1  # The only child so far is <properties>.
+        time = seconds if is_first_case else "0"
         return ET.SubElement(suite, "testcase", classname=command, name=printable(name), time=time)
 
     cases: dict[str, list[Finding]] = {name: [] for name in subjects}
@@ -241,7 +242,8 @@ def _once_per_line(findings: Iterable[Finding]) -> Iterator[Finding]:
     groups: dict[object, list[Finding]] = {}
     for index, finding in enumerate(findings):
         key = (finding.location, finding.codes, finding.severity, finding.message)
-        groups.setdefault(key if finding.pod and finding.location else index, []).append(finding)
+        can_merge = finding.pod and finding.location  # Otherwise, the index is a unique key.
+        groups.setdefault(key if can_merge else index, []).append(finding)
     for first, *others in groups.values():
         names = format_names([item.subject for item in others], _MAX_NAMES)
         yield (

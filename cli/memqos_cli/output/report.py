@@ -147,7 +147,8 @@ def _distinct_skips(report: Report) -> list[SkippedCheck]:
     """Omit the skipped checks that another part of the report already accounts for."""
     repeated = set()
     if not any(item.needs is MissingInput.GENERATED_PODS for item in report.notes):
-        # All custom resources are HelmReleases, which have their own entry.
+        # Every kind of custom resource but HelmRelease gets such a note. So there are only
+        # HelmReleases, which have a skipped check of their own.
         repeated.add(MissingInput.GENERATED_PODS)
     if any(error.pod for error in report.failures()):
         # The fix of that error already asks for a valid pod.

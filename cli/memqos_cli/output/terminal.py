@@ -21,7 +21,9 @@ from memqos_cli.output.progress import erase_progress, make_room_for_output
 
 WIDTH = 80
 _MAX_TEXT_LENGTH = 2000
+# What stays on one line: 'quoted text', "(see ...)", and a command such as "memqos explain-oom".
 _UNBREAKABLE = r"(?<!\w)'[^']+'(?!\w)|\(see [\w -]+\)|memqos \w+-[\w-]+"
+# The "::" that starts a line, even after spaces, as in GitHub's command "::error::message".
 _LEADING_COLONS = re.compile(r"(?<![^\r\n])([^\S\r\n]*)::")
 #: Whether `note` prints only essential messages. --quiet sets it.
 QUIET = ContextVar("quiet", default=False)

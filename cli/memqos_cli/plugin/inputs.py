@@ -217,7 +217,9 @@ def _read_node(
     if command in ("audit-cgroups", "doctor"):
         # kubelet has added the reader's request to its parent cgroups, so the audit must count it.
         hidden = [pod for pod in pods if pod["metadata"]["uid"] == reader.uid]
-        return (snapshot if inputs.node else record_node_name(snapshot, node)), pods, hidden
+        if not inputs.node:  # The command gets no Node object that would name the node.
+            snapshot = record_node_name(snapshot, node)
+        return snapshot, pods, hidden
     others = [pod for pod in pods if pod["metadata"]["uid"] != reader.uid]
     return record_node_name(without_pod_cgroups(snapshot, reader.uid), node), others, []
 

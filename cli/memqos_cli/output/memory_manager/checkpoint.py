@@ -58,8 +58,8 @@ def validation_screen(
     """
     result, wide = validation.result, output.is_wide
     allocation = allocation_of(validation) if wide else None
-    is_settled = validation.report.is_conclusive and not validation.report.findings
-    cautions = state_notes(validation.inputs) if is_settled else []
+    is_all_clear = validation.report.is_conclusive and not validation.report.findings
+    cautions = state_notes(validation.inputs) if is_all_clear else []
     assumed, is_detailed = _decisive_version(validation), wide or output.verbose
     is_logged_failure = validation.inputs is None and bool(validation.report.findings)
     return Screen(
@@ -71,7 +71,7 @@ def validation_screen(
             tolerance_text(result, validation.inputs),
             allocation_text(allocation) if allocation and allocation.nodes else "",
             _details(inputs, result, validation.remedy) if is_detailed else "",
-            _settled_text(validation, cautions) if is_settled else "",
+            _all_clear_text(validation, cautions) if is_all_clear else "",
         ),
         describe=describe_finding,
         background=_summary(inputs, result, is_detailed=is_detailed)
@@ -142,9 +142,10 @@ def drift_table(result: ValidationResult, *, wide: bool, is_repair: bool = False
     return table(header, rows, align_right=(1, 2, 3)) if rows else ""
 
 
-def _settled_text(validation: CheckpointValidation, cautions: Sequence[Note]) -> str:
+def _all_clear_text(validation: CheckpointValidation, cautions: Sequence[Note]) -> str:
+    """Explain a result without findings: a caution, a risk at the next reboot, or no action."""
     result, explanation = validation.result, validation.remedy.explanation
-    is_in_summary = result.reason is Reason.EQUAL
+    is_in_summary = result.reason is Reason.EQUAL  # `_summary` reports an exact match.
     is_config_only = scope_of(validation) is Scope.CONFIG
     detail = "Only the configuration was checked" if is_config_only else result.detail
     text = "" if is_in_summary else paragraph(sentence(detail))
@@ -162,10 +163,11 @@ def _settled_text(validation: CheckpointValidation, cautions: Sequence[Note]) ->
 
 
 def _decisive_version(validation: CheckpointValidation) -> str:
-    inputs = validation.inputs
-    if inputs is None or not depends_on_version(inputs, validation.result):
+    """Name the assumed kubelet version, if the verdict depends on it."""
+    startup_input = validation.inputs
+    if startup_input is None or not depends_on_version(startup_input, validation.result):
         return ""
-    return f"kubelet 1.{inputs.minor_version}"
+    return f"kubelet 1.{startup_input.minor_version}"
 
 
 def _headline(
@@ -210,8 +212,10 @@ def _comparison(result: ValidationResult) -> str:
 
 
 def _summary(inputs: NodeInputs, result: ValidationResult, *, is_detailed: bool) -> str:
+    """Say what became of the checkpoint, for the background below the findings."""
     loaded = inputs.validation.resolved.loaded if inputs.validation else None
-    has_sizes = result.verdict is not Verdict.EXACT or result.reason is Reason.EQUAL
+    # The verdict is also EXACT if there were no sizes to compare, which is not a match.
+    has_outcome = result.verdict is not Verdict.EXACT or result.reason is Reason.EQUAL
     lines = []
     if loaded is None:  # It is listed as a skipped check.
         if result.starts and inputs.machine_source:
@@ -221,7 +225,9 @@ def _summary(inputs: NodeInputs, result: ValidationResult, *, is_detailed: bool)
             "After you correct the file, run this command again to check the other settings and "
             "the checkpoint."
         )
-    elif has_sizes and (is_detailed or result.memory_checks_pass):  # Otherwise, a finding says it.
+    elif has_outcome and (
+        is_detailed or result.memory_checks_pass
+    ):  # Otherwise, a finding says it.
         lines.append(_checkpoint_summary(loaded.assignments, result))
     if is_detailed:
         lines += _references(inputs, result)
@@ -229,29 +235,29 @@ def _summary(inputs: NodeInputs, result: ValidationResult, *, is_detailed: bool)
 
 
 def _references(inputs: NodeInputs, result: ValidationResult) -> Iterator[str]:
-    validation = inputs.validation
-    if validation and validation.version_assumed and not result.assumption:
+    startup_input = inputs.validation
+    if startup_input and startup_input.version_assumed and not result.assumption:
         yield "To check another version, pass --kubelet-version."
     if inputs.machine_source and result.expected:
         yield f"The NUMA topology was read from {inputs.machine_source}."
     if not result.memory_checks_pass:
         yield f"To learn more, run 'memqos explain {result.failure_codes[0]}'."
-    elif validation and validation.resolved.loaded:
+    elif startup_input and startup_input.resolved.loaded:
         yield f"File: {inputs.checkpoint_path}"
 
 
 def _settings_text(
-    validation: ValidationInput | None, result: ValidationResult, *, names_version: bool
+    startup_input: ValidationInput | None, result: ValidationResult, *, names_version: bool
 ) -> str:
     """Name the kubelet version and the policy that the result applies to."""
-    if validation is None:
+    if startup_input is None:
         return ""
     settings = []
     if names_version:
-        assumed = " (assumed)" if validation.version_assumed else ""
-        settings.append(f"kubelet 1.{validation.minor_version}{assumed}")
+        assumed = " (assumed)" if startup_input.version_assumed else ""
+        settings.append(f"kubelet 1.{startup_input.minor_version}{assumed}")
     if not result.is_undecodable:
-        settings.append(f"Memory Manager policy {validation.resolved.settings.policy_name}")
+        settings.append(f"Memory Manager policy {startup_input.resolved.settings.policy_name}")
     return paragraph(f"This result is for {' with '.join(settings)}.") if settings else ""
 
 
@@ -272,9 +278,9 @@ def _checkpoint_summary(assignments: int | None, result: ValidationResult) -> st
 
 def _details(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> str:
     details: list[tuple[str, str]] = [("Reason", result.reason)]
-    if validation := inputs.validation:
-        details.append(("Version", f"1.{validation.minor_version} ({inputs.version_source})"))
-        if (loaded := validation.resolved.loaded) and loaded.format:
+    if startup_input := inputs.validation:
+        details.append(("Version", f"1.{startup_input.minor_version} ({inputs.version_source})"))
+        if (loaded := startup_input.resolved.loaded) and loaded.format:
             checksum = f", checksum {loaded.checksum_status}" if loaded.checksum_status else ""
             details.append(("Format", f"{loaded.format}{checksum}"))
     if inputs.image and inputs.image.size_bytes is not None:

@@ -119,6 +119,10 @@ def _headline(audit: Audit, output: Output) -> str | None:
 
 
 def _rollback_headline(audit: Audit, output: Output, active: int) -> str | list[str] | None:
+    """Say how many old values are `active`, or return None for the screen's default headline.
+
+    Of a list of sentences, the screen uses the first that fits on the line.
+    """
     if audit.report.status(output.fail_on) is Status.UNKNOWN:
         if audit.is_preview:
             return "Memory QoS is still on, and the rollback could not be verified."

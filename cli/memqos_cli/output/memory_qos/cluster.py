@@ -54,6 +54,7 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
     wide = output.is_wide
     verdicts = [node.report.status(output.fail_on) for node in status.nodes]
     changes = [node.proposed for node in status.nodes if node.proposed]
+    # The screen lists one example of each group, and passes only that to its callbacks.
     groups = {id(group.example): group for group in status.findings}
     risks = (
         (item.example, _shared_name(item), item.pods) for item in status.findings if item.workload
@@ -69,6 +70,7 @@ def status_screen(status: ClusterStatus, output: Output) -> Screen:
     return Screen(
         headline=_headline(status, verdicts),
         name_subject=partial(_workload_name, groups),
+        # The findings of a large cluster fill several screens, so an overview precedes them.
         risks=list(risks) if len(status.nodes) > MAX_ROWS else (),
         body=sections(_WITHOUT_PROXY if is_denied else "", body if status.nodes else ""),
         findings=[group.example for group in status.findings],
@@ -158,6 +160,7 @@ def _row(status: NodeStatus, *, wide: bool) -> list[str]:
     node = status.node
     versions = [node.kubelet_version or "-", node.kernel or "-"]
     if not wide:
+        # Drop the vendor's suffix, so that "v1.34.3-eks-1" becomes "v1.34.3".
         versions = [re.sub(r"(?<=\d)[-+].*", "", version) for version in versions]
     row = [node.name or "", *versions, *_state_cells(status, wide=wide)]
     if wide:

@@ -17,7 +17,8 @@ from memqos_cli.output.model import describe_workload
 from memqos_cli.output.terminal import elide, printable
 
 
-# A container ID, or a pod UID as either cgroup driver writes it.
+# The alternatives are a UID without dashes after "pod", a container ID of 32 to 64 digits, and a
+# UID such as "0b1c2d3e-1111-4222-8333-444455556666", which the systemd driver writes with "_".
 _ID = re.compile(
     r"(?<=pod)[0-9a-f]{32}(?![0-9a-f])|(?<![0-9a-zA-Z])[0-9a-f]{32,64}(?![0-9a-zA-Z])|"
     r"[0-9a-f]{8}([-_])[0-9a-f]{4}\1[0-9a-f]{4}\1[0-9a-f]{4}\1[0-9a-f]{12}"

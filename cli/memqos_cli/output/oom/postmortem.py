@@ -93,9 +93,13 @@ _CAUSES = _MEMORY_CAUSES | {
     rules.EVICTION: "eviction",
     rules.UNDETERMINED: "unknown",
 }
+# A measurement at the start of a word, such as "512Mi" or "93%", but not the 1 in "web-1".
 _NUMBER = re.compile(r"(?<![^ (])[0-9][0-9.]*[A-Za-z%]*")
+# The time in plain dmesg output, such as "70411.500000".
 _UPTIME = re.compile(r"[0-9]{1,9}\.[0-9]+")
+# A month and a day: "0311" in kubelet's log, or "03-11" in an ISO date.
 _NUMERIC_DAY = re.compile(r"(0[1-9]|1[0-2])-?([0-9]{2})")
+# "03-11T08:14:07" in an ISO date, "Mar 11 08:14:07" in the journal, or kubelet's "0311 08:00:00".
 _DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[\w.]{3,5} +[0-9]{1,2}|[0-9]{4})[T ]([0-9:]{8})")
 
 
@@ -262,7 +266,10 @@ def _group_table(groups: Sequence[KillGroup]) -> str:
     days = {time.rpartition(" ")[0] for row in rows for time in row[3:]}
     if len(days) == 1 and (day := days.pop()):  # Showing the day once leaves room for the names.
         header = (*header[:3], f"FIRST ({day})", "LAST")
-        rows = [(*row[:3], row[3].split()[-1], row[4].split()[-1]) for row in rows]
+        rows = [
+            (victim, count, cause, first.split()[-1], last.split()[-1])
+            for victim, count, cause, first, last in rows
+        ]
     text = table(header, rows, align_right=(1,))
     if uptime := next(filter(_UPTIME.fullmatch, (row[-1] for row in rows)), None):
         text += f"Times such as {uptime} are in seconds since the node booted.\n"
@@ -288,6 +295,7 @@ def _cause_cell(item: KillExplanation) -> str:
 
 
 def _short_time(when: str) -> str:
+    """Format a log's time as in ``Mar 11 08:14:07``. Leave a time without a date as it is."""
     match = _DAY_AND_TIME.search(when)
     if match is None:
         return when or "unknown"
@@ -304,31 +312,35 @@ def _cause_texts(groups: Sequence[KillGroup], log: str, *, verbose: bool) -> Ite
     """
     # Real victims and the first kill of a storm come first, because the others refer to their fix.
     ranked = sorted(groups, key=lambda group: (not _has_victim(group), group.example.is_aftermath))
-    advised: dict[Advice, str] = {}
-    said: set[object] = set()
-    codes = set()
-    hidden = 0
+    victim_by_advice: dict[Advice, str] = {}
+    printed_advice_parts: set[object] = set()
+    shown_codes = set()
+    hidden_victims = 0
     for rank, (first, *others) in enumerate(group_by(ranked, id if verbose else _cause_key)):
         example, cause = first.example, first.example.diagnoses[0]
-        if rank >= _DETAILED_GROUPS and cause.code in codes and not verbose:
-            hidden += 1 + len(others)
+        if rank >= _DETAILED_GROUPS and cause.code in shown_codes and not verbose:
+            hidden_victims += 1 + len(others)
             continue
-        codes.add(cause.code)
+        shown_codes.add(cause.code)
         text = _finding(example, _heading(first), log) + _memory_text(example, is_wide=False)
         text += _evidence_text(example, cause)
-        if cause.advice in advised:
-            text += _paragraph(f"Fix: Follow the advice for {advised[cause.advice]} above.")
+        if cause.advice in victim_by_advice:
+            text += _paragraph(
+                f"Fix: Follow the advice for {victim_by_advice[cause.advice]} above."
+            )
         else:
-            advised[cause.advice] = example.workload if _has_victim(first) else "the event"
-            text += advice_text(without_repeats(cause.advice, said), 2)
+            victim_by_advice[cause.advice] = (
+                example.workload if _has_victim(first) else "the event"
+            )
+            text += advice_text(without_repeats(cause.advice, printed_advice_parts), 2)
         if others:
             text += _paragraph("The same problem affects:")
         for group in others[:_DETAILED_GROUPS]:
             text += _paragraph(_difference(group, cause), indent=4)
-        hidden += len(others[_DETAILED_GROUPS:])
+        hidden_victims += len(others[_DETAILED_GROUPS:])
         yield text
-    if hidden:
-        yield f"Pass -o wide to see the details of {counted(hidden, 'more victim')}.\n"
+    if hidden_victims:
+        yield f"Pass -o wide to see the details of {counted(hidden_victims, 'more victim')}.\n"
 
 
 def _cause_key(group: KillGroup) -> Hashable:
@@ -339,6 +351,7 @@ def _cause_key(group: KillGroup) -> Hashable:
 def _difference(group: KillGroup, shown: Finding) -> str:
     """Name a group, with the sentences of its cause that differ in more than a measurement."""
     known = _NUMBER.sub("", shown.message).lower()
+    # A sentence ends at a period before a capital letter, so not within "1.5Gi".
     sentences = re.split(r"(?<=\.) (?=[A-Z])", group.example.diagnoses[0].message)
     own = " ".join(text for text in sentences if _NUMBER.sub("", text).lower() not in known)
     return f"{_heading(group)}: {own}" if own else _heading(group)
@@ -418,7 +431,9 @@ def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
         for kind, size in memory.breakdown.items()
         if is_wide or memory.share(size) >= _MIN_SHOWN_SHARE
     }
-    if item.cause is KillCause.NODE and MemoryKind.UNEXPLAINED in memory.breakdown:
+    # The unexplained rest is calculated only if the kernel's report has all counters.
+    has_all_counters = MemoryKind.UNEXPLAINED in memory.breakdown
+    if item.cause is KillCause.NODE and has_all_counters:  # Show the main kinds even if small.
         sizes.update({kind: size for kind in _NODE_KINDS if (size := memory.size_of(kind))})
     text = ""
     if sizes:

@@ -72,7 +72,8 @@ def replay_screen(
         title + _replay_section(replay, pod_names, is_wide=is_wide)
         for title, replay in zip(titles, replays)
     )
-    cut = [note for note in result.report.notes if note == result.truncation]
+    # A truncated recording is only a note if every trigger fired. Otherwise, it is "Not checked".
+    truncation_notes = [note for note in result.report.notes if note == result.truncation]
     scope = paragraph(f"Cgroups counted as node services (System class): {system}", hanging=2)
     scope += paragraph(
         f"Cgroups counted as kubelet and runtime (Podruntime class): {runtime}", hanging=2
@@ -89,10 +90,10 @@ def replay_screen(
         caveat="This result leaves out samples that could not be evaluated." if is_partial else "",
         assumed=assumed,
         body=sections(*bodies),
-        background=notes_text(cut) + scope,
+        background=notes_text(truncation_notes) + scope,
         has_summary=False,
         shown_notes=(
-            *cut,
+            *truncation_notes,
             *(note for replay in replays for note in _notes(replay.summary.report)),
         ),
     )
@@ -114,23 +115,26 @@ def _ignored_headlines(configs: Sequence[OOMConfig]) -> list[str]:
 
 
 def _replay_headlines(result: RecordingResult, pod_names: Mapping[str, str]) -> list[str]:
-    current, *proposed = (counted(len(item.summary.fires), "time") for item in result.replays)
+    """Return ever shorter versions of the answer. The screen uses the first that fits."""
+    is_comparison = len(result.replays) > 1
     if not result.report.is_conclusive:
-        subject = "each" if proposed else "the"
+        subject = "each" if is_comparison else "the"
         return [f"memqos cannot tell whether {subject} OOM trigger would fire."]
-    if proposed:
+    times = [counted(len(replay.summary.fires), "time") for replay in result.replays]
+    if is_comparison:
+        current, proposed = times
         return [
-            f"The current OOM trigger would fire {current}, and the proposed one {proposed[0]}.",
-            f"The proposed trigger would fire {proposed[0]} instead of {current}.",
+            f"The current OOM trigger would fire {current}, and the proposed one {proposed}.",
+            f"The proposed trigger would fire {proposed} instead of {current}.",
         ]
-    start = f"The OOM trigger would fire {current}"
+    start = f"The OOM trigger would fire {times[0]}"
     kills = (step for step in result.replays[0].steps if step.fired and not step.is_inhibited)
     paths = dict.fromkeys(step.victim.path for step in kills if step.victim)
-    if paths:
-        names = [cgroup_label(path, pod_names) for path in paths]
-        workloads = [workload_label(path, pod_names) for path in paths]
-        return [*(f"{start} and kill {join_words(it)}." for it in (names, workloads)), f"{start}."]
-    return [f"{start} during this recording."]
+    if not paths:
+        return [f"{start} during this recording."]
+    pods = join_words([cgroup_label(path, pod_names) for path in paths])
+    workloads = join_words([workload_label(path, pod_names) for path in paths])
+    return [f"{start} and kill {pods}.", f"{start} and kill {workloads}.", f"{start}."]
 
 
 def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
@@ -232,25 +236,25 @@ def _action_headline(result: ActionsResult) -> str:
     if failures := sum(any(cycle.error for cycle in cycles) for cycles in result.cycles):
         total = counted(len(result.actions), "OOM action")
         return f"The trigger could not be evaluated for {failures} of {total}."
-    *current, fires = _count_fires(result.cycles) or ["0"]
-    subject = "The proposed trigger" if current else "The trigger"
+    fires_by_config = _count_fires(result.cycles) or ["0"]
+    subject = "The proposed trigger" if len(fires_by_config) > 1 else "The trigger"
     total = counted(len(result.actions), "recorded OOM action")
-    return f"{subject} would fire for {fires} of {total}."
+    return f"{subject} would fire for {fires_by_config[-1]} of {total}."
 
 
 def _explain_counts(result: ActionsResult) -> str:
     """Say what the count in the headline means, and what it is compared with."""
     if not result.actions or not result.report.is_conclusive:
         return ""
-    *current, _ = _count_fires(result.cycles)
     effect = "still have looked for a pod to kill each time"
     if skipped := _count_skipped(result):
         effect = f"have skipped {counted(skipped, 'action')}"
     meaning = f"the OOM handler would {effect}. This does not show that the policy is safe."
-    if not current:
+    if len(result.configs) == 1:
         return f"With this trigger, {meaning}"
+    current_fires = _count_fires(result.cycles)[0]
     return (
-        f"The current trigger would fire for {current[0]} of {len(result.actions)}. "
+        f"The current trigger would fire for {current_fires} of {len(result.actions)}. "
         f"With the proposed one, {meaning}"
     )
 
@@ -323,10 +327,10 @@ def _action_text(
         victim = cgroup_label(action.path, pod_names, full_uid=True)
     outcome = (
         "no eligible pod"
-        if action.outcome == "none"
+        if action.outcome == ActionOutcome.NONE
         else f"selected {victim} ({_victim_result(action)})"
     )
-    if action.outcome == "empty" and not action.path:
+    if action.outcome == ActionOutcome.EMPTY and not action.path:
         outcome = "chose a cgroup that was already empty"
     node = "" if action.node is None else f" on {action.node}"
     text = paragraph(

@@ -37,6 +37,7 @@ _MAX_CLAUSE_LENGTH = 110
 _NAMES = ("A", "B")
 _TRIGGER_COLORS = (INK, BLUE)
 _AVERAGE = "PSI full avg10 (%)"
+# A clause such as "memory_full_avg10 > 12.0" or "qos_memory_full_avg10[System] > 5.0".
 _LIMIT = re.compile(r"(?:qos_)?memory_full_avg10(?:\[(\w+)\])?\s*>=?\s*([0-9.]+)")
 
 
@@ -51,8 +52,8 @@ def draw(replays: Sequence[list[ReplayedSample]], pod_names: Mapping[str, str], 
     fires = [[step for step in replay if step.fired] for replay in replays]
     names = _names(replays)
     counts = ", ".join(
-        f"{name and f'{name}: '}{counted(len(replay), 'trigger')}"
-        for name, replay in zip(names, fires)
+        f"{name and f'{name}: '}{counted(len(fired), 'trigger')}"
+        for name, fired in zip(names, fires)
     )
     title = (
         f"OOM replay over {steps[-1].seconds - steps[0].seconds:.0f} s: "
@@ -60,10 +61,10 @@ def draw(replays: Sequence[list[ReplayedSample]], pod_names: Mapping[str, str], 
     )
     caption = [
         f"Trigger {name}{number} {_describe_trigger(step, pod_names)}"
-        for name, replay in zip(names, fires)
-        for number, step in enumerate(replay[:_MAX_LISTED], 1)
+        for name, fired in zip(names, fires)
+        for number, step in enumerate(fired[:_MAX_LISTED], 1)
     ]
-    unlisted = [len(replay) - _MAX_LISTED for replay in fires]
+    unlisted = [len(fired) - _MAX_LISTED for fired in fires]
     caption += [f"and {counted(number, 'more trigger')}" for number in unlisted if number > 0]
     panels = _pressures(steps)
     drawn = {line.name for lines in panels.values() for line in lines if any(line.values)}
@@ -137,12 +138,44 @@ def _draw_panels(
     }
     panels = {label: lines for label, lines in panels.items() if lines}
     with_meminfo = [step for step in steps if step.available_bytes is not None]
-    clauses = [0.4 + 0.38 * len(replay[0].clauses if replay else ()) for replay in measured]
-    heights = [2.0] * len(panels) + [1.4] * bool(with_meminfo) + clauses
+
+    # Sizes are in inches. The figure grows with each clause and each line of the caption.
+    clause_heights = [0.4 + 0.38 * len(replay[0].clauses if replay else ()) for replay in measured]
+    heights = [2.0] * len(panels) + [1.4] * bool(with_meminfo) + clause_heights
     figure.set_size_inches(9.375, sum(heights) + 1.8 + 0.19 * len(caption))
     grid = figure.subplots(len(heights), 1, sharex=True, squeeze=False, height_ratios=heights)
     rows = list(grid.flat)
+    value_rows, clause_rows = rows[: -len(replays)], rows[-len(replays) :]
     figure.suptitle(title, x=0.01, ha="left", fontsize=13, fontweight="bold")
+
+    _draw_pressures(rows, panels, measured)
+    if with_meminfo:
+        axes = value_rows[-1]
+        times = [step.seconds for step in with_meminfo]
+        axes.plot(times, [(step.available_bytes or 0) / _GIB for step in with_meminfo], color=INK)
+        axes.set_ylabel("available (Gi)")
+    for axes in rows:  # Shade the samples that could not be evaluated.
+        for step in steps:
+            if step.error is not None:
+                axes.axvspan(step.seconds - 0.25, step.seconds + 0.25, color=GRAY, alpha=0.3)
+    for number, replay in enumerate(measured):
+        clause_axes, name = clause_rows[number], _names(replays)[number]
+        _draw_clauses(clause_axes, replay, f"true clauses ({name})" if name else "true clauses")
+        _draw_triggers(rows, clause_axes, replays[number], number, name)
+
+    for axes in value_rows:
+        # Keep the thresholds visible. y1 is -inf for an empty panel.
+        axes.set_ylim(0, 1.08 * max(0.0, axes.dataLim.y1) or 1.0)
+    figure.align_ylabels(rows)
+    _label_time_axis(rows[-1], steps[0], caption)
+
+
+def _draw_pressures(
+    rows: Sequence[Axes],
+    panels: Mapping[str, list[_Line]],
+    measured: Sequence[list[ReplayedSample]],
+) -> None:
+    """Fill the top rows with the pressure panels, below one legend for all of them."""
     legend: dict[str, Line2D] = {}
     times = [step.seconds for step in measured[0]]
     for axes, (label, lines) in zip(rows, panels.items()):
@@ -151,7 +184,7 @@ def _draw_panels(
             legend.setdefault(line.name, drawn)
         axes.set_ylabel(label)
         if label == _AVERAGE:
-            for replay, name in zip(measured, _names(replays)):
+            for replay, name in zip(measured, _names(measured)):
                 _draw_thresholds(axes, replay, name)
     if legend:
         rows[0].legend(
@@ -162,29 +195,16 @@ def _draw_panels(
             ncols=6,
             fontsize=9,
         )
-    if with_meminfo:
-        axes = rows[len(panels)]
-        times = [step.seconds for step in with_meminfo]
-        axes.plot(times, [(step.available_bytes or 0) / _GIB for step in with_meminfo], color=INK)
-        axes.set_ylabel("available (Gi)")
-    for axes in rows:
-        for step in steps:
-            if step.error is not None:
-                axes.axvspan(step.seconds - 0.25, step.seconds + 0.25, color=GRAY, alpha=0.3)
-    for number, replay in enumerate(measured):
-        clause_axes, name = rows[len(rows) - len(measured) + number], _names(replays)[number]
-        _draw_clauses(clause_axes, replay, f"true clauses ({name})" if name else "true clauses")
-        _draw_triggers(rows, clause_axes, replays[number], number, name)
-    for axes in rows[: -len(measured)]:
-        # Keep the thresholds visible. y1 is -inf for an empty panel.
-        axes.set_ylim(0, 1.08 * max(0.0, axes.dataLim.y1) or 1.0)
-    figure.align_ylabels(rows)
+
+
+def _label_time_axis(axes: Axes, first: ReplayedSample, caption: Sequence[str]) -> None:
+    """Label the axis that all panels share. The caption is a part of its label."""
     unit = "seconds"
-    if steps[0].time is not None:
-        zero = steps[0].time - steps[0].seconds
-        unit = f"elapsed seconds and UTC time, starting on {utc(steps[0].time, '%Y-%m-%d')}"
-        rows[-1].xaxis.set_major_formatter(lambda x, _: f"{x:g}\n{utc(zero + x, '%H:%M:%S')}")
-    rows[-1].set_xlabel("\n".join([unit, "", *caption]), loc="left", fontsize=9)
+    if first.time is not None:
+        zero = first.time - first.seconds
+        unit = f"elapsed seconds and UTC time, starting on {utc(first.time, '%Y-%m-%d')}"
+        axes.xaxis.set_major_formatter(lambda x, _: f"{x:g}\n{utc(zero + x, '%H:%M:%S')}")
+    axes.set_xlabel("\n".join([unit, "", *caption]), loc="left", fontsize=9)
 
 
 def _draw_triggers(
