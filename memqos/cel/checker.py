@@ -244,6 +244,8 @@ class Checker:
             if not _NUMERIC_STRING.fullmatch(self._parsed.text_of(call.args[0])):
                 raise UnsupportedError(f"{call.name}() of this string", call.offset)
         elif call.name == "duration" and args in ([INT], [DYN]) and self._legacy_cel:
+            # The cel-go of Talos before 1.14 may accept duration(5), so memqos must not call it
+            # invalid. For later releases, it fails as a call without an overload.
             hint = hints.for_types(call.name, args)
             raise UnsupportedError("duration() of a number", call.offset, hint)
         elif call.name in ("matches", ".matches") and args == [STRING, STRING]:

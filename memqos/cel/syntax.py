@@ -2,6 +2,19 @@
 
 celpy's grammar differs from that of cel-go, which Talos uses. CompileError means that Talos
 rejects the text. UnsupportedError means that memqos cannot guarantee to read it as Talos does.
+
+A node has the name of its grammar rule in ``data``, and its parts in ``children``. These are the
+shapes that this module takes apart, written as ``rule(children)``::
+
+    a && b      conditionaland(a, b), and likewise conditionalor
+    a + b       addition(addition_add(a), b), and likewise relation and multiplication
+    -a          unary(unary_neg(), a)
+    a ? b : c   expr(a, b, c)
+    a[b]        member_index(a, b); memqos adds optional_index for a[?b]
+    f(a, b)     ident_arg("f", exprlist(a, b))
+    a.f(b)      member_dot_arg(a, "f", exprlist(b))
+    [a, b]      list_lit(exprlist(a, b))
+    (a)         primary(paren_expr(a))
 """
 
 from __future__ import annotations
@@ -31,6 +44,8 @@ _STRING_OR_COMMENT = re.compile(
 )
 # A supported escape such as `\n`. For any other, such as `\101`, the group is its first character.
 _ESCAPE = re.compile(r"""\\(?:[abfnrtv"'\\]|x[0-9a-fA-F]{2}|u(?![dD])[0-9a-fA-F]{4}|(.))""")
+# The first characters of CEL's other escapes, such as `\?`, `\X41` or the octal `\101`.
+_UNSUPPORTED_ESCAPE_STARTS = "?`XuU0123"
 # The comma in `[1,]`, or the question mark in `a[?b]`.
 _TRAILING_COMMA_OR_OPTIONAL_INDEX = re.compile(r",(?=\s*[]}])|(?<=\[)\s*\?")
 # An optional field or element, as in `{"a": 1}.?a` or `[1, ?a]`, or a field name in backticks.
@@ -44,16 +59,20 @@ _TWICE_NEGATED_DOUBLE = re.compile(r"--[0-9]*\.")
 # `- 9223372036854775808` or `- 0x8000000000000000`. Such a number fits into an int only if the
 # parser takes the sign for a part of it.
 _DETACHED_SIGN = re.compile(r"-\s+(?:[0-9]{19}|0x)")
-_BINARY_RULES = {"conditionalor", "conditionaland", "relation", "addition", "multiplication"}
+
+_LOGICAL_RULES = {"conditionalor", "conditionaland"}
+_BINARY_RULES = {*_LOGICAL_RULES, "relation", "addition", "multiplication"}
+# celpy wraps an operand in one node for each level of precedence, even without an operator.
 _PRECEDENCE_RULES = {"expr", "unary", "member", *_BINARY_RULES}
+_OPERATOR_BY_RULE = {"expr": "_?_:_", "member_index": "_[_]", "optional_index": "_[?_]"}
 
 
 class Call(NamedTuple):
-    """A call to an operator, function or method. A method's name starts with a dot."""
+    """A call to an operator, function or method."""
 
-    name: str
-    args: list[Node]
-    offset: int
+    name: str  # such as `_+_`, `size`, or `.contains` for a method
+    args: list[Node]  # A method's receiver comes first.
+    offset: int  # of the operator or the opening parenthesis
 
 
 class ParsedExpression:
@@ -71,7 +90,8 @@ class ParsedExpression:
         self.text = text
         self.code = _STRING_OR_COMMENT.sub(_mask, text)
         self.tree = self._parse()
-        self._simplify()
+        self._locate_booleans()
+        self._normalize_tree()
 
     def _parse(self) -> Node:
         if match := _UNSUPPORTED_SYNTAX.search(self.code):
@@ -83,11 +103,14 @@ class ParsedExpression:
             # Not through celpy.Environment, which changes the process's recursion limit.
             return CELParser().parse("".join(characters))
         except CELParseError as error:
-            lines = self.text.split("\n")[: (error.line or 1) - 1]
-            offset = sum(len(line) + 1 for line in lines) + (error.column or 1) - 1
-            if "$END" in str(error.__context__).partition("\n")[0]:
-                offset = len(self.text.rstrip())
-            raise self.syntax_error(offset) from None
+            raise self.syntax_error(self._error_offset(error)) from None
+
+    def _error_offset(self, error: CELParseError) -> int:
+        # celpy's parser, Lark, calls the end of the input $END.
+        if "$END" in str(error.__context__).partition("\n")[0]:
+            return len(self.text.rstrip())
+        earlier_lines = self.text.split("\n")[: (error.line or 1) - 1]
+        return sum(len(line) + 1 for line in earlier_lines) + (error.column or 1) - 1
 
     def syntax_error(self, offset: int) -> CompileError:
         """Describe the unexpected input at an offset."""
@@ -95,12 +118,18 @@ class ParsedExpression:
         message = f"Syntax error: unexpected {repr(word[0]) if word else 'end of expression'}"
         return CompileError(message, offset, hints.for_syntax(self.text, offset))
 
-    def _simplify(self) -> None:
-        """Remove redundant grammar nodes from a syntax tree, and fill in missing positions."""
-        booleans = re.finditer(r"\b(?:true|false)\b", self.code)  # celpy loses their positions
+    def _locate_booleans(self) -> None:
+        """Restore the positions of ``true`` and ``false``, which celpy loses."""
+        booleans = re.finditer(r"\b(?:true|false)\b", self.code)
         for node in self.tree.iter_subtrees_topdown():  # type: ignore[no-untyped-call]  # in lark
             if node.data == "literal" and node.meta.start_pos is None:
                 node.meta.start_pos, node.meta.end_pos = next(booleans).span()
+
+    def _normalize_tree(self) -> None:
+        """Give each node a position, restore indexes, and remove the wrappers for precedence.
+
+        Children come before their parent, which needs their positions and final shapes.
+        """
         for node in self.tree.iter_subtrees():
             children: list[Any] = node.children
             if node.meta.start_pos is None:
@@ -108,14 +137,16 @@ class ParsedExpression:
             if node.meta.end_pos is None:
                 node.meta.end_pos = children[-1].meta.end_pos
             if node.data == "member_index":
-                self._restore_index(node, *children)
+                target, key = children
+                self._reject_comma_in_index(key)
+                if "?" in self.code[target.meta.end_pos : key.meta.start_pos]:
+                    node.data = "optional_index"  # `_parse` hid the question mark from celpy.
             if node.data in _PRECEDENCE_RULES and len(children) == 1:
-                node.set(children[0].data, children[0].children)
+                (operand,) = children
+                node.set(operand.data, operand.children)
 
-    def _restore_index(self, node: Node, target: Node, key: Node) -> None:
-        """Restore the ``?`` of ``a[?b]``, which was removed because celpy cannot parse it."""
-        if "?" in self.code[target.meta.end_pos : key.meta.start_pos]:
-            node.data = "optional_index"
+    def _reject_comma_in_index(self, key: Node) -> None:
+        """Reject ``a[1,]``. `_parse` hid its comma, mistaking it for the valid one of ``[1,]``."""
         closing, offset = self.operator_after(key)
         if closing == ",":
             raise self.syntax_error(offset)
@@ -125,7 +156,7 @@ class ParsedExpression:
         return self.text[node.meta.start_pos : node.meta.end_pos]
 
     def operator_after(self, node: Node) -> tuple[str, int]:
-        """Return the operator that follows a node, and its offset."""
+        """Return the operator that follows a node and its offset, or raise CompileError."""
         match = next(_OPERATOR.finditer(self.code, node.meta.end_pos))
         if match[0] == "i":  # celpy reads "a inb" as "a in b"
             raise self.syntax_error(match.start())
@@ -139,26 +170,41 @@ class ParsedExpression:
         node = unwrap(node)
         children: list[Any] = node.children
         if node.data in _BINARY_RULES:
-            left, right = children
-            if not node.data.startswith("conditional"):
-                left = left.children[0]
-            operator, offset = self.operator_after(left)
-            return Call("@in" if operator == "in" else f"_{operator}_", [left, right], offset)
+            return self._binary_call(node)
         if node.data == "unary":
-            return Call(f"{self.code[node.meta.start_pos]}_", children[1:], node.meta.start_pos)
-        names = {"expr": "_?_:_", "member_index": "_[_]", "optional_index": "_[?_]"}
-        if node.data in names:
-            return Call(names[node.data], children, self.operator_after(children[0])[1])
-        if node.data not in ("ident_arg", "member_dot_arg"):
-            return None
-        args = children[-1].children if isinstance(children[-1], celpy.Expression) else []
-        name = children[0 if node.data == "ident_arg" else 1]
-        offset = self.code.index("(", name.end_pos)
+            _, operand = children
+            offset = node.meta.start_pos
+            return Call(f"{self.code[offset]}_", [operand], offset)
+        if node.data in _OPERATOR_BY_RULE:
+            _, offset = self.operator_after(children[0])
+            return Call(_OPERATOR_BY_RULE[node.data], children, offset)
         if node.data == "ident_arg":
-            return Call(str(name), args, offset)
-        if identifier(children[0]) == "optional":
-            return Call(f"optional.{name}", args, offset)
-        return Call(f".{name}", [children[0], *args], offset)
+            name = children[0]
+            return Call(str(name), _arguments(node), self.code.index("(", name.end_pos))
+        if node.data == "member_dot_arg":
+            return self._method_call(node)
+        return None
+
+    def _binary_call(self, node: Node) -> Call:
+        left, right = node.children
+        if node.data not in _LOGICAL_RULES:
+            (left,) = left.children  # The operand is inside a node such as addition_add.
+        operator, offset = self.operator_after(left)
+        return Call("@in" if operator == "in" else f"_{operator}_", [left, right], offset)
+
+    def _method_call(self, node: Node) -> Call:
+        children: list[Any] = node.children
+        receiver, name = children[:2]
+        offset = self.code.index("(", name.end_pos)
+        if identifier(receiver) == "optional":  # optional.of(1) is a function in a namespace.
+            return Call(f"optional.{name}", _arguments(node), offset)
+        return Call(f".{name}", [receiver, *_arguments(node)], offset)
+
+
+def _arguments(call: Node) -> list[Node]:
+    """Return what is between a call's parentheses. If they are empty, it has no exprlist."""
+    last_child = call.children[-1]
+    return last_child.children if isinstance(last_child, celpy.Expression) else []
 
 
 def unwrap(node: Node) -> Node:
@@ -233,17 +279,29 @@ def check_sign(code: str, offset: int) -> None:
 
 
 def _mask(match: re.Match[str]) -> str:
-    """Blank out a comment or string literal. Reject literals that celpy would misread."""
-    text, offset = match[0], match.start()
+    """Overwrite a comment with spaces, or check a string and overwrite it with quotes."""
+    text = match[0]
     if text.startswith("//"):
         return " " * len(text)
+    _check_string(text, match.start())
+    return '"' * len(text)
+
+
+def _check_string(text: str, offset: int) -> None:
+    """Reject an invalid or unsupported string. `text` includes its prefix and quotes."""
     if len(text) == 1:
         raise CompileError("Syntax error: unterminated string", offset)
     is_raw = text[0].isalpha()
-    if text in ('"""', "'''") or (is_raw and text[-2] == "\\"):
+    ends_with_backslash = text[-2] == "\\"
+    if text in ('"""', "'''") or (is_raw and ends_with_backslash):
         raise UnsupportedError("this kind of string", offset)
-    for escape in () if is_raw else filter(None, _ESCAPE.findall(text)):
-        if escape in "?`XuU0123":
-            raise UnsupportedError(f"the escape \\{escape}", offset)
-        raise CompileError(f"Syntax error: invalid escape \\{escape}", offset, "write \\\\")
-    return '"' * len(text)
+    if is_raw:
+        return  # It has no escapes.
+
+    bad_escapes = [start for start in _ESCAPE.findall(text) if start]
+    if not bad_escapes:
+        return
+    escape = bad_escapes[0]
+    if escape in _UNSUPPORTED_ESCAPE_STARTS:
+        raise UnsupportedError(f"the escape \\{escape}", offset)
+    raise CompileError(f"Syntax error: invalid escape \\{escape}", offset, "write \\\\")
