@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import json
 import os
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from attrs import evolve
 
@@ -37,14 +37,13 @@ from memqos.adapters.node.records import (
     RUNNING_PREFIX,
 )
 from memqos.adapters.node.snapshot.contents import Snapshot
-from memqos.base.distributions import OPENSHIFT, UPSTREAM
+from memqos.base.distributions import OPENSHIFT, UPSTREAM, Distribution, first_recognized
 from memqos.errors import InputError, MemqosError
 from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, NextStart
 from memqos.kubelet.sources.distribution_formats import openshift_reservations
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import Overrides
 from memqos.kubelet.sources.snapshot_records import encode_faults, encode_overrides, used_fields
-from memqos.placement.site import site_of
 from memqos.reporting.serialize import pick
 
 
@@ -52,6 +51,13 @@ _Fault = TypeVar("_Fault", DecodeFault, FlagFault, EditedFlag)
 
 #: These describe the installation, so a snapshot never has a second copy of them.
 _SHARED_RECORDS = (DISTRIBUTION_RECORD, FLAGS_SOURCE_RECORD)
+
+
+class _ConfigOutcome(NamedTuple):
+    """What became of the merged configuration."""
+
+    is_saved: bool
+    has_unread_settings: bool = False  # Some are in a place that memqos cannot interpret.
 
 
 def add_kubelet_config(host: Host, snapshot: Snapshot) -> None:
@@ -82,32 +88,16 @@ def _capture_config(host: Host, find_sources: SourceFinder) -> Snapshot:
     """Return a snapshot of only one configuration and its records."""
     snapshot = Snapshot()
     distribution = read_distribution(host)
-    overrides = None  # They are recorded even if the configuration file cannot be read.
     try:
         overrides = _read_overrides(host, find_sources)
-        if overrides is not None:  # The flags can reveal the distribution too.
-            distribution = site_of(None, overrides.command.distribution, distribution).distribution
-        node_config = find_node_config(host, find_sources)
-        if node_config is None:
-            location = host.display(KUBELET_CONFIG)
-            snapshot.warnings.append(f"{location}: no kubelet configuration found")
-        else:
-            source, config = node_config
-            if distribution == UPSTREAM and runs_k0s(host, source):
-                snapshot.add_line(DISTRIBUTION_RECORD, K0S_KEY)
-            is_saved = _add_merged_config(host, snapshot, source, config, overrides)
-            if config.unread:
-                # The node has settings that memqos did not read, so no record may claim to
-                # hold all flags.
-                overrides = _marked_incomplete(overrides or Overrides()) if is_saved else None
     except MemqosError as error:
-        snapshot.errors.append(str(error))
-        is_malformed = isinstance(error, InputError)
-        if is_malformed or host.has_file(KUBELET_CONFIG):
-            snapshot.mark_unreadable(KUBELET_CONFIG)
+        _add_read_error(host, snapshot, error)
+    else:
+        if overrides is not None:  # If the flags reveal a distribution, they take precedence.
+            distribution = first_recognized(overrides.command.distribution, distribution)
+        outcome = _add_node_config(host, snapshot, find_sources, overrides, distribution)
+        _add_overrides(snapshot, overrides, outcome)
 
-    if overrides is not None:
-        snapshot.files[OVERRIDES_RECORD] = encode_overrides(overrides)
     if distribution != UPSTREAM:
         snapshot.add_line(DISTRIBUTION_RECORD, distribution.key)
     return snapshot
@@ -121,8 +111,52 @@ def _read_overrides(host: Host, find_sources: SourceFinder) -> Overrides | None:
     return overrides._replace(command=evolve(overrides.command, flag_faults=faults))
 
 
-def _marked_incomplete(overrides: Overrides) -> Overrides:
-    return overrides._replace(command=evolve(overrides.command, shows_flags=False))
+def _add_node_config(
+    host: Host,
+    snapshot: Snapshot,
+    find_sources: SourceFinder,
+    overrides: Overrides | None,
+    distribution: Distribution,
+) -> _ConfigOutcome:
+    """Find the node's configuration and add it, or else add a warning or an error."""
+    try:
+        node_config = find_node_config(host, find_sources)
+        if node_config is None:
+            location = host.display(KUBELET_CONFIG)
+            snapshot.warnings.append(f"{location}: no kubelet configuration found")
+            return _ConfigOutcome(is_saved=False)
+        source, config = node_config
+        if distribution == UPSTREAM and runs_k0s(host, source):
+            snapshot.add_line(DISTRIBUTION_RECORD, K0S_KEY)
+        is_saved = _add_merged_config(host, snapshot, source, config, overrides)
+    except MemqosError as error:
+        _add_read_error(host, snapshot, error)
+        return _ConfigOutcome(is_saved=False)
+    return _ConfigOutcome(is_saved, has_unread_settings=bool(config.unread))
+
+
+def _add_overrides(
+    snapshot: Snapshot, overrides: Overrides | None, outcome: _ConfigOutcome
+) -> None:
+    """Record the overrides, unless a reader could mistake them for all of kubelet's settings."""
+    if not outcome.has_unread_settings:
+        if overrides is not None:  # They are valid even if the file is missing or unreadable.
+            snapshot.files[OVERRIDES_RECORD] = encode_overrides(overrides)
+        return
+
+    if not outcome.is_saved:
+        return  # Overrides alone would describe a kubelet that runs without a configuration file.
+    known = overrides or Overrides()
+    marked_incomplete = known._replace(command=evolve(known.command, shows_flags=False))
+    snapshot.files[OVERRIDES_RECORD] = encode_overrides(marked_incomplete)
+
+
+def _add_read_error(host: Host, snapshot: Snapshot, error: MemqosError) -> None:
+    """Report an error, and keep a configuration that exists from appearing to be absent."""
+    snapshot.errors.append(str(error))
+    is_malformed = isinstance(error, InputError)
+    if is_malformed or host.has_file(KUBELET_CONFIG):
+        snapshot.mark_unreadable(KUBELET_CONFIG)
 
 
 def _add_merged_config(
@@ -169,7 +203,9 @@ def _reduced_config(config: ConfigFragment) -> bytes:
 
 def _faults_record(host: Host, faults: tuple[DecodeFault, ...], overrides: Overrides) -> bytes:
     """Record the faults that the reduced configuration hides, with their paths on the node."""
-    drop_ins = {fault.file for fault in overrides.merge(None).faults}
+    # A fault that remains without the main file must be in a drop-in.
+    without_main_file = overrides.merge(file=None)
+    drop_ins = {fault.file for fault in without_main_file.faults}
     return encode_faults(
         main=[_with_node_path(host, fault) for fault in faults if fault.file not in drop_ins],
         drop_ins=[_with_node_path(host, fault) for fault in faults if fault.file in drop_ins],
@@ -189,8 +225,12 @@ def add_next_start(host: Host, snapshot: Snapshot) -> None:
     if start is None:
         return
     snapshot.files[NEXT_START_RECORD] = _next_start_record(host, start)
+    _downgrade_errors_about(start.malformed_file, snapshot)
 
-    prefix = f"{start.malformed_file}:"  # An error starts with the name of its file.
+
+def _downgrade_errors_about(file: str, snapshot: Snapshot) -> None:
+    """Turn the errors about a file into warnings. Several steps can have reported the same one."""
+    prefix = f"{file}:"  # An error starts with the name of its file.
     explained = {error for error in snapshot.errors if error.startswith(prefix)}
     snapshot.errors = [error for error in snapshot.errors if error not in explained]
     snapshot.warnings += sorted(explained)
