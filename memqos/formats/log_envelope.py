@@ -204,6 +204,7 @@ def _message(fields: Mapping[str, str]) -> str:
     if message.startswith(("Liveness probe ", "Readiness probe ", "Startup probe ")):
         return ""
     # Log services rename the fields of an Event, for example to Reason or event.reason.
+    # journald sets _TRANSPORT, so a record with it is a journal entry even if it has a reason.
     is_event = "reason" in fields and "_transport" not in fields
     if is_event and fields["reason"] != "OOMKilling":  # That Event quotes the kernel.
         return ""
@@ -246,9 +247,9 @@ def _known_fields(record: Mapping[str, object]) -> dict[str, str]:
     # EC2 returns a node's console in "Output". In lowercase, the field is a probe's output.
     if "output" in record:
         fields.pop("output", None)
-    if isinstance(host := record.get("host"), dict):
+    if isinstance(host := record.get("host"), dict):  # Elasticsearch: {"host": {"name": "a"}}
         fields["host"] = field_text(host.get("name"))
-    if isinstance(pod := record.get("kubernetes"), dict):
+    if isinstance(pod := record.get("kubernetes"), dict):  # Fluent Bit adds this to a pod's log.
         fields["container_name"] = field_text(pod.get("container_name"))
     return fields
 

@@ -4,6 +4,9 @@ The log can be text, JSON records, text with a record on each line, or the YAML 
 Each record is rewritten as journalctl would print kubelet's text format, so that one parser serves
 them all: a *prefix* (``w7 kubelet[]: ``), the *header* of kubelet's logger klog, and the message.
 Text that may come from inside a value is dropped, because a pod controls some of those values.
+
+Formats can be nested: a line can hold a collector's record, whose message is again a line, perhaps
+with kubelet's own JSON. So `_unwrap_line` and `_kubelet_messages` call each other, once per layer.
 """
 
 from __future__ import annotations
@@ -15,9 +18,7 @@ from memqos.formats.documents import parse_documents
 from memqos.formats.log_documents import Decoded, LogPart, PlainText, split_documents
 from memqos.formats.log_envelope import RUNS_KUBELET, USERSPACE, LogRecord, unwrap
 from memqos.formats.log_fragments import is_in_json_string, split_record
-from memqos.formats.long_logs import (
-    numbered_lines,
-)
+from memqos.formats.long_logs import numbered_lines
 from memqos.formats.quoted_objects import blank_quoted_objects
 from memqos.memory_manager.log_parsing.patterns import (
     JOURNAL_PREFIX,
@@ -49,10 +50,10 @@ def plain_lines(text: str) -> Iterator[tuple[int, str]]:
     for first_number, part in _split_log(text):
         if isinstance(part, PlainText):
             for number, raw in numbered_lines(blank_quoted_objects(part.text), first_number):
-                for line in _convert_line(raw.removesuffix("\r")):
+                for line in _unwrap_line(raw.removesuffix("\r")):
                     yield number, line
         elif isinstance(part, Decoded):
-            for line in _convert_records(part.data):
+            for line in _kubelet_messages(part.data):
                 yield first_number, line
 
 
@@ -60,22 +61,21 @@ def _split_log(text: str) -> Iterable[tuple[int, LogPart]]:
     if not is_cloud_logging_yaml(text):
         return split_documents(text)
     documents = parse_documents(text.encode(errors="replace"), "")
+    # YAML also accepts loose text as a document. That is a string, and not a log entry.
     return [
         (each.line, Decoded(each.data)) for each in documents if not isinstance(each.data, str)
     ]
 
 
-def _convert_line(line: str) -> Iterator[str]:
+def _unwrap_line(line: str) -> Iterator[str]:
     """Yield a line as plain text. Drop it if it continues a value or has incomplete JSON."""
-    if "\t" in line or "#011" in line:
-        indentation = _VALUE_AFTER_PREFIX.search(line)
-        # After a header, a tab is only part of the message.
-        if indentation and not MESSAGE_START.search(line, 0, indentation.end()):
-            return
+    has_tab = "\t" in line or "#011" in line
+    if has_tab and _continues_value(line):
+        return
 
     prefix, document = split_record(line)
     if document and not MESSAGE_START.search(prefix):  # After a header, JSON is only a value.
-        yield from _convert_records(document, prefix)
+        yield from _kubelet_messages(document, prefix)
         return
 
     if not line.isascii():
@@ -84,14 +84,29 @@ def _convert_line(line: str) -> Iterator[str]:
         yield _ESCAPED_QUOTE.sub('"', line) if "\\" in line else line
 
 
-def _convert_records(document: object, prefix: str = "") -> Iterator[str]:
+def _continues_value(line: str) -> bool:
+    """Return whether a line has the indentation of a multi-line value after its prefix."""
+    indentation = _VALUE_AFTER_PREFIX.search(line)
+    # After a header, a tab is only part of the message.
+    return indentation is not None and not MESSAGE_START.search(line, 0, indentation.end())
+
+
+def _kubelet_messages(document: object, prefix: str = "") -> Iterator[str]:
     """Yield kubelet's messages in a document. `prefix` is the text before it on its line."""
     if talos_node := _TALOS_PREFIX.fullmatch(prefix):
         prefix = f"{talos_node[1]} kubelet[]: "
     for record in unwrap(document):
-        if record.program in ("", USERSPACE) or RUNS_KUBELET.search(record.program):
-            for line in _convert_message(record):
-                yield (prefix or _node_prefix(record, line)) + line
+        is_unnamed = record.program in ("", USERSPACE)
+        if not is_unnamed and not RUNS_KUBELET.search(record.program):
+            continue
+        # A record has either a message with separate values, or a whole log line.
+        lines: Iterable[str]
+        if record.is_structured or (record.values and not MESSAGE_START.search(record.text)):
+            lines = [_format_as_klog(record)]
+        else:
+            lines = _unwrap_line(_trusted_text(record))
+        for line in lines:
+            yield (prefix or _node_prefix(record, line)) + line
 
 
 def _node_prefix(record: LogRecord, line: str) -> str:
@@ -103,19 +118,22 @@ def _node_prefix(record: LogRecord, line: str) -> str:
     return f"{record.node} kubelet[]: "
 
 
-def _convert_message(record: LogRecord) -> Iterator[str]:
-    """Yield the text of a record, which has either a message with values or a whole log line."""
-    if record.is_structured or (record.values and not MESSAGE_START.search(record.text)):
-        if error := record.values.get("err"):
-            record = record._replace(values={"err": error})
-        yield _ESCAPED_QUOTE.sub('"', _PLACEHOLDER_HEADER + record.as_klog())
-        return
+def _format_as_klog(record: LogRecord) -> str:
+    """Join a message and its values, as in ``kubelet.go:0] "command failed" err="no runtime"``."""
+    if error := record.values.get("err"):
+        # An error can contain quotes, so the parser reads it up to the last quote of the line.
+        # Any value after it would become part of the error.
+        record = record._replace(values={"err": error})
+    return _ESCAPED_QUOTE.sub('"', _PLACEHOLDER_HEADER + record.as_klog())
 
+
+def _trusted_text(record: LogRecord) -> str:
+    """Return a record's text, or only its first line if that has no header.
+
+    A header on a later line belongs to a value, and must not count as the message's own.
+    """
     first_line = record.text.partition("\n")[0]
-    if MESSAGE_START.search(first_line):
-        yield from _convert_line(record.text.rstrip())
-    else:  # A header on a later line belongs to a value, and must not count as the message's own.
-        yield from _convert_line(first_line)
+    return record.text.rstrip() if MESSAGE_START.search(first_line) else first_line
 
 
 def has_json(line: str) -> bool:

@@ -81,6 +81,8 @@ _DECORATION = re.compile(
     r"(?:<[0-9]+>)?"  # the priority on a serial console: `<6>`
 )
 # A time in brackets: `[  123.456789] `, or the prefix of talosctl.
+# This pattern and the next try without a node first (`??`), because a facility such as `kern: `
+# also looks like the name of one.
 _DMESG_PREFIX = re.compile(
     rf"(?:(?P<node>{HOST}): +)??{_FACILITY}"
     rf"(?:\[ *)?(?P<when>{_DMESG_TIME})"  # The opening bracket is often lost in a copy.

@@ -172,6 +172,7 @@ def _split_input(text: str) -> tuple[list[LogLine], list[Any], list[object]]:
                     "the input has a JSON list or pod that is truncated or invalid; check that "
                     "the command that wrote it succeeded"
                 )
+            # Only decoded records can lack a line number; the default is for the type checker.
             lines += text_messages(blank_quoted_objects(part.text), number or 1)
         elif isinstance(part, Fragment):
             unparsed.append(part.text)

@@ -54,6 +54,8 @@ def reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
 
     An input can have several symptoms. The most specific ones come first, and choose the advice.
     """
+    # The parsed lines lack quoted objects, whose text a pod controls. A notice that is only in the
+    # raw text gets the general advice of `_KILL_NOTICE`.
     if any(_RUNTIME_NOTICE.search(line.text) for line in lines):
         raise InputError(
             "the input says that the container runtime was OOM-killed, which suggests that a "
