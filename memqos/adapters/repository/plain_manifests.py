@@ -63,10 +63,14 @@ class PlainReader:
         for name in names:
             if name != "-" and os.path.isdir(name):
                 yield from self._search_directory(name)
-            elif not inventory.is_alias(name) and not inventory.is_output(name):
+            elif inventory.is_alias(name):
+                continue  # The same file is already reported under another name.
+            elif not inventory.is_output(name):  # A file that this command will write is no input.
                 yield from named_entries(name, self._options, allow_empty=allow_empty)
 
         self._record_components()
+        # A file can also be found through links. Now that all of them are known, choose the one
+        # name under which it is reported.
         inventory.choose_names()
         for file, root in inventory.files.items():
             try:

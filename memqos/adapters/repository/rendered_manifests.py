@@ -149,8 +149,13 @@ class OutputReader:
         return RenderedManifests(name, evolve(manifests, templates=templates), patches=())
 
     def _record_failure(self, target: Target, failure: Failure) -> None:
-        """Record a failure, or the broken YAML that a mere warning about it would hide."""
-        # A failure can instead be about one source that is a template of some other tool.
+        """Record a failure, with a syntax error in the sources as its cause if there is one.
+
+        A target that the user did not request gets only a warning if it does not render, because
+        correct repositories have such targets. That warning must not hide broken YAML.
+        """
+        # If one source is a template of another tool, `output_failure` makes that file the
+        # failure's target, and no attempt was recorded for it.
         is_about_whole_target = failure.target in self._record.targets.values()
         if is_about_whole_target and failure.warning():
             failure = failure._replace(error=self._find_syntax_error(target) or failure.error)
