@@ -284,8 +284,10 @@ def _elapsed_ns(previous: ActionRecord | None, action: ActionRecord, logged_ns: 
     """Return the time between two records, or `NEVER_NS` if the handler started in between."""
     if previous is None or action.id < previous.id:
         return NEVER_NS
-    if action.id <= previous.id + 1 or action.time is None or previous.time is None:
-        return logged_ns
+    if action.id <= previous.id + 1:
+        return logged_ns  # No record is missing, so time_since_trigger counts from `previous`.
+    if action.time is None or previous.time is None:
+        return logged_ns  # Records are missing, and only this lower bound is known.
     # Records are missing. Their creation times have only whole seconds.
     return max(logged_ns, round(min((action.time - previous.time) * 1e9, NEVER_NS)))
 

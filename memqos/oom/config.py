@@ -216,7 +216,7 @@ def parse_oom_config(
         message = f"there is no {KIND} in this machine configuration, so Talos' defaults apply"
         source_notes += (Note(message, is_detail=True),)
     unknown = [_unknown_field(str(key), rules) for key in document if key not in FIELDS]
-    if not rules.warning:  # Otherwise, the release is newer than any known one.
+    if not _is_newer_than_known(rules):
         problems += unknown
     problems += _validate_api_version(document)
 
@@ -356,10 +356,15 @@ def _parse_strict_ordering(
     return value is not False
 
 
+def _is_newer_than_known(rules: TalosRules) -> bool:
+    """Return whether a Talos release may have fields and variables that memqos does not know."""
+    return bool(rules.warning)
+
+
 def _unknown_field(name: str, rules: TalosRules) -> Finding:
     suggestion = nearest(name, FIELDS)
     hint = f" Did you mean {suggestion}?" if suggestion else ""
-    if not rules.warning:
+    if not _is_newer_than_known(rules):
         return _invalid(name, f"The field {name!r} is unknown.{hint}")
     return Finding(
         rule=UNSUPPORTED_EXPRESSION,
@@ -419,7 +424,7 @@ def _compile(
         except CompileError as error:
             prefix = f"The OOM {label} expression is invalid: "
             problem = _expression_problem(name, text, error, prefix)
-            if error.undeclared and rules.warning:  # The release is newer than any known one.
+            if error.undeclared and _is_newer_than_known(rules):
                 unsupported.append(_as_unknown_name(problem, error, rules))
             else:
                 problems.append(problem)

@@ -27,22 +27,28 @@ _FORMAT_HINT = "pass the output of 'talosctl get machineconfig -o yaml'"
 _PATCH_KEYS = frozenset(
     {"patches", "configPatches", "config_patches", "strategicPatches", "inline", "data"}
 )
-# The kinds of Cluster API and Omni that have patches.
+# The kinds of Cluster API and Omni that have patches, such as `TalosConfigTemplate`.
 _PATCH_OWNERS = re.compile(r"Talos\w+|Cluster|ControlPlane|Workers|Machine")
 _OOM_KEYWORD = re.compile("oom_?config|triggerExpression|cgroupRanking", re.IGNORECASE)
+# A reference to a patch: `a/oom.yaml`, or `@./a/oom.yaml` in talhelper.
 _OOM_FILE_NAME = re.compile(r"@?\S{0,255}oom\S{0,255}\.ya?ml", re.IGNORECASE)
+# The position before a `---` line.
 _DOCUMENT_START = re.compile(rb"^(?=---(?:\s|$))", re.MULTILINE)
-_TEMPLATE_SYNTAX = re.compile(r"\{[{%]")
+_TEMPLATE_SYNTAX = re.compile(r"\{[{%]")  # `{{` or `{%`
 # A variable of Jinja, Go templates or envsubst. Such a value can still be valid YAML.
+# For example, `{{ trigger }}`, `{{ .Data.threshold }}` or `${INTERVAL}`.
 _PLACEHOLDER = re.compile(r"\{\{-? *[A-Za-z_.$]|\$\{[A-Za-z_]")
-# A template statement that cannot produce text of its own.
+# What cannot produce content of its own: `{% if a %}`, `{% endif %}`, `---` or a comment.
 _CONTROL_STATEMENT = re.compile(r"\{[{%]-? *(?:if|el|end|set)[^{}\n]*\}\}?|^---|#.*", re.MULTILINE)
+# `{% include 'extra.yaml' %}`, an unindented `{{ extra_documents }}`, or a mention of OOM.
 _MAY_INCLUDE_CONFIG = re.compile(
     r"\{[{%]-? *(?:include|template)\b|^\{\{|\boom", re.IGNORECASE | re.MULTILINE
 )
+# `machine:` or `kind: LinkConfig`, but not `kind: {{ kind }}`.
 _OTHER_DOCUMENT = re.compile(r"""^(?:machine:|cluster:|kind: *["']?\w+["']? *$)""", re.MULTILINE)
+# `talosVersion: v1.12.3`, or an indented `image: installer/{{ id }}:v1.12.3`.
 _VERSION_LINE = re.compile(r"""^(talosVersion| +image): +["']?([^"'#\n]{1,999})""", re.MULTILINE)
-_VERSION = re.compile(r"v?1\.[0-9]+(?:\.[0-9]+)?(?:-.+)?")
+_VERSION = re.compile(r"v?1\.[0-9]+(?:\.[0-9]+)?(?:-.+)?")  # `v1.12.3`, but not `${version}`
 
 
 @frozen(kw_only=True)
@@ -93,14 +99,14 @@ def load_source(source: str | bytes | Iterable[object]) -> TalosFile:
     for name in _POLICY_FIELDS:
         if any(_PLACEHOLDER.search(_text_at(config, name)) for config in configs):
             raise InputError(f"{name} is a template; render it first, or {_FORMAT_HINT}")
-    stating = [
+    version_sources = [
         *documents,
         *(item for embedded in _node_documents(documents).values() for item in embedded),
         *(item for text in skipped.values() for item in _version_fields(text)),
     ]
     return TalosFile(
         configs=tuple(configs),
-        versions=tuple(dict.fromkeys(filter(None, map(_stated_version, stating)))),
+        versions=tuple(dict.fromkeys(filter(None, map(_stated_version, version_sources)))),
         notes=tuple(notes),
         is_complete=any(
             lookup(item, "version") and lookup(item, "machine", "type") for item in documents
@@ -182,31 +188,41 @@ def _expand_documents(source: str | bytes | Iterable[object]) -> list[object]:
     Raises:
         InputError: The input is not YAML, or its nodes or patches have different OOMConfigs.
     """
-    top_level: list[object] = []
-    patches: list[object] = []
     documents = _documents(source)
-    has_config = any(map(_is_talos_config, documents))
-    for document in documents:
-        if is_machine_resource(document):
-            continue
-        top_level.append(document)
-        if has_config and _is_unrelated(document):
-            continue
-        embedded = _embedded(document, in_patch=isinstance(document, list))
-        patches += [item for item in embedded if item is not document]
-    oom_patches = list(filter(_is_oom_config, patches))
+    top_level = [document for document in documents if not is_machine_resource(document)]
+    patch_owners = top_level
+    if any(map(_is_talos_config, documents)):
+        # Text in a document of another kind may quote an OOMConfig. It must not compete with
+        # the configuration that the input really has.
+        patch_owners = [document for document in top_level if not _is_unrelated(document)]
+    return top_level + _find_patches(patch_owners, top_level) + _first_node_documents(documents)
+
+
+def _find_patches(owners: Sequence[object], top_level: Sequence[object]) -> list[object]:
+    """Return the patches in `owners`, without repeating an OOMConfig of theirs or `top_level`."""
+    patches: list[object] = []
+    for owner in owners:
+        embedded = _embedded(owner, in_patch=isinstance(owner, list))
+        patches += [item for item in embedded if item is not owner]
+    oom_patches = [patch for patch in patches if _is_oom_config(patch)]
+    other_patches = [patch for patch in patches if not _is_oom_config(patch)]
     if any(patch != oom_patches[0] for patch in oom_patches):
         raise InputError("the patches contain different OOMConfigs; pass only one patch")
-    patches = [patch for patch in patches if not _is_oom_config(patch)]
-    patches += [patch for patch in oom_patches[:1] if patch not in top_level]
-    active = _node_documents(documents)
-    policies = [list(filter(_is_oom_config, embedded)) for embedded in active.values()]
+    if oom_patches and oom_patches[0] not in top_level:
+        return [*other_patches, oom_patches[0]]
+    return other_patches
+
+
+def _first_node_documents(documents: Sequence[object]) -> list[object]:
+    """Return the documents of one node in talosctl's output, if all have the same OOMConfig."""
+    by_node = _node_documents(documents)
+    policies = [list(filter(_is_oom_config, embedded)) for embedded in by_node.values()]
     if any(policy != policies[0] for policy in policies):
-        names = ", ".join(node or "unknown" for node in active)
+        names = ", ".join(node or "unknown" for node in by_node)
         raise InputError(
             f"nodes {names} have different OOMConfigs; pass only one node's configuration"
         )
-    return top_level + patches + next(iter(active.values()), [])
+    return next(iter(by_node.values()), [])
 
 
 def _is_talos_config(document: object) -> bool:
@@ -247,7 +263,7 @@ def _node_documents(documents: Sequence[object]) -> dict[str, list[object]]:
 def _embedded(value: object, *, in_patch: bool = False) -> Iterator[object]:
     """Search a document recursively, and yield the Talos patches embedded in it.
 
-    References to OOM patch files are yielded too.
+    The names of OOM patch files are yielded too, so that an error can point the user to them.
     """
     if isinstance(value, str):
         if in_patch and _OOM_FILE_NAME.fullmatch(value):
@@ -320,6 +336,7 @@ def field_lines(source: bytes) -> dict[str, int]:
     """
     lines: dict[str, list[int]] = {}
     for number, line in enumerate(source.split(b"\n"), start=1):
+        # `kind:` at the start of a line, or `{"kind":` and `, "kind":` in JSON.
         for key in re.finditer(rb'(?:^|[{,])\s*"?(\w+)"?:', line):
             lines.setdefault(key[1].decode(), []).append(number)
     return {key: numbers[0] for key, numbers in lines.items() if len(numbers) == 1}

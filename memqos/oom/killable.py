@@ -37,6 +37,8 @@ from memqos.reporting.rules import oom as rules
 from memqos.reporting.serialize import document, pick
 
 
+# Without class ordering, `KillablePod.order` has two groups: positive scores, and then the rest.
+_FIRST_CHOICE, _LAST_RESORT = 1, 2
 _CLASSES = {
     QOSClass.BEST_EFFORT: OOMClass.BESTEFFORT,
     QOSClass.BURSTABLE: OOMClass.BURSTABLE,
@@ -116,7 +118,9 @@ class KillablePods:
 
         They also never kill a Guaranteed pod, and do not order the kills by class.
         """
-        return any(pod.order != 1 or pod.oom_class is OOMClass.GUARANTEED for pod in self.pods)
+        return any(
+            pod.order != _FIRST_CHOICE or pod.oom_class is OOMClass.GUARANTEED for pod in self.pods
+        )
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the KillablePods document. See `Report.failures` for `fail_on`."""
@@ -220,7 +224,8 @@ def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, 
         )
     if RANKING_FIELD in config.default_fields:
         return tuple(
-            evolve(item, order=item.order or 1) if item.eligible else item for item in results
+            evolve(item, order=item.order or _FIRST_CHOICE) if item.eligible else item
+            for item in results
         )
     # Scores at an assumed usage do not show how a custom ranking orders the pods.
     return tuple(evolve(item, order=None) for item in results)
@@ -266,7 +271,7 @@ def _evaluate_pod(
     if scored.eligible and not scored.is_positive:
         return evolve(
             result,
-            order=2,
+            order=_LAST_RESORT,
             reason=f"this Talos version kills a pod that scores {scored.score:g} as a last resort",
             remedy=_upgrade_remedy(config),
         )
@@ -348,6 +353,8 @@ def _with_remedy(result: KillablePod, pod: Pod, config: OOMConfig) -> KillablePo
 
 
 def _upgrade_remedy(config: OOMConfig) -> str:
-    if config.talos.has_class_ordering:  # It is turned off, and no 1.12 release helps then.
+    if config.talos.has_class_ordering:
+        # This release kills a pod that scores 0 only because strictCgroupClassOrdering is off. No
+        # 1.12 release spares the pod with that setting.
         return f"upgrade to Talos {FIXED_1_13} or later"
     return f"upgrade to {upgrade_target(config.talos)}"

@@ -68,7 +68,8 @@ class Layout:
 LAYOUTS = ("talos", "systemd", "cgroupfs")
 
 _UNITS = r"kubelet|kubelite|containerd|dockerd?|cri-?o|cri-dockerd?|k3s(-.+)?|k0s.*|rke2-.+"
-#: The systemd units of kubelet and the container runtime in common distributions.
+#: The systemd units of kubelet and the container runtime in common distributions, such as
+#: `kubelet.service` or `snap.microk8s.daemon-kubelite.service`.
 _RUNTIME = rf"(snap\.[^.]+\.)?(daemon-)?({_UNITS})\.service"
 # Well-known runtime slices. Other slices are recognized by the units they contain.
 _RUNTIME_SLICES = {
@@ -145,7 +146,7 @@ def detect_layout(
             *(
                 evolve(selector, select_children=True, split_on=None)
                 for selector in reversed(services)
-                if not _is_unit(selector.path) and selector.path != "init"
+                if _is_grouping_cgroup(selector.path)
             ),
         ),
         has_pods=kubepods is not None,
@@ -225,7 +226,7 @@ def _service_selectors(
     for path in runtime:
         parent, _, unit = path.rpartition("/")
         if _is_unit(path):
-            if parent not in system:
+            if parent not in system:  # Otherwise, the loop above has selected the unit.
                 pattern = re.escape(unit)
                 selectors.append(
                     CgroupSelector(
@@ -233,6 +234,7 @@ def _service_selectors(
                     )
                 )
         elif pods.startswith(f"{path}/"):
+            # The slice also contains the pods, which must not count as the runtime.
             selectors.append(
                 CgroupSelector(path, OOMClass.PODRUNTIME, select_children=True, include=_RUNTIME)
             )
@@ -252,18 +254,21 @@ def _is_unit(path: str) -> bool:
     return path.endswith((".service", ".scope"))
 
 
+def _is_grouping_cgroup(path: str) -> bool:
+    """Return whether a cgroup groups others. A unit or Talos' init holds processes itself."""
+    return not _is_unit(path) and path != "init"
+
+
 def _apply_summing(selector: CgroupSelector, summed: bool | None) -> CgroupSelector:
     """Make a selector read either its own cgroup or that cgroup's children.
 
     See `detect_layout` for the meaning of `summed`.
     """
-    if summed is True and not _is_unit(selector.path) and selector.path != "init":
+    if summed is True and _is_grouping_cgroup(selector.path):
         return evolve(selector, select_children=True, split_on=None)
-    return (
-        evolve(selector, select_children=False)
-        if summed is False and selector.split_on
-        else selector
-    )
+    if summed is False and selector.split_on:
+        return evolve(selector, select_children=False)
+    return selector
 
 
 def children(directories: Collection[str]) -> Mapping[str, list[str]]:
@@ -315,8 +320,10 @@ def _selects_parent(
     """Return whether a selector applies to the cgroup it names, not to that cgroup's children."""
     if not selector.select_children:
         return True
-    if selector.split_on is None or (tree is not None and not tree.get(selector.path)):
+    if selector.split_on is None:
         return False
+    if tree is not None and not tree.get(selector.path):
+        return False  # None of the slice's own files were read, so only its children have values.
     return not any(
         _matches(selector.split_on, name) for name in child_names.get(selector.path, ())
     )

@@ -272,10 +272,15 @@ def _cooldown(branch: Sequence[CompiledExpression]) -> int | None:
 
     if is_true(0) or is_true(1):  # A clause such as `> duration("0s")` does not wait either.
         return 0
+    # The clauses can be any CEL, so bisect for the shortest wait that satisfies them. They are
+    # false at `low`, and true at `high` unless that is still NEVER_NS.
     low, high = 0, NEVER_NS
     while high - low > 1:
         middle = (low + high) // 2
-        low, high = (low, middle) if is_true(middle) else (middle, high)
+        if is_true(middle):
+            high = middle
+        else:
+            low = middle
     return high
 
 

@@ -18,8 +18,12 @@ _DIRECTORY_NAMES = (
     "sys fs cgroup kubepods besteffort burstable podruntime kubelet etcd "
     "system apid dashboard extensions trustd udevd"
 )
+# Part of the path of a Talos service or a systemd unit, such as `/system/` or `.slice`.
 _SERVICE_PATH = re.compile(r"(?:^|/)(?:system|podruntime)/|\.(?:slice|scope|service)|kubepods-")
+# What separates the words of a path or a pattern: `[0-9a-f]`, `\d`, `(?i` or `/`.
 _PATH_SEPARATOR_OR_REGEX = re.compile(r"\[[^]]*\]|\\.|\(\?\w*|[^\w-]")
+# Part of `pod<UID>`. Without `pod`, it needs a digit or eight characters, or must be a lone
+# separator, so that a name such as `db` does not pass for hexadecimal.
 _UID_FRAGMENT = re.compile(r"(?:pod|(?=.*[0-9]|.{8}|[_-]$))[0-9a-f_-]*")
 
 

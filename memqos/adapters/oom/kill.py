@@ -220,6 +220,7 @@ def _list_pids(directory: str) -> list[int]:
         path = pending.pop()
         with suppress(OSError, RecursionError):
             if len(os.fsencode(path)) > _MAX_PATH_BYTES:
+                # The path is close to PATH_MAX. Continue under the short name of a descriptor.
                 descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
                 try:
                     pids += _list_pids(f"/proc/self/fd/{descriptor}")

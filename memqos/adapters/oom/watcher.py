@@ -128,6 +128,8 @@ class Watcher:
 
         This covers the expressions and the rules in `guards`.
         """
+        # The check needs only the paths, but takes a cgroup without files for a missing one. So
+        # each gets a placeholder file.
         tree = {path: {"": ""} for path in list_layout_cgroups(self.mount)}
         yield from missing_cgroup_warnings(self.layout, tree, self.config.trigger.keys)
         yield from mglru_warnings(self.config, self._read_proc(MGLRU).get(MGLRU, ""))
@@ -230,6 +232,7 @@ class Watcher:
             path = victim.candidate.path
             relative = path.removeprefix(f"{MOUNT}/")
             if contains_self(self.mount, relative):
+                # memqos itself runs in the victim. Exempt that cgroup from now on.
                 self.guards = evolve(self.guards, own=self.guards.own | {relative})
             else:
                 report = self._act_on(victim.candidate)
