@@ -14,7 +14,7 @@ __all__ = ["HostIOError", "InputError", "MemqosError"]
 
 def redact(value: str) -> str:
     """Hide a long multi-word value in an error message, because it could contain a secret."""
-    is_safe = len(value) <= 8 or re.fullmatch(r"[\w.,+%-]{1,40}", value)
+    is_safe = len(value) <= 8 or re.fullmatch(r"[\w.,+%-]{1,40}", value)  # one word, as in `1.5Gi`
     return value if is_safe else "***"
 
 

@@ -293,8 +293,9 @@ def recognize(
     >>> recognize(os_release="ID=bottlerocket").name
     'Bottlerocket'
     """
+    # `clientCAFile: /etc/kubernetes/kubelet-ca.crt`, with or without quotes, outside a comment.
     client_cas = re.findall(r"""(?m)^[^#\n]*clientCAFile["']?: *["']?([\w./-]+)""", config_text)
-    os_ids = re.findall(r"""(?m)^ID=["']?([\w.-]+)""", os_release)
+    os_ids = re.findall(r"""(?m)^ID=["']?([\w.-]+)""", os_release)  # `ID=bottlerocket`
     for row in DISTRIBUTIONS.values():
         if (
             not row.flags_file

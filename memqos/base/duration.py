@@ -19,6 +19,7 @@ _UNIT_NS = {
     "m": 60 * 10**9,
     "h": 3600 * 10**9,
 }
+# One nonempty term, such as `1.5h` or the `30s` of `1m30s`: integer, fraction and unit.
 _TERM = re.compile(r"(?s)(?=.)([0-9]*)(?:\.([0-9]*))?([^0-9.]*)")
 _LIMIT = 2**63
 _UNIT_SECONDS = (("day", 86400), ("hour", 3600), ("minute", 60))

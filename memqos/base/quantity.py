@@ -18,8 +18,9 @@ MAX_INT64 = 2**63 - 1
 #: The value of `Quantity.nanos` for a quantity of 1.
 NANO = 10**9
 
+# `128Mi`, `-1.5Gi` or `1e9`: sign, integer, fraction and suffix.
 _QUANTITY = r"([+-]?)([0-9]*)(?:\.([0-9]*))?([eEinumkKMGTP]*[+-]?[0-9]*)"
-_EXPONENT = r"[eE]([+-]?[0-9]+)"
+_EXPONENT = r"[eE]([+-]?[0-9]+)"  # the suffix of `1e9`
 _DECIMAL_SUFFIXES = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15}
 _DECIMAL_SUFFIXES["E"] = 18
 _BINARY_SUFFIXES = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
@@ -91,6 +92,7 @@ def parse_exact_quantity(text: str) -> Quantity:
     match = re.fullmatch(_QUANTITY, text)
     if match is None or not text:
         # Text that is far from a quantity could be a secret in the wrong field.
+        # A number with a short unit, such as `1GB` or `2 gi`, is safe to show.
         resembles_quantity = re.fullmatch(r"[-+ .,_\d]{0,30}[\w %.+-]{0,5}", text)
         shown = repr(text) if resembles_quantity else "the value"
         raise QuantityError(f"{shown} is not a quantity such as 128Mi, 1.5Gi or 1e9{_hint(text)}")
@@ -130,9 +132,10 @@ def nearest_quantity(text: str, *, prefer_binary: bool = False) -> str | None:
     match = re.fullmatch(r"-?([0-9.]+)([kmgtpe]?)(i?)(b?)", text.lower().replace(" ", ""))
     if match is None:
         return None
-    prefix = match[2].upper()
-    is_binary = match[3] or (prefer_binary and prefix and match[4])
-    suggestion = match[1] + (f"{prefix}i" if is_binary else prefix.replace("K", "k"))
+    number, prefix, binary_mark, byte_mark = match.groups()  # "1", "g", "i" and "b" for 1GiB
+    prefix = prefix.upper()
+    is_binary = binary_mark or (prefer_binary and prefix and byte_mark)
+    suggestion = number + (f"{prefix}i" if is_binary else prefix.replace("K", "k"))
     if suggestion == text:
         return None
     try:
@@ -194,6 +197,8 @@ def _nanos(integer: str, fraction: str, binary_exponent: int, decimal_exponent: 
         return (MAX_INT64 + 1) * NANO
     if len(digits) + exponent < -_SIGNIFICANT_DIGITS:
         return 1
+    # Drop the excess digits of a very long number. A quantity is rounded up, so `sticky` remembers
+    # whether any of them was nonzero.
     dropped = max(0, len(digits) - 2 * _SIGNIFICANT_DIGITS)
     sticky = 1 if digits[len(digits) - dropped :].strip("0") else 0
     number = parse_int(digits[: len(digits) - dropped]) << binary_exponent

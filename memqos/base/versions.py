@@ -142,6 +142,7 @@ def parse_kubelet_version(text: str) -> int:
     Raises:
         InputError: The text is not a kubelet version, or is older than 1.10.
     """
+    # `1.38` or `v1.37.2+k3s1`. The group is the minor version.
     match = re.fullmatch(r"v?1\.([0-9]{1,3})(?:\.[0-9]{1,3})?(?:[-+].*)?", text)
     if match is None:
         raise InputError(f"{text[:40]!r} is not a kubelet version such as 1.38 or v1.36.2")
@@ -181,7 +182,7 @@ def kubelet_has(minor: int, feature: Feature) -> bool:
 
 
 def may_have_kep_6232(minor: int | None) -> bool:
-    """Return whether a kubelet version has KEP-6232, or `assumes_kep_6232` applies to it."""
+    """Return whether a kubelet version is unknown, or newer than the last without KEP-6232."""
     return minor is None or minor > LAST_WITHOUT_KEP_6232
 
 
@@ -277,6 +278,7 @@ def parse_talos_version(text: str) -> TalosVersion:
 
 def match_talos_version(text: str) -> TalosVersion | None:
     """Like `parse_talos_version`, but accept any release, and return None for other text."""
+    # `1.13`, `v1.12.3` or `1.14.0-rc.1`. The groups are the minor and the patch version.
     match = re.fullmatch(r"v?1\.([0-9]{1,3})(?:\.([0-9]{1,3}))?(?:-.+)?", text)
     if match is None:
         return None

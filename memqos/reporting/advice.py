@@ -25,6 +25,8 @@ from memqos.reporting.serialize import plain
 KUBELET_CONFIGURATION: Final = "the KubeletConfiguration"
 KERNEL_COMMAND_LINE: Final = "the kernel's command line"
 NODE: Final = "the node"
+# `containers[app].resources.limits.memory`: the list, the container's name and the field. A field
+# of the pod itself has only the last part.
 _POD_FIELD: Final = r"(?:(\w*[cC]ontainers)\[(.+)\]\.)?(resources(?:\.[\w-]+)*)"
 
 
@@ -139,6 +141,7 @@ def _is_object(target: str) -> bool:
     name = target.partition("@")[0]  # The file that defines an object can follow its name.
     kind = name.partition("/")[0]
     is_file = name.lower().endswith((".yaml", ".yml", ".json")) and kind not in POD_SPECS
+    # `Kind/namespace/name`, such as `Deployment/shop/web`.
     return not is_file and re.fullmatch(r"[A-Z][\w.-]*/[^/]+/[^/]+", name) is not None
 
 
@@ -195,7 +198,8 @@ class Step:
         always: Whether to run the command even if an earlier one failed.
         script: The lines of shell code that end `description`, which a screen must not wrap.
         on_talos: The step to take instead on Talos, which has no shell and no systemd.
-        settings: The kubelet fields that an alternative for the whole node changes in words.
+        settings: The kubelet fields that `description` asks to change, if the step is an
+            alternative for the whole node and has no `edit`. It depends on the first of them.
     """
 
     description: str = ""

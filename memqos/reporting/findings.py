@@ -305,11 +305,11 @@ def merge_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
 
     The most severe one is kept, and the others become its `Finding.symptoms`.
     """
-    if findings == ():
+    if findings == ():  # This only saves time: a large plan creates many empty reports.
         return ()
     problems: dict[object, list[Finding]] = defaultdict(list)
     for index, finding in enumerate(expand_findings(findings)):
-        problems[finding.cause or index].append(finding)
+        problems[finding.cause or index].append(finding)  # Without a cause, it stands alone.
     merged = []
     for group in problems.values():
         main, *symptoms = sorted(group, key=_rank, reverse=True)

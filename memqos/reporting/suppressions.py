@@ -273,11 +273,17 @@ def parse_ignore_annotations(
 
 
 def _matching_rule(finding: Finding, label: str, suppressions: Suppressions) -> IgnoreRule | None:
+    """Return the first rule for the finding's code that matches any name of its subject.
+
+    `label` is ``namespace/pod`` or ``namespace/pod container`` in an audit, and otherwise empty.
+    """
     pod_name = label.partition(" ")[0]
     own_rules = suppressions.annotations.get(finding.pod or f"Pod/{pod_name}", ())
     aliases = (finding.pod, finding.subject, finding.path, label, pod_name)
     names = [name for name in aliases if name] or ["node"]
     if finding.pod and (shared := object_path(finding.pod)) != finding.pod:
+        # An object with several definitions has a suffix after "@" for each. A rule without the
+        # suffix covers them all.
         names += [shared, f"{shared}/{finding.container}"]
     for rule in (*suppressions.rules, *own_rules):
         if rule.code == finding.code and any(fnmatchcase(name, rule.pattern) for name in names):

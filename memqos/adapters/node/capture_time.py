@@ -11,8 +11,8 @@ from memqos.adapters.node.records import CAPTURE_TIME_RECORD
 from memqos.cgroup.paths import MOUNT
 
 
-_SECONDS = re.compile(r"[0-9]{1,10}(?:\.[0-9]{1,9})?(?!\S)")
-_BOOT_TIME = re.compile(r"^btime ([0-9]{1,10})$", re.MULTILINE)
+_SECONDS = re.compile(r"[0-9]{1,10}(?:\.[0-9]{1,9})?(?!\S)")  # the start of `60.50 100.00`
+_BOOT_TIME = re.compile(r"^btime ([0-9]{1,10})$", re.MULTILINE)  # `btime 1767614400`
 
 
 def read_capture_time(host: Host, cgroup_root: str | None = None) -> float | None:

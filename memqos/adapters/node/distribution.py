@@ -25,6 +25,7 @@ def read_distribution(host: Host) -> Distribution:
 
 def read_talos_version(host: Host, config: KubeletConfig | None) -> TalosVersion | None:
     """Return the Talos release that a node runs, or else that of the installer in `config`."""
+    # `PRETTY_NAME="Talos (v1.12.3)"`
     name = re.search(r'(?m)^PRETTY_NAME="Talos \((.*)\)"', host.find_text("etc/os-release"))
     if name:
         return match_talos_version(name[1])

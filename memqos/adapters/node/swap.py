@@ -19,5 +19,6 @@ def has_swap(host: Host) -> bool | None:
     """
     if host.exists(SWAPS):
         return len(host.find_text(SWAPS).strip().splitlines()) > 1
+    # `SwapTotal:             0 kB`
     has_none = re.search(r"^SwapTotal: *0 ", host.find_text("proc/meminfo"), re.MULTILINE)
     return False if has_none else None
