@@ -32,15 +32,7 @@ from memqos.placement.steps import place
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
-from memqos.triage.doctor.areas import (
-    Area,
-    AreaName,
-    reboot_area,
-    startup_area,
-    stopped_area,
-    unreadable_area,
-    with_process_age,
-)
+from memqos.triage.doctor.areas import Area, AreaName, unreadable_area
 from memqos.triage.doctor.cgroups import cgroups_area
 from memqos.triage.doctor.diagnosis import NodeDiagnosis
 from memqos.triage.doctor.kill_analysis import (
@@ -50,6 +42,7 @@ from memqos.triage.doctor.kill_analysis import (
     was_log_read,
 )
 from memqos.triage.doctor.kills import lower_cured_evictions, oom_area
+from memqos.triage.doctor.startup import reboot_area, startup_area, stopped_area, with_process_age
 from memqos.triage.postmortem.parsing.unrelated_lines import shorten_log
 
 

@@ -18,6 +18,7 @@ from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.config import find_misspelled_fields, with_source
 from memqos.kubelet.sources.configz import parse_configz
+from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.merging import apply_overlay
 from memqos.manifests.node import NodeFacts
@@ -399,7 +400,7 @@ def _evaluate_node(
         result = evolve(unknown, protection=_protection(plan), pods=len(pods))
         if proposal is not None:
             patched = apply_overlay(config, ConfigFragment(fields=proposal.patch))
-            kubelet = patched.parse("proposal", FieldValidation.IGNORE)
+            kubelet = effective_config(patched, "proposal", FieldValidation.IGNORE)
             kubelet = with_source(
                 kubelet, misspelled_fields=find_misspelled_fields(proposal.patch)
             )
@@ -435,7 +436,7 @@ def _apply_ignore_annotations(result: NodeStatus, workloads: Iterable[Workload])
 def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[Pod]) -> Plan:
     if node.minor_version is None or node.capacity_bytes is None:
         raise InputError("the node does not report its kubelet version and memory capacity")
-    kubelet = config.parse("configz", FieldValidation.IGNORE)
+    kubelet = effective_config(config, "configz", FieldValidation.IGNORE)
     # Compared with itself, every setting counts as one that the node has, and none as proposed.
     plan = draft_plan(mark_existing(kubelet, kubelet), node, pods)
     if not plan.kubelet_starts:

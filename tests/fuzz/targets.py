@@ -31,6 +31,7 @@ from memqos.kubelet.sources import flags as kubelet_flags
 from memqos.kubelet.sources import loader as kubelet
 from memqos.kubelet.sources.arguments import split_flags
 from memqos.kubelet.sources.command_line import CommandLine, check_flags
+from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.node_file import parse_node_file
 from memqos.kubelet.sources.snapshot_records import (
     decode_faults,
@@ -332,7 +333,9 @@ TARGETS = (
     ),
     Target(
         "node-file",
-        lambda data: parse_node_file(data, "-", is_drop_in=len(data) % 2 == 0).parse("-"),
+        lambda data: effective_config(
+            parse_node_file(data, "-", is_drop_in=len(data) % 2 == 0), "-"
+        ),
         files(f"{NODES}var/lib/kubelet/config.yaml", "tests/data/inputs/*/kubelet*"),
     ),
     Target(
@@ -353,7 +356,7 @@ TARGETS = (
     ),
     Target(
         "overrides",
-        lambda data: decode_overrides(data, "record").merge(None).parse("record"),
+        lambda data: effective_config(decode_overrides(data, "record").merge(None), "record"),
         words(
             '{"flags": {"featureGates": {"MemoryQoS": true}}, "showsFlags": true, '
             '"dropIns": [{"evictionHard": {"memory.available": "1Gi"}}]}'
@@ -414,7 +417,7 @@ TARGETS = (
     ),
     Target(
         "kubelet-config",
-        lambda data: kubelet.parse_fragment(data, "-").parse("-"),
+        lambda data: effective_config(kubelet.parse_fragment(data, "-"), "-"),
         files(
             f"{NODES}var/lib/kubelet/config.yaml",
             "tests/data/inputs/*/kubelet*",

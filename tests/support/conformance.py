@@ -11,6 +11,7 @@ from typing import Any, TypeAlias
 from memqos.base.quantity import parse_exact_quantity
 from memqos.core.iomem import parse_iomem
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
+from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.kubelet.sources.merging import apply_overlay
 from memqos.manifests.admission import default_requests
@@ -92,7 +93,7 @@ def _configuration(query: Query, minor: int) -> Response:
     flags = [text for text in query["args"] if not text.startswith("--config")]
     if flags:
         overlays.append(parse_fragment("\n".join(flags).encode(), "flags"))
-    config = reduce(apply_overlay, overlays, base).parse("kubelet.json")
+    config = effective_config(reduce(apply_overlay, overlays, base), "kubelet.json")
     if resolve_config(config, minor_version=minor).errors:
         return {"refused": True}
     return {

@@ -14,6 +14,7 @@ from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.kubelet.sources.merging import merge_patch
 from memqos.manifests.node import NodeFacts, parse_node
@@ -136,7 +137,7 @@ def _read_proposal(
     config = parse_fragment(read_input(path), path)
     # A null removes a field, so only the result of a merge has to be a valid configuration.
     merged = evolve(config, fields=config.fields and merge_patch({}, config.fields))
-    notes = list(map(Note, merged.parse(path).notes))
+    notes = list(map(Note, effective_config(merged, path).notes))
     return Proposal(patch=config.document(), minor_version=minor_version), notes
 
 

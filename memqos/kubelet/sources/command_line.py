@@ -10,11 +10,9 @@ Source: ``NewKubeletCommand`` in cmd/kubelet/app/server.go.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, NamedTuple
-
-from attrs import evolve
 
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.errors import InputError
@@ -265,28 +263,3 @@ def _affects_checkpoint(name: str, item: str) -> bool:
         return any(flag == name or f"--{flag}" in item for flag in _CHECKPOINT_FLAGS)
     pattern = _CHECKPOINT_FLAGS.get(name)
     return pattern is not None and re.search(pattern, item, re.IGNORECASE) is not None
-
-
-def faults_for_version(
-    faults: Iterable[FlagFault], version: int | None, installed_version: int | None
-) -> Iterator[FlagFault]:
-    """Yield the faults that can apply, given the minor versions that are known.
-
-    Args:
-        faults: The faults from `check_flags`.
-        version: The version to check. An assumed one must not decide, so pass None instead.
-        installed_version: The version that the node has now, or None.
-    """
-    for fault in faults:
-        if fault.problem is not FlagProblem.REMOVED:
-            yield fault
-        elif not fault.is_running:  # Only the version can tell whether kubelet has the flag.
-            yield evolve(fault, needs_version=version is None)
-        elif installed_version is None:
-            continue  # kubelet runs with the flag, and nothing shows an upgrade.
-        elif installed_version < REMOVED_FLAGS[fault.flag]:
-            # The installed version still has the flag, but an upgrade can remove it.
-            yield evolve(fault, needs_executable=False)
-        elif fault.needs_executable:
-            # The process may be older than the installed program, and then proves nothing.
-            yield fault

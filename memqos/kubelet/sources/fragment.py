@@ -2,30 +2,22 @@
 
 A *fragment* is what one source, such as a file or a command line, says about kubelet. It keeps
 three layers apart, because each merges by its own rules: a distribution's defaults, the fields of
-a file, and flags. The `merging` module combines fragments. `ConfigFragment.parse` then flattens
-the layers into one typed configuration.
+a file, and flags. The `merging` module combines fragments. The `effective` module then turns
+the result into one typed configuration.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
-from attrs import Factory, evolve, fields_dict, frozen
+from attrs import Factory, frozen
 
-from memqos.base.distributions import first_recognized, recognize_config
-from memqos.base.versions import talos_warning
-from memqos.base.wording import clause
-from memqos.errors import InputError, UnreadSettingError
-from memqos.formats.api_fields import FieldValidation
-from memqos.formats.fields import lookup, require_literal
+from memqos.formats.fields import lookup
 from memqos.kubelet.config import (
     FIELDS,
     QOS_GATE,
-    KubeletConfig,
     SourceFacts,
-    parse_kubelet_config,
-    with_source,
 )
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
 from memqos.kubelet.sources.talos_memory import TalosMemory
@@ -120,7 +112,7 @@ class ConfigFragment(SourceFacts):
         document = {**self.defaults, **stated}
         reserved = document.get("systemReserved")
         if isinstance(reserved, dict):
-            talos = self._talos_memory()
+            talos = self.talos_memory()
             document["systemReserved"] = talos.apply_to(reserved, stated.get("systemReserved", {}))
 
         # A flag replaces a whole map or list, except that kubelet merges feature gates.
@@ -144,117 +136,8 @@ class ConfigFragment(SourceFacts):
             del stated["systemReserved"]
         return stated
 
-    def parse(
-        self, source: str, validate: FieldValidation = FieldValidation.WARN
-    ) -> KubeletConfig:
-        """Parse the effective configuration.
-
-        If kubelet cannot decode a file and a setting is unknown, the result has only the faults
-        and kubelet's defaults; see `require_settings`.
-
-        Args:
-            source: The name of the file, for error messages.
-            validate: How to handle unknown fields.
-
-        Raises:
-            InputError: A field has the wrong type, or contains a variable or template.
-            UnreadSettingError: The source names a setting that was not read.
-        """
-        if any(fault.hides_settings for fault in self.fatal_faults):
-            return self._faults_without_settings()
-        try:
-            return self._parse_settings(source, validate)
-        except InputError:
-            if not self.fatal_faults:
-                raise
-            return self._faults_without_settings()  # kubelet exits whatever the settings are.
-
-    def _faults_without_settings(self) -> KubeletConfig:
-        facts = self._source_facts()
-        facts["faults"] = tuple(evolve(fault, hides_settings=True) for fault in self.faults)
-        return with_source(KubeletConfig(root_dir=self.root_dir), **facts)
-
-    def _parse_settings(self, source: str, validate: FieldValidation) -> KubeletConfig:
-        if self.unread:
-            name, line, file = self.unread[0]
-            message = f"{name} is set in a place that memqos does not read. {SETTINGS_HINT}"
-            raise UnreadSettingError(message, source=file or source, line=line)
-        if len(self.talos_sections) > 1:
-            raise InputError(f"{TALOS_CONFLICT}, or pass the patched configuration", source=source)
-        if self.talos_settings is not None and validate is FieldValidation.WARN:
-            validate = FieldValidation.IGNORE  # `talos_errors` reports unknown fields.
-
-        document = self.document()
-        try:
-            for name in FIELDS:
-                if name in document:
-                    require_literal(document[name], f"$.{name}", hint=clause(SETTINGS_HINT))
-            notes = self._notes_for(document)
-            config = parse_kubelet_config(document, notes=notes, validate=validate)
-        except InputError as error:
-            line = self.locate(error.path) if self.locate and error.path else None
-            raise error.locate(source=source, line=line) from None
-        return self._with_provenance(config, document)
-
-    def _notes_for(self, document: Mapping[str, Any]) -> list[str]:
-        """Return the assumptions that hold for the effective configuration, each once."""
-        notes = [*self._talos_notes(), *self.notes]
-        notes += [
-            f"kubelet also reads {file}, which was not provided. Pass that file too"
-            for file in self.referenced_files
-        ]
-        if lookup(document, "evictionHard", "memory.available"):
-            notes = [note for note in notes if note != NO_THRESHOLD_NOTE]
-        return list(dict.fromkeys(notes))
-
-    def _with_provenance(
-        self, config: KubeletConfig, document: Mapping[str, Any]
-    ) -> KubeletConfig:
-        """Record in `config` where its settings came from, and which of them were not seen."""
-        facts = self._source_facts()
-        facts.update(notes=config.notes, added_reservations=self._tool_reservations(document))
-        # If the input includes kubelet's whole file, the files that it names only get a note.
-        has_whole_file = not self.is_partial and not self.is_pool
-        expects_file = bool(self.referenced_files) or self.extends_file
-        return with_source(
-            evolve(config, root_dir=self.root_dir),
-            **facts,
-            missing_files=() if has_whole_file else self.referenced_files,
-            lacks_main_file=expects_file and not self.fields,
-            flag_fields=frozenset(self.flags),
-            merged_fields=self.merged_fields,
-            is_flags_only=self.is_flags_only,
-        )
-
-    def _source_facts(self) -> dict[str, Any]:
-        """Return the inherited attributes, refined by what the merged settings reveal."""
-        facts = {name: getattr(self, name) for name in fields_dict(SourceFacts)}
-        shown_by_fields = recognize_config(self.fields or {})
-        facts["distribution"] = first_recognized(self.distribution, shown_by_fields)
-        facts["talos_version"] = self._talos_memory().release
-        return facts
-
-    def _tool_reservations(self, document: Mapping[str, Any]) -> tuple[str, ...]:
-        """Return the fields to which a provisioning tool can add memory."""
-        names = list(self.added_reservations)
-        if "evictionHard" not in document:  # The tools then have the same threshold as kubelet.
-            names = [name for name in names if name != "evictionHard"]
-        lacks_memory = not lookup(document, "systemReserved", "memory")
-        if lacks_memory and self._talos_memory().fills_missing_memory:
-            # The amount depends on the type of the machine, which a patch does not show.
-            names.append("systemReserved")
-        return tuple(dict.fromkeys([*names, *self.node_reservations]))
-
-    def _talos_notes(self) -> Iterator[str]:
-        """Warn about a newer release, and say where Talos gets the reserved memory."""
-        talos = self._talos_memory()
-        if talos.release and (warning := talos_warning(talos.release)):
-            yield warning
-        assumption = talos.assumption(lookup(self.fields, "systemReserved"))
-        if assumption and "systemReserved" not in self.flags:
-            yield assumption
-
-    def _talos_memory(self) -> TalosMemory:
+    def talos_memory(self) -> TalosMemory:
+        """Collect the facts from which Talos derives the memory in ``systemReserved``."""
         return TalosMemory(
             is_talos=self.is_talos,
             installer_release=self.talos_version,

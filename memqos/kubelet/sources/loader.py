@@ -19,6 +19,7 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.kubelet.config import KubeletConfig, with_source
+from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.field_types import Decoding, check_types
 from memqos.kubelet.sources.file_objects import extract_settings
 from memqos.kubelet.sources.fragment import CONFIGZ_HINT, KIND, ConfigFragment
@@ -70,7 +71,9 @@ def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
 
 def _parse_checked(config: ConfigFragment, source: str) -> KubeletConfig:
     """Parse the settings that memqos uses, and record the faults of the others for the checks."""
-    return with_source(config.parse(source), faults=check_passed_types(config, source).faults)
+    return with_source(
+        effective_config(config, source), faults=check_passed_types(config, source).faults
+    )
 
 
 def check_passed_types(

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from attrs import evolve
 
 from memqos.base.versions import REMOVED_FLAGS
-from memqos.kubelet.faults import EditedFlag, FlagFault, NextStart
+from memqos.kubelet.faults import EditedFlag, NextStart
 from memqos.kubelet.sources.arguments import group_flags
 from memqos.kubelet.sources.command_line import (
     KNOWN_FLAGS,
@@ -241,16 +241,3 @@ def _has_same_effect(name: str, running: Flags, next_flags: Flags) -> bool:
 
 def _are_valid(name: str, values: Sequence[str]) -> bool:
     return all(name in FLAGS and is_valid(name, text) for text in values)
-
-
-def recheck_removed_flag(fault: FlagFault, flags: Flags, executable: str | None) -> FlagFault:
-    """Check whether a running kubelet still proves that its next start accepts an old flag.
-
-    `flags` are those in the files. `executable` is the target of ``/proc/PID/exe``, if readable.
-    """
-    if not fault.is_running or fault.flag not in flags:
-        return fault
-    if executable is None:
-        return evolve(fault, needs_executable=True)
-    # The process proves nothing if an upgrade has since replaced its program on disk.
-    return evolve(fault, is_running=not executable.endswith(" (deleted)"))

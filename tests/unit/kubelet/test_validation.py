@@ -10,6 +10,7 @@ from attrs import evolve
 
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
+from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.kubelet.sources.merging import apply_overlay
@@ -227,8 +228,11 @@ def test_fraction_in_reserved_memory_is_accepted_only_after_a_merge() -> None:
     )
     merged = apply_overlay(base, ConfigFragment(fields={"maxPods": 50}))
 
-    assert "such as 1536Mi" in plan_cgroups(base.parse("kubelet.yaml")).report.findings[0].message
-    assert plan_cgroups(merged.parse("kubelet.yaml")).kubelet_starts
+    assert (
+        "such as 1536Mi"
+        in plan_cgroups(effective_config(base, "kubelet.yaml")).report.findings[0].message
+    )
+    assert plan_cgroups(effective_config(merged, "kubelet.yaml")).kubelet_starts
 
 
 @pytest.mark.parametrize(("minor_version", "starts"), [(30, False), (31, True)])

@@ -41,10 +41,11 @@ from memqos.base.versions import unsupported_config
 from memqos.errors import InputError, MemqosError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
-from memqos.kubelet.sources.command_line import faults_for_version
+from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.merging import apply_overlay
 from memqos.kubelet.sources.overrides import keep_reserved_cpu
+from memqos.kubelet.sources.removed_flags import faults_for_version
 from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.review import review_config
 from memqos.placement.precedence import main_file_fields
@@ -325,14 +326,16 @@ class KubeletReader:
     def _parse_with_flags(self, settings: _Settings) -> KubeletConfig | None:
         name, fragment = settings
         if not self.flags:
-            return None if fragment is None else fragment.parse(name, self.validate)
+            return None if fragment is None else effective_config(fragment, name, self.validate)
         if fragment is None:
             # Flags that include the policy count as the Memory Manager's complete configuration,
             # like that of a node pool.
             has_policy = "memoryManagerPolicy" in self.flags
             fragment = ConfigFragment(notes=(_NO_CONFIG,), is_partial=True, is_pool=has_policy)
         flags = keep_reserved_cpu(self.flags, fragment)
-        return apply_overlay(fragment, ConfigFragment(flags=flags)).parse(name, self.validate)
+        return effective_config(
+            apply_overlay(fragment, ConfigFragment(flags=flags)), name, self.validate
+        )
 
     def _with_node_facts(
         self, host: Host, config: KubeletConfig, settings: _Settings

@@ -33,9 +33,10 @@ from memqos.kubelet.sources.arguments import list_flags
 from memqos.kubelet.sources.command_line import CommandLine
 from memqos.kubelet.sources.flags import Flags
 from memqos.kubelet.sources.launchers import Service
-from memqos.kubelet.sources.next_start import Installation, recheck_removed_flag
+from memqos.kubelet.sources.next_start import Installation
 from memqos.kubelet.sources.node_sources import NodeSources
 from memqos.kubelet.sources.rancher import RKE2_CONFIG_DIR, rancher_config_path
+from memqos.kubelet.sources.removed_flags import recheck_removed_flag
 
 
 def next_sources(host: Host) -> NodeSources | None:

@@ -41,6 +41,7 @@ from memqos.base.distributions import OPENSHIFT, UPSTREAM, Distribution, first_r
 from memqos.errors import InputError, MemqosError
 from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, NextStart
 from memqos.kubelet.sources.distribution_formats import openshift_reservations
+from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import Overrides
 from memqos.kubelet.sources.snapshot_records import encode_faults, encode_overrides, used_fields
@@ -171,7 +172,7 @@ def _add_merged_config(
     One that memqos refuses is left out, because reducing it could hide the reason.
     """
     try:
-        faults = config.parse(source).source.faults
+        faults = effective_config(config, source).source.faults
     except InputError as error:
         snapshot.warnings.append(str(error))
         if not config.unread:  # The configuration is invalid, rather than incomplete.

@@ -7,6 +7,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, unknown_reservations
+from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.loader import parse_fragment, parse_kubelet
 from memqos.kubelet.sources.merging import apply_overlay
 from memqos.kubelet.validation.rejections import state_caution
@@ -22,7 +23,7 @@ SCRIPT = f"#!/bin/sh\n/etc/eks/bootstrap.sh x --kubelet-extra-args '--{' --'.joi
 
 def read(data: object) -> KubeletConfig:
     """Serialize an object as JSON, and parse its kubelet settings."""
-    return parse_fragment(json.dumps(data).encode(), "f").parse("f")
+    return effective_config(parse_fragment(json.dumps(data).encode(), "f"), "f")
 
 
 def test_note_about_the_default_does_not_deny_a_threshold_that_is_set() -> None:
@@ -58,7 +59,7 @@ def test_workload_resources_of_talos_replace_its_default_reservation(
     patched = apply_overlay(parse_fragment(machine, "f"), patch)
 
     for fragment in (parse_fragment(machine + resources, "f"), patched):
-        config = fragment.parse("f")
+        config = effective_config(fragment, "f")
         assert config.system_reserved.get("memory") == memory
         assert unknown_reservations(config) == (() if memory else ("systemReserved",))
 
@@ -69,7 +70,7 @@ RESOURCES = "---\napiVersion: v1alpha1\nkind: WorkloadResourceConfig\n"
 
 def apply_patch(base: str, patch: str) -> KubeletConfig:
     overlay = parse_fragment(patch.encode(), "patch", follows_talos=True)
-    return apply_overlay(parse_fragment(base.encode(), "f"), overlay).parse("f")
+    return effective_config(apply_overlay(parse_fragment(base.encode(), "f"), overlay), "f")
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ from memqos.core import parse_iomem
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import same_settings, unknown_reservations
+from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.loader import parse_fragment, parse_kubelet
 from memqos.kubelet.sources.merging import apply_overlay
 
@@ -65,7 +66,7 @@ FORMS = {
 
 @pytest.mark.parametrize("form", FORMS)
 def test_every_object_format_yields_the_same_settings(form: str) -> None:
-    config = parse_fragment(json.dumps(FORMS[form]).encode(), "f").parse("f")
+    config = effective_config(parse_fragment(json.dumps(FORMS[form]).encode(), "f"), "f")
     assert config.memory_manager_policy == "Static"
     assert config.kube_reserved == {"memory": "1Gi"}
 
@@ -80,7 +81,7 @@ def test_every_object_format_yields_the_same_settings(form: str) -> None:
 )
 def test_flags_alone_add_a_note_about_defaults(text: str) -> None:
     fragment = parse_fragment(text.encode(), "f")
-    assert fragment.parse("f").kube_reserved == {"memory": "1Gi"}
+    assert effective_config(fragment, "f").kube_reserved == {"memory": "1Gi"}
     assert fragment.notes == (
         "this result assumes kubelet's defaults for settings that the flags do not specify",
     )
@@ -138,7 +139,7 @@ IGNITION = {
     ],
 )
 def test_unit_or_launcher_yields_settings_and_assumptions(text: str, note: str) -> None:
-    config = parse_fragment(text.encode(), "f").parse("f")
+    config = effective_config(parse_fragment(text.encode(), "f"), "f")
     assert config.memory_manager_policy == "Static"
     assert config.kube_reserved == {"memory": "1Gi"}
     assert note in " ".join(config.notes)
@@ -221,13 +222,15 @@ def test_machine_config_with_any_drop_in_for_kubelet_is_refused() -> None:
 
 def test_unrelated_objects_are_ignored() -> None:
     text = f"kind: MachineConfig\nspec: {{}}\n---\nkind: ConfigMap\n---\n{TEXT}"
-    assert parse_fragment(text.encode(), "f").parse("f").memory_manager_policy == "Static"
+    assert (
+        effective_config(parse_fragment(text.encode(), "f"), "f").memory_manager_policy == "Static"
+    )
 
 
 @pytest.mark.parametrize("flags", ["$KUBELET_ARGS", "--node-ip=${IP}"])
 def test_unread_environment_file_is_named_and_leaves_an_overlay(flags: str) -> None:
     unit = f"[Service]\nEnvironmentFile=/etc/k.env\nExecStart=/usr/bin/kubelet {flags}\n"
-    config = parse_fragment(unit.encode(), "f").parse("f")
+    config = effective_config(parse_fragment(unit.encode(), "f"), "f")
     assert "/etc/k.env" in " ".join(config.notes)
     assert (config.source.is_overlay, config.source.missing_files) == (True, ("/etc/k.env",))
 
@@ -235,7 +238,7 @@ def test_unread_environment_file_is_named_and_leaves_an_overlay(flags: str) -> N
 def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
     unit = parse_fragment(b"[Service]\nExecStart=kubelet --v=2 --feature-gates=${G}\n", "u")
     file = parse_fragment(b"kind: KubeletConfiguration\nfeatureGates: {A: true}\n", "f")
-    assert apply_overlay(file, unit).parse("f").feature_gates == {"A": True}
+    assert effective_config(apply_overlay(file, unit), "f").feature_gates == {"A": True}
 
 
 @pytest.mark.parametrize(
@@ -273,25 +276,25 @@ def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
 )
 def test_invalid_input_raises_with_a_description(text: str, message: str) -> None:
     with pytest.raises(InputError) as caught:
-        parse_fragment(text.encode(), "f").parse("f")
+        effective_config(parse_fragment(text.encode(), "f"), "f")
     assert message in str(caught.value)
 
 
 def test_error_in_a_nested_config_has_the_line_of_the_file() -> None:
     text = "kind: KubeletConfig\nspec:\n  kubeletConfig:\n    evictionHard: 5\n"
     with pytest.raises(InputError, match=r"^f: line 4: \$\.evictionHard: "):
-        parse_fragment(text.encode(), "f").parse("f")
+        effective_config(parse_fragment(text.encode(), "f"), "f")
 
 
 def test_unknown_field_follows_the_validation_mode() -> None:
     text = "kind: KubeletConfiguration\nmemoryThrotlingFactor: 0.9\nmaxPods: 5\n"
     fragment = parse_fragment(text.encode(), "f")
-    assert fragment.parse("f").source.misspelled_fields == {
+    assert effective_config(fragment, "f").source.misspelled_fields == {
         "memoryThrotlingFactor": "memoryThrottlingFactor"
     }
-    assert fragment.parse("f", FieldValidation.IGNORE).source.misspelled_fields == {}
+    assert effective_config(fragment, "f", FieldValidation.IGNORE).source.misspelled_fields == {}
     with pytest.raises(InputError, match=r"^f: line 2: \$\.memoryThrotlingFactor: unknown"):
-        fragment.parse("f", FieldValidation.STRICT)
+        effective_config(fragment, "f", FieldValidation.STRICT)
 
 
 def test_mistakes_in_the_wrapping_object_are_reported() -> None:
@@ -312,18 +315,18 @@ def test_drop_in_merges_maps_but_flag_replaces_them() -> None:
     drop_in = parse_fragment(
         read(kubeReserved={"cpu": None, "pid": "9"}, evictionHard={"nodefs.available": "5%"}), "d"
     )
-    merged = apply_overlay(base, drop_in).parse("f")
+    merged = effective_config(apply_overlay(base, drop_in), "f")
     assert merged.kube_reserved == {"memory": "1Gi", "pid": "9"}
     assert merged.cgroup_root == "/a"
     assert merged.memory_available == "100Mi"
     flags = parse_fragment(b"--kube-reserved=memory=2Gi", "flags")
-    assert apply_overlay(base, flags).parse("f").kube_reserved == {"memory": "2Gi"}
+    assert effective_config(apply_overlay(base, flags), "f").kube_reserved == {"memory": "2Gi"}
 
 
 def test_process_list_needs_exactly_one_kubelet() -> None:
     server = "root 7 kube-apiserver --kubelet-client-key=x --feature-gates=MemoryQoS=false"
     kubelet = "root 8 /usr/bin/kubelet --kube-reserved=memory=1Gi"
-    config = parse_fragment(f"{server}\n{kubelet}\n".encode(), "f").parse("f")
+    config = effective_config(parse_fragment(f"{server}\n{kubelet}\n".encode(), "f"), "f")
     assert (dict(config.kube_reserved), dict(config.feature_gates)) == ({"memory": "1Gi"}, {})
     with pytest.raises(InputError, match="2 kubelets"):
         parse_fragment(f"{kubelet}\n{kubelet}\n".encode(), "f")
@@ -331,23 +334,23 @@ def test_process_list_needs_exactly_one_kubelet() -> None:
 
 def test_only_bare_flags_are_an_overlay() -> None:
     flags = parse_fragment(b"--kube-reserved=memory=1Gi", "f")
-    assert flags.parse("f").source.is_overlay
+    assert effective_config(flags, "f").source.is_overlay
     command = parse_fragment(b"/usr/bin/kubelet --kube-reserved=memory=1Gi", "f")
-    assert not command.parse("f").source.is_overlay
+    assert not effective_config(command, "f").source.is_overlay
     complete = parse_fragment(json.dumps({"kubeletconfig": {"maxPods": 5}}).encode(), "f")
-    assert not apply_overlay(complete, flags).parse("f").source.is_overlay
+    assert not effective_config(apply_overlay(complete, flags), "f").source.is_overlay
 
 
 def test_k3s_plus_key_appends_to_kubelet_arg() -> None:
     text = b"kubelet-arg: [kube-reserved=memory=1Gi]\nkubelet-arg+: memory-manager-policy=Static"
-    config = parse_fragment(text, "f").parse("f")
+    config = effective_config(parse_fragment(text, "f"), "f")
     assert (config.kube_reserved, config.memory_manager_policy) == ({"memory": "1Gi"}, "Static")
 
 
 def test_kubelet_config_in_a_list_is_read() -> None:
     config = {"kind": "KubeletConfig", "spec": {"kubeletConfig": CONFIG}}
     text = json.dumps({"kind": "List", "items": [{"kind": "ConfigMap", "data": {}}, config]})
-    parsed = parse_fragment(text.encode(), "f").parse("f")
+    parsed = effective_config(parse_fragment(text.encode(), "f"), "f")
     assert parsed.memory_manager_policy == "Static"
 
 
@@ -372,7 +375,7 @@ UNKNOWN_FIELDS = {"a": 1, "b": {"c": True}}
 )
 def test_config_without_any_known_field_raises(form: dict[str, Any]) -> None:
     with pytest.raises(InputError):
-        parse_fragment(json.dumps(form).encode(), "f").parse("f")
+        effective_config(parse_fragment(json.dumps(form).encode(), "f"), "f")
 
 
 def test_many_blank_lines_do_not_hang_the_parsers() -> None:
@@ -388,7 +391,7 @@ I1110 10:00:00.1  1042 flags.go:64] FLAG: --system-reserved="memory=1Gi"
 
 
 def test_logged_flags_are_accepted_only_without_a_config_file() -> None:
-    config = parse_fragment(FLAG_LOG.format("").encode(), "f").parse("f")
+    config = effective_config(parse_fragment(FLAG_LOG.format("").encode(), "f"), "f")
     assert (config.memory_manager_policy, config.system_reserved) == ("Static", {"memory": "1Gi"})
     with pytest.raises(InputError, match="logs flag defaults"):
         parse_fragment(FLAG_LOG.format("/k.yaml").encode(), "f")
@@ -397,7 +400,7 @@ def test_logged_flags_are_accepted_only_without_a_config_file() -> None:
 def test_file_after_flags_is_not_treated_as_a_drop_in() -> None:
     flags = parse_fragment(b"--kube-reserved=memory=1Gi", "f")
     file = parse_fragment(b"kind: KubeletConfiguration\nevictionHard: {pid.available: 1%}", "f")
-    config = apply_overlay(flags, file).parse("f")
+    config = effective_config(apply_overlay(flags, file), "f")
     assert (config.memory_available, config.kube_reserved) == (None, {"memory": "1Gi"})
 
 
@@ -442,7 +445,10 @@ UNKNOWN_RESERVATIONS = [
 def test_reservation_that_a_tool_adds_is_unknown_unless_stated(
     text: str, names: list[str]
 ) -> None:
-    assert list(unknown_reservations(parse_fragment(text.encode(), "f").parse("f"))) == names
+    assert (
+        list(unknown_reservations(effective_config(parse_fragment(text.encode(), "f"), "f")))
+        == names
+    )
 
 
 VARIABLE = "[Service]\nEnvironment=A=" + "a" * 60_000 + "\nExecStart=kubelet "
