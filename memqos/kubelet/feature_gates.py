@@ -149,6 +149,7 @@ def _dependency_errors(
             continue
         names = " ".join(disabled)
         error = f"{name} is enabled, but depends on features that are disabled: [{names}]"
+        # All dependencies must be on, so enabling the others is no cure if this file disables one.
         is_disabled_explicitly = any(other in configured for other in disabled)
         cures_by_error[error] = (name,) if is_disabled_explicitly else (name, *disabled)
     return cures_by_error
@@ -185,7 +186,7 @@ def _may_predate_table(config: KubeletConfig) -> bool:
     # OpenShift 4.18 to 4.20 set gates that no version in the table accepts together.
     is_like_openshift = config.source.distribution.ignores_unknown_gates
     if is_like_openshift and unverified_gates(config, _BEFORE_TABLE):
-        return True
+        return True  # There is a note only if the table rejects gates that an older version takes.
     # A running kubelet has accepted the gates on its command line, even if no known version does.
     # That does not excuse the other gates, because its files may have changed since it started.
     running = config.source.running_gates or {}

@@ -155,7 +155,8 @@ def system_reserved_to_match(
         threshold = _round_up_to_mib(threshold)
     amount = wanted_total - threshold
     fits_node = capacity_bytes is None or wanted_total < capacity_bytes
-    if amount <= 0 or amount == reservation_bytes(config.system_reserved) or not fits_node:
+    is_unchanged = amount == reservation_bytes(config.system_reserved)  # the default of Talos
+    if amount <= 0 or is_unchanged or not fits_node:
         return {}
     return {"systemReserved": {**config.system_reserved, "memory": str(bytes_quantity(amount))}}
 
@@ -202,7 +203,7 @@ def split_evenly(required: int, headroom: Mapping[int, int]) -> dict[int, int]:
     """Split `required` bytes evenly across the NUMA nodes, rounding down to whole MiB.
 
     No NUMA node gets more than its `headroom`. The first node with enough headroom also gets the
-    remainder.
+    remainder. If there is none, the shares add up to less than `required`.
     """
     shares: dict[int, int] = {}
     open_nodes = dict(headroom)

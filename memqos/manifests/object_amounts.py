@@ -70,6 +70,7 @@ def needs_blocks(
     `has_memory_in_string` says that a string in its document has a ``memory:`` key, as an
     annotation or an environment variable with YAML can.
     """
+    # A pod that the API server is only now admitting already has a UID too.
     if "uid" in item.metadata and not workload.pod.is_at_admission:
         return False  # It is in a cluster, and no file states its amounts.
     if is_rendered:

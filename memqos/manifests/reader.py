@@ -222,6 +222,7 @@ class _Collector:
         """Apply the rules that need all documents, and return what has been added."""
         self._limit_ranges.attach_to(self._definitions)
         workloads = self._definitions.workloads
+        # Any pod can claim the UID of another, with the annotation that marks a mirror pod.
         pods = ignore_false_mirrors([workload.pod for workload in workloads.values()])
         return ManifestSet(
             definitions={

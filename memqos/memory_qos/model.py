@@ -39,6 +39,16 @@ KERNEL_DEFAULTS: Mapping[str, str] = {
 }
 
 
+def pod_role(pod_path: str) -> str:
+    """Return the role that a plan gives to the cgroup of the pod ``Kind/namespace/name``."""
+    return f"pod:{pod_path}"
+
+
+def container_role(pod_path: str, name: str) -> str:
+    """Return the role that a plan gives to the cgroup of a pod's container."""
+    return f"container:{pod_path}/{name}"
+
+
 def role_kind(role: str) -> str:
     """Return ``pod``, ``container``, or the whole role of a node-level cgroup."""
     kind = role.partition(":")[0]

@@ -41,7 +41,10 @@ from memqos.kubelet.sources.systemd import Unit
 READ_FLAGS: Final = (*PATH_FLAGS, *FLAGS)
 #: The flags that memqos reads, or knows to be removed. Any other word can be a secret.
 KNOWN_FLAGS: Final = (*READ_FLAGS, *REMOVED_FLAGS)
+
+#: The empty pattern, which every text contains.
 _ANY_TEXT: Final = ""
+#: Text with a slash may be the intended path, and so lead to other settings or checkpoints.
 _PATH: Final = "/"
 #: An item about memory or hugepages, or one without its resource, as in --kube-reserved=1Gi.
 _MEMORY_ITEM: Final = "mem|huge|^[0-9]"
@@ -94,14 +97,14 @@ class _CheckedFlag(NamedTuple):
 def check_flags(command: CommandLine) -> tuple[dict[str, list[str]], tuple[FlagFault, ...]]:
     """Return the flags to read the settings from, and the faults on which kubelet exits.
 
-    A flag that any release has removed is a fault here. `faults_for_version` narrows that down.
+    A flag that any release has removed is a fault here. `removed_flags` narrows that down.
 
     Raises:
         FlagError: A flag seems misspelled. That is no certain fault, as it could be a vendor's.
     """
     passed_to_kubelet = kubelet_flags(command)
     removed = (name for name in passed_to_kubelet if name in REMOVED_FLAGS)
-    faults = [_locate_fault(FlagProblem.REMOVED, name, "", command) for name in removed]
+    faults = [_locate_fault(FlagProblem.REMOVED, command, flag=name) for name in removed]
     usable = {}
     for name in command.flags:
         if is_kubelet_flag(name):
@@ -124,7 +127,9 @@ def _check_known_flag(name: str, command: CommandLine) -> _CheckedFlag:
         return _CheckedFlag(values)
     for text in values:
         if has_joined_flags(text):
-            return _CheckedFlag(fault=_locate_fault(FlagProblem.JOINED, name, text, command))
+            return _CheckedFlag(
+                fault=_locate_fault(FlagProblem.JOINED, command, flag=name, text=text)
+            )
     can_validate = name in FLAGS and command.can_expand(name)
     if can_validate and not all(is_valid(name, text) for text in values):
         return _keep_valid_items(name, command)
@@ -136,12 +141,14 @@ def _keep_valid_items(name: str, command: CommandLine) -> _CheckedFlag:
     values = command.flags[name]
     # In 0:memory=1Gi,hugepages-1Gi=2Gi, the text after the comma cannot stand alone.
     items = values if name == "reserved-memory" else ",".join(values).split(",")
-    # The empty item makes a map replace the one in the file, even if no other item is left.
-    valid = [item for item in ("", *items) if is_valid(name, item)]
+    valid = [item for item in items if is_valid(name, item)]
+    if is_valid(name, ""):
+        # Like --kube-reserved=, the flag replaces the file's map even if no other item is left.
+        valid.insert(0, "")
     # If every item is valid by itself, the mistake was to join them.
     invalid = [item for item in items if not is_valid(name, item)] or values
     reported = next((item for item in invalid if _affects_checkpoint(name, item)), invalid[0])
-    return _CheckedFlag(valid, _locate_fault(FlagProblem.VALUE, name, reported, command))
+    return _CheckedFlag(valid, _locate_fault(FlagProblem.VALUE, command, flag=name, text=reported))
 
 
 def _check_unknown_flag(name: str, command: CommandLine, passed_to_kubelet: Flags) -> _CheckedFlag:
@@ -149,10 +156,12 @@ def _check_unknown_flag(name: str, command: CommandLine, passed_to_kubelet: Flag
     if name in command.running:  # Even a flag that looks like a mistake is then a vendor's.
         return _CheckedFlag()
     if name in passed_to_kubelet and mistaken_field(name):
-        return _CheckedFlag(fault=_locate_fault(FlagProblem.CONFIG_ONLY, name, "", command))
+        return _CheckedFlag(fault=_locate_fault(FlagProblem.CONFIG_ONLY, command, flag=name))
     # Without a unit, the flags are items of a list such as kubelet-arg, which nothing splits.
     if command.unit is None and (flag := _unrelated_flag_before_space(name)):
-        return _CheckedFlag(fault=_locate_fault(FlagProblem.STRAY_WORD, flag, name, command))
+        return _CheckedFlag(
+            fault=_locate_fault(FlagProblem.STRAY_WORD, command, flag=flag, text=name)
+        )
     if may_be_vendor_flag(name):
         return _CheckedFlag()
     if re.fullmatch(r"[\w-]+", name) and (meant := similar_flag(name)):
@@ -163,7 +172,11 @@ def _check_unknown_flag(name: str, command: CommandLine, passed_to_kubelet: Flag
 
 
 def _unrelated_flag_before_space(name: str) -> str | None:
-    """Return the flag in a list item such as ``max-pods 250``, unless a checkpoint needs it."""
+    """Return the flag in a list item such as ``max-pods 250``, unless a checkpoint needs it.
+
+    After a fault, the checks go on without the flag. They cannot do without one of
+    `_CHECKPOINT_FLAGS`, so such an item is left for `parse_flags` to refuse.
+    """
     flag, *rest = name.split(" ")
     is_unrelated = is_kubelet_flag(flag) and flag not in _CHECKPOINT_FLAGS
     return flag if is_unrelated and len(rest) == 1 else None
@@ -196,7 +209,7 @@ def _syntax_faults(command: CommandLine) -> Iterator[FlagFault]:
     if unit is None:
         return
     if unit.broken_line_end:
-        yield _locate_fault(FlagProblem.BACKSLASH, "", unit.broken_line_end, command)
+        yield _locate_fault(FlagProblem.BACKSLASH, command, text=unit.broken_line_end)
         return
     shows_exact_arguments = unit.is_direct and unit.can_expand(unit.words)
     if not shows_exact_arguments:
@@ -207,8 +220,9 @@ def _syntax_faults(command: CommandLine) -> Iterator[FlagFault]:
     flags, operands = group_flags(words)
     yield from _stray_word_faults(operands, command)
     last_word = unit.arguments[-1].removeprefix("--")
-    if last_word in FLAGS and last_word in flags and flags[last_word][-1] == "":
-        yield _locate_fault(FlagProblem.VALUE, last_word, "", command)
+    ends_with_flag = last_word in FLAGS and last_word in flags
+    if ends_with_flag and not flags[last_word][-1]:  # A switch would have the value "true".
+        yield _locate_fault(FlagProblem.VALUE, command, flag=last_word)
 
 
 def _stray_word_faults(operands: Mapping[str, str], command: CommandLine) -> Iterator[FlagFault]:
@@ -220,9 +234,9 @@ def _stray_word_faults(operands: Mapping[str, str], command: CommandLine) -> Ite
             continue
         if word:
             flag = _flag_of_stray_word(word, previous_flag)
-            yield _locate_fault(FlagProblem.STRAY_WORD, flag, word, command)
+            yield _locate_fault(FlagProblem.STRAY_WORD, command, flag=flag, text=word)
         else:  # An empty word comes from an empty ${NAME}, so point to a line that has one.
-            yield _locate_fault(FlagProblem.STRAY_WORD, "", "${", command)
+            yield _locate_fault(FlagProblem.STRAY_WORD, command, text="${")
 
 
 def _flag_of_stray_word(word: str, previous_flag: str) -> str:
@@ -233,17 +247,19 @@ def _flag_of_stray_word(word: str, previous_flag: str) -> str:
     return previous_flag if is_kubelet_flag(previous_flag) else ""
 
 
-def _locate_fault(problem: FlagProblem, name: str, text: str, command: CommandLine) -> FlagFault:
-    """Build the fault for the flag `name` and the rejected `text`. Either can be empty."""
-    file, line = locate_flag(name, text, command.texts)
+def _locate_fault(
+    problem: FlagProblem, command: CommandLine, *, flag: str = "", text: str = ""
+) -> FlagFault:
+    """Build a fault that points to the line with a flag, a rejected text, or both."""
+    file, line = locate_flag(flag, text, command.texts)
     return FlagFault(
         problem=problem,
-        flag=name,
-        setting=flag_setting(name),
+        flag=flag,
+        setting=flag_setting(flag),
         file=file,
         line=line,
-        affects_checkpoint=_affects_checkpoint(name, text),
-        is_running=problem is FlagProblem.REMOVED and name in command.running,
+        affects_checkpoint=_affects_checkpoint(flag, text),
+        is_running=problem is FlagProblem.REMOVED and flag in command.running,
     )
 
 

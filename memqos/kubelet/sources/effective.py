@@ -75,7 +75,8 @@ def _parse_settings(
         raise UnreadSettingError(message, source=file or source, line=line)
     if len(fragment.talos_sections) > 1:
         raise InputError(f"{TALOS_CONFLICT}, or pass the patched configuration", source=source)
-    if fragment.talos_settings is not None and validate is FieldValidation.WARN:
+    is_talos_machine_config = fragment.talos_settings is not None  # or a patch for one
+    if is_talos_machine_config and validate is FieldValidation.WARN:
         validate = FieldValidation.IGNORE  # `talos_errors` reports unknown fields.
 
     document = fragment.document()
@@ -108,9 +109,11 @@ def _with_provenance(
 ) -> KubeletConfig:
     """Record in `config` where its settings came from, and which of them were not seen."""
     facts = _source_facts(fragment)
-    facts.update(notes=config.notes, added_reservations=_tool_reservations(fragment, document))
+    facts.update(notes=config.notes, added_reservations=_added_reservations(fragment, document))
     # If the input includes kubelet's whole file, the files that it names only get a note.
+    # A node pool is no such file, but the input from which a provisioning tool generates one.
     has_whole_file = not fragment.is_partial and not fragment.is_pool
+    # If the flags go with a file but there are no fields, even the main file is missing.
     expects_file = bool(fragment.referenced_files) or fragment.extends_file
     return with_source(
         evolve(config, root_dir=fragment.root_dir),
@@ -132,7 +135,7 @@ def _source_facts(fragment: ConfigFragment) -> dict[str, Any]:
     return facts
 
 
-def _tool_reservations(fragment: ConfigFragment, document: Mapping[str, Any]) -> tuple[str, ...]:
+def _added_reservations(fragment: ConfigFragment, document: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the fields to which a provisioning tool can add memory."""
     names = list(fragment.added_reservations)
     if "evictionHard" not in document:  # The tools then have the same threshold as kubelet.
@@ -141,7 +144,7 @@ def _tool_reservations(fragment: ConfigFragment, document: Mapping[str, Any]) ->
     if lacks_memory and fragment.talos_memory().fills_missing_memory:
         # The amount depends on the type of the machine, which a patch does not show.
         names.append("systemReserved")
-    return tuple(dict.fromkeys([*names, *fragment.node_reservations]))
+    return tuple(dict.fromkeys([*names, *fragment.eks_node_reservations]))
 
 
 def _talos_notes(fragment: ConfigFragment) -> Iterator[str]:

@@ -79,7 +79,7 @@ def extract_settings(
     configs = _without_empty_pools(configs)
     config = _combine(configs) if configs else tool_defaults(objects)
     if config is None and follows_talos:
-        config = unrelated_talos_patch(objects)
+        config = unrelated_talos_patch(objects)  # A patch need not be about kubelet at all.
     if config is None:
         return None
 
@@ -168,6 +168,7 @@ def _without_empty_pools(configs: list[ConfigFragment]) -> list[ConfigFragment]:
     """
     if any(config.fields or config.flags or not config.is_partial for config in configs):
         return configs
+    # All of them are partial and empty here. Those that describe a file count as node pools.
     return [config for config in configs if not config.describes_file or config.defaults]
 
 

@@ -45,7 +45,8 @@ NO_FILE_DEFAULTS: Final[Mapping[str, Any]] = {"evictionHard": {}}
 class ConfigFragment(SourceFacts):
     """The kubelet settings from one source, or from several merged sources.
 
-    The inherited `SourceFacts` are passed on to the parsed configuration.
+    The inherited `SourceFacts`, such as the distribution and the *faults* on which kubelet exits,
+    are passed on to the parsed configuration.
     """
 
     # The layers, in order of increasing precedence. Each is keyed by KubeletConfiguration field.
@@ -69,9 +70,9 @@ class ConfigFragment(SourceFacts):
     unread: tuple[NamedSetting, ...] = ()  # settings in places that memqos cannot interpret
     referenced_files: tuple[str, ...] = ()  # files that it names, as in --config
     extends_file: bool = False  # The flags go with a configuration file that they do not name.
-    node_reservations: tuple[str, ...] = ()  # fields that an unseen NodeConfig of EKS may set
+    eks_node_reservations: tuple[str, ...] = ()  # fields that an unseen NodeConfig may set
 
-    # Talos
+    # The documents of a Talos machine configuration
     talos_sections: frozenset[str] = frozenset()  # "machine.kubelet", "KubeletConfig" or both
     has_workload_resources: bool = False  # The source has a WorkloadResourceConfig.
     talos_reservation: str | None = None  # reserved.memory of that document, as a quantity

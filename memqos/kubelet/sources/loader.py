@@ -71,6 +71,7 @@ def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
 
 def _parse_checked(config: ConfigFragment, source: str) -> KubeletConfig:
     """Parse the settings that memqos uses, and record the faults of the others for the checks."""
+    # Parsing does not see these faults, so a wrong type in a setting that memqos uses raises.
     return with_source(
         effective_config(config, source), faults=check_passed_types(config, source).faults
     )

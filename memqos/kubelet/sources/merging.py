@@ -44,28 +44,108 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
     Raises:
         TalosPatchError: The effect of a Talos patch is unknown.
     """
-    merged = _merge_flags_and_facts(base, overlay)
-    if base.fields is None or overlay.fields is None:  # There is at most one file.
-        return evolve(
-            merged,
-            defaults={**base.defaults, **overlay.defaults},
-            faults=(*base.faults, *overlay.faults),
-        )
+    if not (base.describes_file and overlay.describes_file):
+        return _add_layers(base, overlay)
+    _require_mergeable_thresholds(base)
+    is_talos_patch = overlay.talos_settings is not None
+    if not is_talos_patch:
+        return _apply_drop_in(base, overlay)
+    if base.fatal_faults or overlay.fatal_faults:
+        # Talos' rules need values of the right type. Unlike a drop-in, a patch cannot replace one
+        # of the wrong type, so every fault stays.
+        return evolve(_apply_drop_in(base, overlay), faults=(*base.faults, *overlay.faults))
+    return _apply_talos_patch(base, overlay)
 
-    base_fields = base.fields if base.is_merged else _as_base_for_drop_ins(base.fields)
-    remaining_faults = [fault for fault in base.faults if not fault.is_replaced_by(overlay.fields)]
-    merged = evolve(
-        merged,
-        fields=merge_patch(base_fields, overlay.fields),
+
+def _require_mergeable_thresholds(base: ConfigFragment) -> None:
+    """Raise InputError if a file asks to add the default thresholds to what is not a map."""
+    if not base.is_merged and lookup(base.fields, "mergeDefaultEvictionSettings") is True:
+        mapping(lookup(base.fields, "evictionHard"), "$.evictionHard")
+
+
+def _add_layers(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragment:
+    """Join at most one file with a command line, which also brings the distribution's defaults."""
+    return evolve(
+        _merge_flags_and_facts(base, overlay),
+        defaults={**base.defaults, **overlay.defaults},
+        faults=(*base.faults, *overlay.faults),
+    )
+
+
+def _apply_drop_in(base: ConfigFragment, drop_in: ConfigFragment) -> ConfigFragment:
+    """Merge two files as kubelet does. A drop-in does not change the distribution's defaults."""
+    base_fields = base.fields or {}
+    if not base.is_merged:  # This is the first drop-in.
+        base_fields = _as_base_for_drop_ins(base_fields)
+    fields = merge_patch(base_fields, drop_in.fields or {})
+    return evolve(_merge_file_facts(base, drop_in), fields=fields, is_merged=True)
+
+
+def _apply_talos_patch(base: ConfigFragment, patch: ConfigFragment) -> ConfigFragment:
+    """Merge two files as Talos does. kubelet gets only one, so it adds no default thresholds."""
+    if base.talos_settings is None:  # The base is kubelet's own file, which Talos has generated.
+        base_fields = _without_generated_values(base.fields or {}, patch)
+        talos_settings = patch.talos_settings
+    else:
+        base_fields = base.fields or {}
+        talos_settings = merge_talos_patch(base.talos_settings, patch.talos_settings or {})
+
+    # A side has default memory only if it says whether the machine is a worker or control plane.
+    patch_has_machine_type = lookup(patch.defaults, "systemReserved", "memory")
+    return evolve(
+        _merge_file_facts(base, patch),
+        fields=merge_talos_patch(base_fields, patch.fields or {}),
+        defaults=patch.defaults if patch_has_machine_type else base.defaults,
+        added_reservations=_reservations_left_to_talos(base, patch),
+        talos_settings=talos_settings,
+        talos_version=patch.talos_version or base.talos_version,
+    )
+
+
+def _reservations_left_to_talos(base: ConfigFragment, patch: ConfigFragment) -> tuple[str, ...]:
+    """Return the fields to which Talos adds an amount of memory that neither side shows.
+
+    Each side lists such fields in ``added_reservations``. One that lists none shows the amount,
+    by its machine type or its own ``systemReserved``. That is not enough if kubepods has a limit,
+    because Talos then derives the amount from the machine's memory.
+    """
+    has_kubepods_limit = base.has_kubepods_limit or patch.has_kubepods_limit
+    neither_shows_amount = base.added_reservations and patch.added_reservations
+    if has_kubepods_limit or neither_shows_amount:
+        return (*base.added_reservations, *patch.added_reservations)
+    return ()
+
+
+def _without_generated_values(
+    generated: Mapping[str, Any], patch: ConfigFragment
+) -> Mapping[str, Any]:
+    """Remove those of `_TALOS_GENERATED` that `patch` sets, since they cannot be merged.
+
+    Raises:
+        TalosPatchError: `patch` is no complete machine configuration, which has the whole value.
+    """
+    patched = set(patch.talos_settings or ())
+    if patch.talos_reservation:
+        patched.add("systemReserved")
+    replaced = [name for name in _TALOS_GENERATED if name in patched and generated.get(name)]
+    is_whole_machine_config = patch.is_pool  # Only that fully describes a pool of Talos nodes.
+    if replaced and not is_whole_machine_config:
+        raise TalosPatchError(f"sets {replaced[0]} without its machine configuration")
+    return {name: value for name, value in generated.items() if name not in replaced}
+
+
+def _merge_file_facts(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragment:
+    """Merge the attributes whose rule is the same for a drop-in and a Talos patch."""
+    new_fields = overlay.fields or {}
+    remaining_faults = [fault for fault in base.faults if not fault.is_replaced_by(new_fields)]
+    return evolve(
+        _merge_flags_and_facts(base, overlay),
         faults=(*remaining_faults, *overlay.faults),
         locate=None,  # A field can now be in either file.
-        is_merged=True,
         is_partial=base.is_partial and overlay.is_partial,
         talos_sections=base.talos_sections | overlay.talos_sections,
         shows_defaults=base.shows_defaults or overlay.shows_defaults,
     )
-    is_talos_patch = overlay.talos_settings is not None
-    return _with_talos_rules(merged, base, overlay) if is_talos_patch else merged
 
 
 def _merge_flags_and_facts(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragment:
@@ -94,54 +174,6 @@ def _merge_flags_and_facts(base: ConfigFragment, overlay: ConfigFragment) -> Con
         has_kubepods_limit=base.has_kubepods_limit or overlay.has_kubepods_limit,
         has_workload_resources=base.has_workload_resources or overlay.has_workload_resources,
     )
-
-
-def _with_talos_rules(
-    merged: ConfigFragment, base: ConfigFragment, patch: ConfigFragment
-) -> ConfigFragment:
-    """Correct `merged`, which treats `patch` as a drop-in, where a Talos patch differs."""
-    if base.fatal_faults or patch.fatal_faults:
-        # Unlike a drop-in, a patch cannot replace a value of the wrong type, so every fault stays.
-        return evolve(merged, faults=(*base.faults, *patch.faults))
-
-    if base.talos_settings is None:  # The base is kubelet's own file, which Talos has generated.
-        base_fields = _without_generated_values(base.fields or {}, patch)
-        talos_settings = patch.talos_settings
-    else:
-        base_fields = base.fields or {}
-        talos_settings = merge_talos_patch(base.talos_settings, patch.talos_settings or {})
-
-    # A side has default memory only if it says whether the machine is a worker or control plane.
-    patch_has_machine_type = lookup(patch.defaults, "systemReserved", "memory")
-    # It has `added_reservations` if it states neither that nor its own systemReserved.
-    neither_shows_memory = base.added_reservations and patch.added_reservations
-    is_memory_unknown = merged.has_kubepods_limit or neither_shows_memory
-    return evolve(
-        merged,
-        fields=merge_talos_patch(base_fields, patch.fields or {}),
-        defaults=patch.defaults if patch_has_machine_type else base.defaults,
-        added_reservations=merged.added_reservations if is_memory_unknown else (),
-        is_merged=base.is_merged,  # kubelet gets one file, so it adds no default thresholds.
-        talos_settings=talos_settings,
-        talos_version=patch.talos_version or base.talos_version,
-    )
-
-
-def _without_generated_values(
-    generated: Mapping[str, Any], patch: ConfigFragment
-) -> Mapping[str, Any]:
-    """Remove those of `_TALOS_GENERATED` that `patch` sets, since they cannot be merged.
-
-    Raises:
-        TalosPatchError: `patch` is no complete machine configuration, which has the whole value.
-    """
-    patched = set(patch.talos_settings or ())
-    if patch.talos_reservation:
-        patched.add("systemReserved")
-    replaced = [name for name in _TALOS_GENERATED if name in patched and generated.get(name)]
-    if replaced and not patch.is_pool:
-        raise TalosPatchError(f"sets {replaced[0]} without its machine configuration")
-    return {name: value for name, value in generated.items() if name not in replaced}
 
 
 def _as_base_for_drop_ins(fields: Mapping[str, Any]) -> dict[str, Any]:

@@ -77,6 +77,7 @@ class Overrides(NamedTuple):
         If `given` has its own flags, drop-ins or defaults, they replace those of the node.
         """
         remaining = self
+        # With its own --config or --config-dir, the input decides which files kubelet reads.
         has_own_drop_ins = given.is_merged or given.referenced_files
         if has_own_drop_ins:
             remaining = _without_drop_ins(remaining)
@@ -93,6 +94,7 @@ class Overrides(NamedTuple):
         nodeadm generates the flags and drop-ins from NodeConfigs, so the node's do not apply. But
         if they reserve memory that `given` lacks, the amount is unknown: the user may have removed
         it, or it may come from a second NodeConfig, such as the one that Karpenter generates.
+        This only records their fields. `unknown_reservations` finds those that `given` lacks.
         """
         documents = [part.document() for part in (self.command, *(self.drop_ins or ()))]
         reserved_on_node = (
@@ -100,7 +102,7 @@ class Overrides(NamedTuple):
             for name, key in _OPTIONAL_EKS_RESERVATIONS.items()
             if any(fields.lookup(document, name, key) for document in documents)
         )
-        return evolve(given, node_reservations=tuple(reserved_on_node))
+        return evolve(given, eks_node_reservations=tuple(reserved_on_node))
 
 
 def _apply_command(files: ConfigFragment, command: ConfigFragment) -> ConfigFragment:

@@ -39,6 +39,7 @@ OTHER_COMPONENT: Final = r"api-?server|controller[-_]?manager|scheduler|proxy|et
 #: Its program as a whole word: /bin/kube-proxy, but not --kube-apiserver-arg.
 OTHER_PROGRAM: Final = r"(?<![\w-])kube-(?:apiserver|controller-manager|scheduler|proxy)(?![\w-])"
 #: A string in either kind of quotes, on one line or continued with backslashes.
+#: The limit on its length bounds the search for a closing quote.
 _QUOTED: Final = r"""(?:"(?:\\\n|[^"\n]){0,9999}"|'(?:\\\n|[^'\n]){0,9999}')"""
 #: Text that can name a setting without configuring kubelet. A quote ends an unquoted value,
 #: because it may close an enclosing string.
@@ -71,6 +72,7 @@ _ASSIGNMENT: Final = r"""(?x)
     | ,?\s+["']?value       # name: kube-reserved, value: ...
     )
 """
+#: How far to look after each name. This bounds the work on a long line.
 _MAX_ASSIGNMENT_LENGTH: Final = 99
 
 

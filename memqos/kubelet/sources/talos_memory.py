@@ -49,6 +49,7 @@ class TalosMemory(NamedTuple):
             return {name: amount for name, amount in reserved.items() if name != "memory"}
         memory = self.configured_amount or self.default_amount
         if memory and self.fills_missing_memory:
+            # This amount replaces the default memory, but not the memory that the user states.
             return {**reserved, "memory": memory, **stated}
         return reserved
 

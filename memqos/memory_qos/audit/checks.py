@@ -152,6 +152,7 @@ def _with_reset_command(
 
 
 def _is_kill_at_unknown_time(finding: Finding) -> bool:
+    # `kill_findings` only warns, because a single reading of a counter does not date a kill.
     return finding.rule is rules.OOM_KILL and finding.severity is Severity.WARNING
 
 

@@ -1,10 +1,14 @@
 """Pair each cgroup in a tree with the values that kubelet is expected to set in it.
 
 With the kubelet configuration and the pods, the *plan* has every value. The configuration alone
-shows only which files must be unset. A file whose value cannot be known is marked *unchecked*.
+shows only which files must be unset. Either way, each file of a compared cgroup is one of these:
 
-Cgroups are matched by their *role*, such as ``kubepods``. For a pod, a path gives ``pod:<uid>``,
-while the plan has ``pod:<Kind/namespace/name>``. Containers differ likewise.
+- *unchecked*, if its value cannot be known;
+- *desired*, if kubelet writes it, and then it must have that value;
+- neither, and then it must have the kernel's default.
+
+The plan lists cgroups by *role*, such as ``kubepods``, and knows pods and containers by name.
+A path shows only their IDs, in an `Identity`. The pod list connects the two.
 """
 
 from __future__ import annotations
@@ -28,6 +32,8 @@ from memqos.memory_qos.model import (
     SYSTEM_RESERVED,
     Plan,
     PlannedCgroup,
+    container_role,
+    pod_role,
     role_kind,
 )
 from memqos.memory_qos.paths import reserved_path
@@ -36,6 +42,8 @@ from memqos.memory_qos.plan.values import plan_files
 
 _DEFAULT_SIZES = {file: parse_size(KERNEL_DEFAULTS[file]) for file in SIZES}
 _RESERVED_ROLES = (SYSTEM_RESERVED, KUBE_RESERVED)
+#: The role of a cgroup for which kubelet sets no values, such as that of a pause container.
+_NO_ROLE = ""
 # Parts of RuntimeClass names: `kata` is a sandbox, and `nvidia` runs ordinary containers.
 _SANDBOX = re.compile("gvisor|runsc|kata|firecracker", re.IGNORECASE)
 _RUNC = re.compile("runc|crun|youki|nvidia", re.IGNORECASE)
@@ -126,7 +134,7 @@ def _container_roles(
     """Return the plan's role for each container that should have a cgroup in its pod, by ID."""
     outside_their_pod = stray_containers(identities)  # These are reported as a driver mismatch.
     return {
-        container_id: f"container:{pod.path}/{name}"
+        container_id: container_role(pod.path, name)
         for pod in pods
         if pod not in sandboxed
         for name, container_id in pod.container_ids
@@ -142,7 +150,7 @@ def _match_with_plan(
     container_roles: Mapping[str, str],
 ) -> list[AuditedCgroup]:
     """Give each existing cgroup its planned values, or else check it for leftovers."""
-    pod_roles = {pod.uid: f"pod:{pod.path}" for pod in pods}
+    pod_roles = {pod.uid: pod_role(pod.path) for pod in pods}
     planned = {cgroup.role: cgroup for cgroup in plan.cgroups}
     reserved_roles = {
         f"/{planned[role].path}": role for role in _RESERVED_ROLES if role in planned
@@ -150,8 +158,9 @@ def _match_with_plan(
 
     def role_in_plan(path: str, identity: Identity) -> str:
         if identity.container_id is not None:
-            # Neither the pause container nor a cgroup inside a container has a role in the plan.
-            return container_roles.get(identity.container_id, "") if identity.role else ""
+            if identity.role == _NO_ROLE:  # The cgroup is nested inside the container's own.
+                return _NO_ROLE
+            return container_roles.get(identity.container_id, _NO_ROLE)
         if path in reserved_roles:
             return reserved_roles[path]
         return pod_roles[identity.uid] if identity.is_pod else identity.role
@@ -180,7 +189,9 @@ def _missing_cgroups(
 ) -> list[AuditedCgroup]:
     """Return the planned cgroups that should exist by now, but do not."""
     existing_roles = {cgroup.role for cgroup in existing}
-    running_roles = {f"pod:{pod.path}" for pod in pods if pod.container_ids}.union(container_roles)
+    running_roles = {pod_role(pod.path) for pod in pods if pod.container_ids}.union(
+        container_roles
+    )
     deleted_pods = {pod.path for pod in pods if pod.is_being_deleted}
     planned = {cgroup.role: cgroup for cgroup in plan.cgroups}
     missing = []
@@ -235,11 +246,7 @@ def _base_values(plan: Plan) -> _BaseValues:
 def _expect_unset(
     item: CgroupFiles, identity: Identity, base_values: _BaseValues, plan: Plan
 ) -> AuditedCgroup:
-    """Expect the kernel's default in the files that the configuration does not use.
-
-    All other files are left unchecked. The `desired` values are only those defaults that kubelet
-    writes itself, which decides when it will clear an old value.
-    """
+    """Expect the kernel's default in the files that the configuration does not use."""
     cgroup = _parse_cgroup(item, identity)
     written = base_values.get(cgroup.kind, {})
     must_be_unset = cgroup.unused_files(plan.config) & item.files.keys()
@@ -248,13 +255,14 @@ def _expect_unset(
     if not must_be_unset:
         return cgroup
 
-    cleared_by_kubelet = must_be_unset
+    # kubelet resets some unused files by writing their default, and never touches the others.
+    # The advice for a leftover value depends on which of the two applies.
+    resets = {file: value for file, value in written.items() if file in must_be_unset}
     if cgroup.kind == "container" and plan.config.protects:
         # The base values are those of a container without a request. If it has one, kubelet sets
         # either memory.min or memory.low, and does not zero the other.
-        cleared_by_kubelet = must_be_unset.difference(PROTECTION)
-    desired = {file: value for file, value in written.items() if file in cleared_by_kubelet}
-    return evolve(cgroup, desired=desired, unchecked=set(SIZES) - must_be_unset)
+        resets = {file: value for file, value in resets.items() if file not in PROTECTION}
+    return evolve(cgroup, desired=resets, unchecked=set(SIZES) - must_be_unset)
 
 
 def _with_unrecognized_containers(
@@ -264,7 +272,7 @@ def _with_unrecognized_containers(
     pod_paths = {cgroup.path for cgroup in cgroups if cgroup.kind == "pod"}
 
     def as_container_if_stale(cgroup: AuditedCgroup) -> AuditedCgroup:
-        if cgroup.role or cgroup.parent not in pod_paths:
+        if cgroup.role != _NO_ROLE or cgroup.parent not in pod_paths:
             return cgroup
         identity = Identity(f"container:{cgroup.path}", qos=cgroup.qos)
         container = _expect_unset(cgroup.files, identity, base_values, plan)
@@ -305,7 +313,8 @@ def _files_that_need_node_facts(cgroup: PlannedCgroup, plan: Plan) -> set[str]:
     if plan.allocatable.absolute is None:
         if cgroup.role == KUBEPODS:
             unchecked.add("memory.max")
-        # Without a limit, memory.high depends on node allocatable memory.
+        # For a container without a limit, memory.high depends on node allocatable memory, so the
+        # plan omits it. An omitted value then does not prove that kubelet leaves the file unset.
         if plan.config.throttles and "memory.high" not in cgroup.files:
             unchecked.add("memory.high")
     # Without swap it does not matter whether the runtime wrote memory.swap.max.

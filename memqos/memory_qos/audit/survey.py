@@ -151,6 +151,7 @@ def _describe_unused_entries(survey: Survey) -> Iterator[str]:
     if len(live_pods) < len(entries):
         yield f"skipped {counted(len(entries) - len(live_pods), 'object')} without a pod UID"
     if live_pods and not survey.node_pods and survey.node.name is None:
+        # Unlike with a foreign list, the node has no pod cgroups or no listed pod is scheduled.
         yield OTHER_PODS.message
     elif len(survey.node_pods) < len(live_pods):
         others = counted(len(live_pods) - len(survey.node_pods), "pod")

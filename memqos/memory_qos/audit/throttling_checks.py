@@ -149,7 +149,11 @@ def _limit_for_usage(cgroup: AuditedCgroup, node: AuditedNode) -> int | None:
         return None
     request = _request_bytes(cgroup, node)
     expected_high = memory_high(
-        request, cgroup.sizes["memory.max"], None, factor, plan.node.page_size
+        request,
+        cgroup.sizes["memory.max"],
+        allocatable=None,
+        factor=factor,
+        page_size=plan.node.page_size,
     )
     if expected_high != cgroup.sizes["memory.high"]:
         return None

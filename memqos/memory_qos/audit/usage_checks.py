@@ -28,7 +28,6 @@ from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Severity
-from memqos.reporting.rules import memory_qos as rules
 
 
 # A cgroup thrashes if it has read back this multiple of its limit. Streaming reads nothing twice.
@@ -56,26 +55,28 @@ class _StallAtLimit(NamedTuple):
 def usage_findings(node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:
     """Check for throttling, then for stalls, which it may explain, and then for OOM kills."""
     allocatable = allocatable_bytes(node)
-
-    def with_pod_limit(finding: Finding) -> Finding:
+    significant_throttling: dict[str | None, Finding] = {}  # by cgroup path
+    for finding in throttling_findings(node):
         at_limit = _diagnose_limit(finding, node, names, allocatable)
-        return _with_limit_as_cause(finding, at_limit) if at_limit else finding
+        throttling = _describe_throttling(finding, at_limit)
+        if throttling.severity > Severity.INFO:
+            significant_throttling[throttling.path] = throttling
+        yield throttling
 
-    throttling = [with_pod_limit(finding) for finding in throttling_findings(node)]
-    yield from throttling
-
-    significant = {item.path: item for item in throttling if item.severity > Severity.INFO}
     for stall in _find_stalls(node.tree):
-        if throttled := _nearest_throttling(stall.path, significant):
+        if throttled := _nearest_throttling(stall.path, significant_throttling):
             # A report merges the findings that have the same cause.
             yield evolve(stall, cause=throttled.cause, advice=throttled.advice)
         elif not _is_from_cleared_throttling(stall, node):
-            # A limit of the pod, or of the system daemons, can refine the general summary.
-            summarized = _with_general_summary(stall, node)
-            yield with_enforced_reservation(with_pod_limit(summarized), node)
+            at_limit = _diagnose_limit(stall, node, names, allocatable)
+            # The system daemons have a limit too, if kubelet enforces their reservation.
+            yield with_enforced_reservation(_describe_stall(stall, at_limit, node), node)
 
     for kill in kill_findings(node.tree):
         yield with_enforced_reservation(kill, node)
+
+
+# Finding the cause
 
 
 def _find_stalls(tree: CgroupTree) -> Iterator[Finding]:
@@ -113,19 +114,9 @@ def _has_hit_a_limit(cgroups: Iterable[AuditedCgroup]) -> bool:
     return any(cgroup.event_count("max") for cgroup in cgroups)
 
 
-def _with_general_summary(stall: Finding, node: AuditedNode) -> Finding:
-    cgroup = node.by_path.get(stall.path or "")
-    if cgroup is None or not cgroup.is_at_limit:
-        predicate = "is stalled while it waits for memory"
-    elif _is_only_throttled(cgroup, node):
-        predicate = "is stalled by throttling at memory.high"
-    else:
-        predicate = "is stalled at its memory limit"
-    return evolve(stall, summary=f"a cgroup {predicate}", predicate=predicate)
-
-
 def _is_only_throttled(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
     """Return whether reclaim at memory.high has kept a cgroup from every limit of its pod."""
+    # A pod's counter also rises when another of its containers hits its own limit.
     full_pods = [
         item for item in node.lineage(cgroup.path) if item.kind == "pod" and item.is_at_limit
     ]
@@ -138,8 +129,8 @@ def _diagnose_limit(
     finding: Finding, node: AuditedNode, names: CgroupNames, allocatable: int | None
 ) -> _StallAtLimit | None:
     """Find the limit of a container or pod that explains a stall or throttling, if any."""
-    if finding.severity is not Severity.WARNING:
-        return None  # Short stalls need no fix, and a suspected livelock keeps its workaround.
+    if not _may_need_higher_limit(finding):
+        return None
     path = finding.path or ""
     in_pod = [cgroup for cgroup in node.lineage(path) if cgroup.kind in ("pod", "container")]
     full = [cgroup for cgroup in in_pod if cgroup.is_at_limit and cgroup.sizes["memory.max"] < MAX]
@@ -168,21 +159,49 @@ def _diagnose_limit(
     return _StallAtLimit(stalled, limited, is_only_throttled, refaulted_bytes, advice)
 
 
-def _with_limit_as_cause(finding: Finding, stall: _StallAtLimit) -> Finding:
-    finding = evolve(finding, evidence={**finding.evidence, "limit_bytes": stall.limit})
-    if stall.is_thrashing:
-        return _as_thrashing(finding, stall)
-    if finding.rule == rules.THROTTLED:  # Its advice already includes a higher limit.
+def _may_need_higher_limit(finding: Finding) -> bool:
+    """A short stall (INFO) needs no fix, and a suspected livelock (ERROR) has its workaround."""
+    return finding.severity is Severity.WARNING
+
+
+# Wording the finding
+
+
+def _describe_throttling(finding: Finding, at_limit: _StallAtLimit | None) -> Finding:
+    if at_limit is None:
         return finding
-    condition = (
-        "A container that reads or writes each file only once needs no change. If it rereads its "
-        "files"
-    )
+    if at_limit.is_thrashing:
+        return _as_thrashing(finding, at_limit)
+    # The advice for throttling already includes a higher limit.
+    return evolve(finding, evidence={**finding.evidence, "limit_bytes": at_limit.limit})
+
+
+def _describe_stall(stall: Finding, at_limit: _StallAtLimit | None, node: AuditedNode) -> Finding:
+    if at_limit and at_limit.is_thrashing:
+        return _as_thrashing(stall, at_limit)
+    predicate = _stall_predicate(stall, node)
+    summary = f"a cgroup {predicate}"
+    if at_limit is None:
+        return evolve(stall, summary=summary, predicate=predicate)
+    exception = "A container that reads or writes each file only once needs no change."
     return evolve(
-        finding,
-        message=f"{finding.message} The cgroup is at {_describe_bound(stall)}.",
-        advice=only_if(condition, stall.advice),
+        stall,
+        summary=summary,
+        predicate=predicate,
+        message=f"{stall.message} The cgroup is at {_describe_bound(at_limit)}.",
+        evidence={**stall.evidence, "limit_bytes": at_limit.limit},
+        # This reads "If it rereads its files, raise ...".
+        advice=only_if(f"{exception} If it rereads its files", at_limit.advice),
     )
+
+
+def _stall_predicate(stall: Finding, node: AuditedNode) -> str:
+    cgroup = node.by_path.get(stall.path or "")
+    if cgroup is None or not cgroup.is_at_limit:
+        return "is stalled while it waits for memory"
+    if _is_only_throttled(cgroup, node):
+        return "is stalled by throttling at memory.high"
+    return "is stalled at its memory limit"
 
 
 def _as_thrashing(finding: Finding, stall: _StallAtLimit) -> Finding:
@@ -196,6 +215,7 @@ def _as_thrashing(finding: Finding, stall: _StallAtLimit) -> Finding:
         "the page cache.",
         evidence={
             **finding.evidence,
+            "limit_bytes": stall.limit,
             "refaulted_bytes": stall.refaulted_bytes,
             "thrashing_stall_percent": _sustained_stall_percent(stall.stalled),
         },

@@ -86,7 +86,9 @@ def _other_versions(
         # An older kubelet would ignore the policy and leave Memory QoS off. That would explain
         # any missing value, so missing values alone are no sign of such a version.
         needs_policy = has_low or (config.protects and not other.enabled)
-        if not other.errors and (other.has_policy or not needs_policy):
+        if needs_policy and not other.has_policy:
+            continue
+        if not other.errors:
             yield evolve(other, version_assumed=True)
 
 
@@ -141,6 +143,7 @@ def _warn_of_possible_leftovers(
             advice=fix(
                 "Run memqos again with the node's kubelet version before you clear any value."
             ),
+            # The value may be intended, so name no event that will clear it.
             evidence={**finding.evidence, "cleared_by": None},
             cause=("kubelet", "version"),
         )

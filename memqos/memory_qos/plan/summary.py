@@ -17,6 +17,7 @@ from memqos.memory_qos.model import (
     OtherChange,
     Plan,
     PlanChange,
+    pod_role,
     role_kind,
 )
 from memqos.memory_qos.plan.usage_checks import throttling_targets
@@ -45,7 +46,7 @@ def summarize_change(plan: Plan) -> ChangeSummary | None:
             others.append(change)
     containers = [cgroup for cgroup in plan.cgroups if cgroup.container]
     # The values of other pods are only the sums of their containers' values.
-    pod_level = {pod.path: f"pod:{pod.path}" for pod in plan.pods if pod.requests is not None}
+    pod_level = {pod.path: pod_role(pod.path) for pod in plan.pods if pod.requests is not None}
 
     def count(changes: Iterable[PlanChange]) -> int:
         roles = {change.role for change in changes}

@@ -47,6 +47,8 @@ from memqos.memory_qos.model import (
     Allocatable,
     Plan,
     PlannedCgroup,
+    container_role,
+    pod_role,
 )
 from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, reserved_path
 from memqos.memory_qos.swap import container_swap_max, pod_swap_max
@@ -242,10 +244,10 @@ def _pod_values(
 
 def _pod_cgroups(pod: str, path: str, values: _PodValues) -> Iterator[PlannedCgroup]:
     """Yield a pod's cgroup, followed by the cgroups of its containers."""
-    yield PlannedCgroup(f"pod:{pod}", path, values.files, pod, None, values.qos)
+    yield PlannedCgroup(pod_role(pod), path, values.files, pod, None, values.qos)
     container_path = f"{path}/{UNKNOWN}"
     for name, files, unknown in values.containers:
-        role = f"container:{pod}/{name}"
+        role = container_role(pod, name)
         yield PlannedCgroup(role, container_path, files, pod, name, values.qos, None, unknown)
 
 

@@ -23,7 +23,7 @@ from memqos.reporting.findings import (
 )
 
 
-if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.
+if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.
     from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.explanations import KillExplanation
 

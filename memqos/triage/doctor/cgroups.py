@@ -31,7 +31,7 @@ from memqos.triage.doctor.areas import INCOMPLETE, Area, AreaName, as_warning, f
 from memqos.triage.doctor.urgency import urgency
 
 
-if TYPE_CHECKING:  # A healthy node needs few of these.
+if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.
     from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.explanations import KillExplanation
@@ -78,6 +78,7 @@ def _without_explained_counters(audit: Audit, kills: Sequence[KillExplanation]) 
     """Return the audit's report without the ``oom_kill`` counters that `kills` account for."""
     counters = {item.path: item.evidence["count"] for item in findings_of(audit, rules.OOM_KILL)}
     logged = _count_logged_victims(kills, counters)
+    # A kill from a pod's status knows the name, so `kill.pod` is namespace/name and not a UID.
     pods_with_kill_in_status = {f"Pod/{kill.pod}" for kill in kills if kill.event.termination}
 
     def is_explained(counter: Finding) -> bool:

@@ -59,7 +59,8 @@ def resolve_conflicts(
         elif winner := next((other for other in kept if _contradicts(finding, other)), None):
             advice[position] = _refer_to_winner(finding, winner)
         elif advised_nanos(finding) not in map(advised_nanos, kept):
-            kept.append(finding)  # One finding stands for all that advise the same sizes.
+            # Later findings are compared only with the first that advises these sizes, or none.
+            kept.append(finding)
     return [(item.finding, advice[item.position]) for item in candidates]
 
 

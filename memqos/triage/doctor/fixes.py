@@ -87,7 +87,8 @@ def _are_daemons_to_blame(
     for kill in kills:  # The cgroups no longer show what a victim used, but its kill does.
         killed_daemon = kill.event.cgroup and not kill.pod
         if not killed_daemon:
-            name = kill.pod_name or f"pod{kill.pod}"  # An unnamed pod goes by pod<UID>.
+            # An unnamed pod goes by pod<UID>. All victims of unknown origin count as one pod.
+            name = kill.pod_name or f"pod{kill.pod}"
             excess_by_pod[name] = max(excess_by_pod.get(name, 0), kill.excess_bytes)
         elif kill.excess_bytes > memory.daemons_bytes:
             # It was larger than all remaining daemons. The finding for its kill has the fix.

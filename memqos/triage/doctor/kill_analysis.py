@@ -110,7 +110,7 @@ def analyze_kills(
     from memqos.triage.postmortem.rejections import find_rejections  # noqa: PLC0415
     from memqos.triage.postmortem.report import explain_log  # noqa: PLC0415
 
-    log = records.log or ParsedLog((), 0)
+    log = records.log or ParsedLog(events=(), unparsed_lines=0)
     if node_name and node_pods:
         log = add_statuses(log, node_pods, objects, [node_name])
     names_in_logs = name_cgroups((), logs=records.log_names)

@@ -22,7 +22,7 @@ from memqos.triage.doctor.kill_times import RECENT_SECONDS, ReadTime, is_recent
 from memqos.triage.doctor.memory_min import without_outdated_advice
 
 
-if TYPE_CHECKING:  # A healthy node needs few of these.
+if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.
     from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.changes import ChangeSinceKill
@@ -92,6 +92,7 @@ def _has_unreported_missing_threshold(kills: Iterable[KillExplanation], audit: A
 
     The audit reports that only while memory is short, and a kill can have ended the shortage.
     """
+    # A kill is shared if the node, or the cgroup of all pods, ran out of memory.
     # The threshold applies to the whole node, so it does not help if only a NUMA node is full.
     was_node_full = any(kill.is_shared and kill.event.numa_nodes is None for kill in kills)
     is_reported = findings_of(audit, rules.NO_EVICTION_THRESHOLD)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from memqos.formats.timestamps import parse_log_time
 
 
-if TYPE_CHECKING:  # A healthy node needs few of these.
+if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.
     from memqos.triage.postmortem.explanations import KillExplanation
 
 

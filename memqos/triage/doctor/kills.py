@@ -29,7 +29,7 @@ from memqos.triage.doctor.kill_times import ReadTime, is_recent
 from memqos.triage.doctor.workloads import Workloads
 
 
-if TYPE_CHECKING:  # A healthy node needs few of these.
+if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.
     from memqos.manifests.pod import Pod
     from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.analysis import OOMAnalysis

@@ -20,7 +20,7 @@ from memqos.reporting.rules import memory_qos as rules
 from memqos.triage.doctor.areas import findings_of
 
 
-if TYPE_CHECKING:  # A healthy node needs few of these.
+if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.
     from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.explanations import KillExplanation
 
@@ -42,7 +42,8 @@ def min_equals_max_fixes(audit: Audit) -> dict[str, Advice | None]:
 def _predates_memory_min(audit: Audit, path: str) -> bool:
     """Return whether a pod lacks the memory.min that its containers get when they restart.
 
-    A container in a crash loop usually has no cgroup that would show the value.
+    Such a pod can have the problem although no cgroup shows it: its own cgroup is older than the
+    setting, and a container in a crash loop usually has none.
     """
     pod = find_pod(path)
     if pod is None or audit.protected[path].cgroup.min:

@@ -27,7 +27,7 @@ from memqos.reporting.rules.kubelet import NOT_RUNNING
 from memqos.triage.doctor.areas import INCOMPLETE, Area, AreaName, Omission
 
 
-if TYPE_CHECKING:  # A healthy node without the Static policy needs few of these.
+if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.
     from memqos.memory_manager.reports.results import CheckpointValidation
 
 
@@ -38,19 +38,13 @@ _STARTUP_SECONDS = 60
 def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -> Area:
     """Summarize kubelet's startup checks. `is_running` is None if it is unknown."""
     report = validation.report
-    if not report.failures():  # Then `reboot_area` reports the risk.
+    if not report.failures():  # `reboot_area` then reports the risk of drift, so omit it here.
         others = [item for item in report.findings if item != validation.reboot_risk]
         report = evolve(report, findings=others)
     if report.status() is Status.UNKNOWN:
         return Area(AreaName.STARTUP, INCOMPLETE, report)
     if validation.result.starts:
-        summary = "kubelet is running and passes the checks."
-        if not is_running:
-            summary = (
-                "kubelet passes the memory checks. memqos did not check for other causes of "
-                "failure."
-            )
-        return Area(AreaName.STARTUP, summary, report)
+        return Area(AreaName.STARTUP, _describe_success(is_running=is_running), report)
     if not is_running:
         return Area(AreaName.STARTUP, "kubelet cannot start.", report)
     summary = "kubelet is running, but will fail at its next start"
@@ -59,6 +53,12 @@ def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -
         for item in report.findings
     ]
     return Area(AreaName.STARTUP, sentence(summary), evolve(report, findings=findings))
+
+
+def _describe_success(*, is_running: bool | None) -> str:
+    if is_running:
+        return "kubelet is running and passes the checks."
+    return "kubelet passes the memory checks. memqos did not check for other causes of failure."
 
 
 def with_process_age(startup: Area, seconds: int | None) -> Area:
@@ -100,7 +100,8 @@ def reboot_area(
     """Say whether anything keeps the drift of a reboot from stopping kubelet."""
     name, inputs, report = AreaName.REBOOT, validation.inputs, validation.report
     is_static = inputs is not None and inputs.resolved.settings.policy_name == "Static"
-    if not is_static and not validation.result.is_undecodable:
+    is_policy_known = not validation.result.is_undecodable  # A broken file can hide the policy.
+    if is_policy_known and not is_static:
         summary = "The Memory Manager policy is not Static."
         return Area(name, summary, omission=Omission.NOT_APPLICABLE)
     if report.status() is Status.FAIL:
@@ -111,17 +112,26 @@ def reboot_area(
         )
     if not report.is_conclusive:
         return Area(name, INCOMPLETE, Report(unchecked=report.unchecked))
+    return Area(name, _describe_safeguard(validation, distribution, is_rebaselined=is_rebaselined))
+
+
+def _describe_safeguard(
+    validation: CheckpointValidation, distribution: Distribution, *, is_rebaselined: bool
+) -> str:
+    """Say why drift is no risk for a node that has the Static policy."""
     if distribution.deletes_checkpoints_at_boot:
-        return Area(name, f"{distribution.name} deletes the Memory Manager checkpoint at boot.")
-    measure = "kubelet has a drift tolerance for changes in the size of a NUMA node."
+        return f"{distribution.name} deletes the Memory Manager checkpoint at boot."
     if is_rebaselined:
-        measure = (
+        safeguard = (
             "memqos-rebaseline.service (or an equivalent drop-in) is enabled, and will update "
             "the Memory Manager checkpoint before kubelet starts."
         )
-        if inputs and (tolerance := repair_tolerance(inputs)):
-            measure += f" {service_limit(tolerance)} Check that its command has that option."
+        if validation.inputs and (tolerance := repair_tolerance(validation.inputs)):
+            needs_tolerance_option = service_limit(tolerance)  # a sentence that names the option
+            safeguard += f" {needs_tolerance_option} Check that its command has that option."
+    else:
+        safeguard = "kubelet has a drift tolerance for changes in the size of a NUMA node."
     caution = (
         "kubelet can still fail to start if pinned pods fill a NUMA node that then loses memory."
     )
-    return Area(name, f"{measure} {caution}")
+    return f"{safeguard} {caution}"

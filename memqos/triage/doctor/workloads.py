@@ -96,6 +96,7 @@ def advised_nanos(finding: Finding) -> dict[str, int]:
 
 
 def _requests_at_least(pod: Pod, nanos_by_field: Mapping[str, int]) -> bool:
+    """Compare only container requests. A fix that also sets a limit never counts as followed."""
     requests = {memory_field(item): item.requests.memory or 0 for item in pod.containers}
     return all(requests.get(field, 0) >= size for field, size in nanos_by_field.items())
 

@@ -77,7 +77,7 @@ def _most_urgent_first(signal: Signal) -> tuple[bool, int]:
 
 
 def _cache_behind_low_signal(signal: Signal, measured: MeasuredNode) -> int:
-    """Return the bytes of active page cache if there would be enough memory without it, or 0."""
+    """Return the bytes of active page cache if it alone covers threshold and margin, or 0."""
     enough = (signal.threshold or 0) + measured.memory.margin_bytes
     if signal.name == ALLOCATABLE_AVAILABLE:
         kubepods = active_kubepods(measured.node)
