@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from memqos.base.distributions import BOTTLEROCKET
+from memqos.base.distributions import BOTTLEROCKET, TALOS
 from memqos.kubelet.sources.field_names import flag_spelling
 from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
+from memqos.placement.precedence import KUBELET_FLAGS
 from memqos.reporting.advice import (
     KERNEL_COMMAND_LINE,
     NODE,
@@ -15,6 +16,7 @@ from memqos.reporting.advice import (
 )
 
 
+_TALOS_FLAGS: Final = f"{KUBELET_FLAGS} in {TALOS.place}"
 # The settings of Bottlerocket that hold a field's value. Most have the name of kubelet's flag.
 _BOTTLEROCKET_FIELDS: Final = (
     "systemReserved",
@@ -39,6 +41,8 @@ def edit_lines(edit: Edit) -> list[str]:
         return []
     if edit.target == KERNEL_COMMAND_LINE:
         return [f"{name}={value}" for name, value in edit.fields.items()]
+    if edit.target == _TALOS_FLAGS:
+        return [_extra_args_line(name, value) for name, value in edit.fields.items()]
     if edit.as_flags:
         return [_flag_line(edit.flag_prefix, name, value) for name, value in edit.fields.items()]
     has_keys = all(name in _BOTTLEROCKET_FIELDS and value for name, value in edit.fields.items())
@@ -58,6 +62,14 @@ def _bottlerocket_line(field: str, value: Any) -> str:
         key = "memory-manager-reserved-memory"
         value = {item["numaNode"]: {"enabled": True, **item["limits"]} for item in value}
     return f"{key} = {json.dumps(value, separators=(', ', ' = '))}"  # an inline table of TOML
+
+
+def _extra_args_line(field: str, value: object) -> str:
+    """Format an entry of Talos' ``extraArgs``, a map of strings whose keys have no dashes."""
+    flag, text = format_flag(field, value).split("=", 1)
+    if value is None and not accepts_empty_value(field):
+        return f"(remove {flag})"
+    return f"{flag}: {json.dumps(text)}"
 
 
 def _flag_line(prefix: str, field: str, value: object) -> str:

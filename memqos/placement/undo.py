@@ -14,7 +14,7 @@ from attrs import evolve
 from memqos.base.distributions import BOTTLEROCKET, TALOS, UPSTREAM
 from memqos.base.wording import join_words
 from memqos.kubelet.config import with_source
-from memqos.kubelet.sources.flags import flag_name, format_flag
+from memqos.kubelet.sources.flags import flag_name
 from memqos.placement.edits import locate_field
 from memqos.placement.site import Site
 from memqos.placement.syntax import edit_lines
@@ -68,9 +68,6 @@ def _value_steps(edit: Edit, site: Site) -> Iterator[UndoStep]:
 
 def _lines_to_paste(edit: Edit, site: Site) -> list[str]:
     if site.distribution == TALOS:
-        if edit.as_flags:  # extraArgs is a map, whose keys have no dashes.
-            flags = (format_flag(name, value).split("=", 1) for name, value in edit.fields.items())
-            return [f"{flag}: {json.dumps(text)}" for flag, text in flags]
         return edit_lines(evolve(edit, accepts_null=False))
     is_json = edit.target.endswith(".json") or ".json.d/" in edit.target
     if is_json and not edit.as_flags:

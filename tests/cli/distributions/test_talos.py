@@ -110,6 +110,18 @@ def test_steps_for_a_new_reservation_depend_on_the_release(
     assert tool in str(result["advice"])
 
 
+def test_edit_of_a_flag_can_be_pasted_into_extra_args(tmp_path: Path) -> None:
+    config = {**STATIC, "systemReserved": {"memory": "1Gi"}}
+    flags = {"reserved-memory": "0:memory=484Mi"}
+    file = machine(tmp_path, "v1.13.2", extraConfig=config, extraArgs=flags)
+
+    screen = memqos("reserve-memory", "--kubelet-config", file).out
+
+    (line,) = (line for line in screen.splitlines() if "0:memory=1124Mi" in line)
+    file = machine(tmp_path, "v1.13.2", extraConfig=config, extraArgs=yaml.safe_load(line))
+    assert report("validate-checkpoint", "--kubelet-config", file)["status"] == "OK"
+
+
 @pytest.mark.parametrize("command", ["validate-checkpoint", "reserve-memory"])
 def test_patch_for_a_node_needs_its_machine_configuration(tmp_path: Path, command: str) -> None:
     node = talos_node(tmp_path, "v1.13.2", "Static", HEALTHY)
