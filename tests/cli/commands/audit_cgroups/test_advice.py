@@ -365,7 +365,7 @@ def test_every_finding_code_has_an_advice_test() -> None:
         item["code"] for mark in VECTOR.args[1] for item in mark.values[0]["expect"]["findings"]
     }
     tested_codes = {*TREES, *EVENTS, "cgroup-missing", "low-not-floor"}
-    # Their advice has no command to run; test_single_reading.py tests the corrected nodes.
+    # Their advice has no command to run; test_headroom.py tests the corrected nodes.
     tested_codes |= {"eviction-headroom", "numa-pinning", "reservation-exceeded"}
     tested_codes.add("no-eviction-threshold")  # test_doctor_advice.py follows its advice.
 

@@ -1,4 +1,4 @@
-"""Tests for audit rules that the vectors in test_audit_cgroups.py do not cover."""
+"""Tests for audit rules that the vectors of the audit-cgroups command do not cover."""
 
 from collections.abc import Iterator
 from typing import Any
