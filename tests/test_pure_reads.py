@@ -65,6 +65,8 @@ def inputs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
             "oom.yaml": "apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: 'true'\n",
             "rendered.yaml": RENDERED_POD,
             "web/templates/pod.yaml": RENDERED_POD,
+            "repository/pod.yaml": RENDERED_POD,
+            "repository/values.yaml": "resources: {limits: {memory: 1Gi}\n",  # invalid YAML
         },
     )
     memqos("plan-cgroups", "rendered.yaml", "--write-baseline", "baseline.json")
@@ -89,6 +91,7 @@ CASES = {
         "plan-cgroups rendered.yaml --source-dir web --baseline baseline.json",
         "no new problems",
     ),
+    "unchecked file in a directory": ("plan-cgroups repository -o json", "repository/values.yaml"),
     "rejected setting in a plan": ("plan-cgroups --root rejected", "manager-policy-invalid"),
     "rejected setting in an audit": ("audit-cgroups rejected", "manager-policy-invalid"),
     "protection that an ancestor limits": ("audit-cgroups node", "ineffective-ancestor"),

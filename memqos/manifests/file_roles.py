@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
 from enum import Enum, auto
 
@@ -45,26 +45,27 @@ def classify(file: str, real: str, claimed: AbstractSet[str]) -> FileRole:
     return FileRole.UNLISTED if is_below(real, claimed) else FileRole.PLAIN
 
 
-def may_define_pods(file: str, documents: Iterable[Document], *, in_chart: bool) -> bool:
-    """Return whether a file that no target has output would be a workload by itself.
+def defines_pods(document: Document, file: str) -> bool:
+    """Return whether a document that no target has output would be a workload by itself.
+
+    Raises:
+        MemqosError: The document is an invalid manifest.
+    """
+    if not is_manifest(document.data) or is_leftover_patch(document.data):
+        return False
+    return bool(read_manifests([Entry(document, file)]).definitions)
+
+
+def error_may_hide_pods(error: MemqosError, *, in_chart: bool) -> bool:
+    """Return whether an unreadable or invalid file that no target has output may be a workload.
 
     Args:
-        file: Its path.
-        documents: Its content. The iterator may raise a `MemqosError` for a file that is invalid.
+        error: Why the file could not be used.
         in_chart: Whether it is one of the parts of a chart.
     """
-    if is_kustomization_file(file):  # among the parts of a chart
-        return True
-    try:
-        for document in documents:
-            is_object = is_manifest(document.data) and not is_leftover_patch(document.data)
-            if is_object and read_manifests([Entry(document, file)]).definitions:
-                return True
-    except MemqosError as error:
-        # The values can turn off a template. kubectl accepts what else memqos rejects.
-        is_template = isinstance(error, (RenderError, YAMLSyntaxError)) or is_template_error(error)
-        return not (is_template and in_chart)
-    return False
+    # The values can turn off a template. kubectl accepts what else memqos rejects.
+    is_template = isinstance(error, (RenderError, YAMLSyntaxError)) or is_template_error(error)
+    return not (is_template and in_chart)
 
 
 def is_kustomization_file(path: str) -> bool:

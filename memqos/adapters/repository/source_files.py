@@ -26,9 +26,10 @@ from memqos.errors import MemqosError
 from memqos.formats.documents import Document
 from memqos.manifests.file_roles import (
     FileRole,
+    defines_pods,
+    error_may_hide_pods,
     is_below,
     is_kustomization_file,
-    may_define_pods,
 )
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Role, read_manifests
@@ -111,8 +112,7 @@ class _Review:
         """
         if self._is_accounted_for(file):
             return None
-        in_chart = file in self._inventory.chart_parts
-        if may_define_pods(file, documents or _parse_lazily(file, root), in_chart=in_chart):
+        if self._may_define_pods(file, root, documents):
             return SkipReason.UNPLANNED
         if documents:
             return None  # Its amounts are checked.
@@ -123,6 +123,16 @@ class _Review:
         if is_below(os.path.abspath(file), self._template_directories):
             return SkipReason.DISABLED_TEMPLATE
         return SkipReason.UNPARSED
+
+    def _may_define_pods(self, file: str, root: str, documents: Sequence[Document]) -> bool:
+        """Return whether a file may be a workload. It is read only if `documents` is empty."""
+        if is_kustomization_file(file):  # among the parts of a chart
+            return True
+        try:
+            content = documents or _stream_documents(file, root)
+            return any(defines_pods(document, file) for document in content)
+        except MemqosError as error:
+            return error_may_hide_pods(error, in_chart=file in self._inventory.chart_parts)
 
     def _sources_in_use(self) -> dict[str, str]:
         """Return the files whose amounts matter, each with the root of its repository."""
@@ -156,8 +166,8 @@ class _Review:
         return file in inventory.files and inventory.role_of(file) is not FileRole.INPUT
 
 
-def _parse_lazily(file: str, root: str) -> Iterator[Document]:
-    """Yield the documents of a file. Errors arise inside `may_define_pods`, which judges them."""
+def _stream_documents(file: str, root: str) -> Iterator[Document]:
+    """Yield the documents of a file, so that a workload counts even if an error follows it."""
     for entry in found_entries(require_inside(file, root), Omissions(), Role.OBJECTS):
         yield entry.document
 
