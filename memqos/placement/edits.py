@@ -39,7 +39,6 @@ from memqos.reporting.advice import (
     Step,
     edited_fields,
 )
-from memqos.reporting.findings import Location
 from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
 
 
@@ -81,10 +80,10 @@ def _place_step(step: Step, site: Site, *, may_name_files: bool) -> Iterator[Ste
         yield Step(f"Remove {site.rejected_gates or 'rejected gates'} from {gate_list}.")
         fields = {name: value for name, value in fields.items() if name != "featureGates"}
 
-    if may_name_files and (steps := _steps_in_files(fields, site)):
+    if may_name_files and (steps := steps_in_files(fields, site)):
         yield from steps
     else:
-        yield from _steps_without_files(fields, site, template=step)
+        yield from steps_without_files(fields, site, template=step)
 
 
 def _adapt_to_platform(fields: Mapping[str, object], site: Site) -> Mapping[str, object]:
@@ -110,37 +109,7 @@ def _cautions(edited: Collection[str], steps: Sequence[Step], site: Site) -> Ite
         yield distribution.rollout_caution
 
 
-def locate_field(name: str, value: object, site: Site) -> list[Edit]:
-    """Return the edits that restore one field to an earlier value.
-
-    Unlike `place_edits`, this adds no other field, and names the file of a flag if it is known.
-    The result is empty if the platform does not offer the field.
-    """
-    files = site.files
-    flag_location = site.config.source.flag_locations.get(name) if site.config else None
-    if flag_location and files and files.content and files.content.is_flags_only:
-        # Several files can add to the flags, and the one that has this flag overrides the others.
-        site = evolve(site, files=evolve(files, main=flag_location.file))
-    fields = {name: value}
-    steps = _steps_in_files(fields, site) or _steps_without_files(fields, site, template=Step())
-    edits = (step.edit for step in steps if step.edit)
-    return [_with_flag_file(edit, flag_location, site.distribution) for edit in edits]
-
-
-def _with_flag_file(edit: Edit, location: Location | None, distribution: Distribution) -> Edit:
-    """Aim an edit of kubelet's flags at the file that has them, if that is known."""
-    if edit.target != KUBELET_FLAGS:
-        return edit
-    if distribution.flags_file:  # k3s and RKE2 take flags without their dashes.
-        target = f"kubelet-arg of {location.file}" if location else distribution.place
-        return evolve(edit, target=target, flag_prefix="")
-    return evolve(edit, target=f"{KUBELET_FLAGS} in {location.file}") if location else edit
-
-
-# The choice of a place
-
-
-def _steps_in_files(fields: Mapping[str, object], site: Site) -> list[Step]:
+def steps_in_files(fields: Mapping[str, object], site: Site) -> list[Step]:
     """Place fields by the files that were read. Empty if those are unknown or generated."""
     files, distribution = site.files, site.distribution
     if files is None or (distribution.generates_config and not _is_platform_input(files)):
@@ -165,9 +134,7 @@ def _steps_in_files(fields: Mapping[str, object], site: Site) -> list[Step]:
     return steps
 
 
-def _steps_without_files(
-    fields: Mapping[str, object], site: Site, *, template: Step
-) -> list[Step]:
+def steps_without_files(fields: Mapping[str, object], site: Site, *, template: Step) -> list[Step]:
     """Place fields by the platform alone. Without one, the steps keep the text of `template`."""
     steps: list[Step] = []
     for edit in file_and_flag_edits(fields, site.config):
@@ -189,9 +156,6 @@ def _is_platform_input(files: ConfigFiles) -> bool:
 
 def _is_k0s(site: Site) -> bool:
     return site.config is not None and site.config.source.is_k0s
-
-
-# The wording of a step
 
 
 def _file_step(located: LocatedEdit, copy_root: str | None) -> Step:

@@ -11,14 +11,16 @@ from collections.abc import Iterator, Mapping
 
 from attrs import evolve
 
-from memqos.base.distributions import BOTTLEROCKET, TALOS, UPSTREAM
+from memqos.base.distributions import BOTTLEROCKET, TALOS, UPSTREAM, Distribution
 from memqos.base.wording import join_words
 from memqos.kubelet.config import with_source
 from memqos.kubelet.sources.flags import flag_name
-from memqos.placement.edits import locate_field
+from memqos.placement.edits import steps_in_files, steps_without_files
+from memqos.placement.precedence import KUBELET_FLAGS
 from memqos.placement.site import Site
 from memqos.placement.syntax import edit_lines
-from memqos.reporting.advice import Advice, Edit, UndoStep
+from memqos.reporting.advice import Advice, Edit, Step, UndoStep
+from memqos.reporting.findings import Location
 
 
 _TALOS_LIST = "Do not use 'talosctl patch', which will append to an existing reservedMemory list."
@@ -48,10 +50,37 @@ def _edits_by_place(fields: Mapping[str, object], site: Site) -> list[Edit]:
     """Return one edit for each place in which some of the fields take effect."""
     edits: dict[str, Edit] = {}
     for name, value in fields.items():
-        for edit in locate_field(name, value, site):
+        for edit in _locate_field(name, value, site):
             earlier = edits.get(edit.target, edit)
             edits[edit.target] = evolve(edit, fields={**earlier.fields, **edit.fields})
     return list(edits.values())
+
+
+def _locate_field(name: str, value: object, site: Site) -> list[Edit]:
+    """Return the edits that restore one field to an earlier value.
+
+    Unlike `place_edits`, this adds no other field, and names the file of a flag if it is known.
+    The result is empty if the platform does not offer the field.
+    """
+    files = site.files
+    flag_location = site.config.source.flag_locations.get(name) if site.config else None
+    if flag_location and files and files.content and files.content.is_flags_only:
+        # Several files can add to the flags, and the one that has this flag overrides the others.
+        site = evolve(site, files=evolve(files, main=flag_location.file))
+    fields = {name: value}
+    steps = steps_in_files(fields, site) or steps_without_files(fields, site, template=Step())
+    edits = (step.edit for step in steps if step.edit)
+    return [_with_flag_file(edit, flag_location, site.distribution) for edit in edits]
+
+
+def _with_flag_file(edit: Edit, location: Location | None, distribution: Distribution) -> Edit:
+    """Aim an edit of kubelet's flags at the file that has them, if that is known."""
+    if edit.target != KUBELET_FLAGS:
+        return edit
+    if distribution.flags_file:  # k3s and RKE2 take flags without their dashes.
+        target = f"kubelet-arg of {location.file}" if location else distribution.place
+        return evolve(edit, target=target, flag_prefix="")
+    return evolve(edit, target=f"{KUBELET_FLAGS} in {location.file}") if location else edit
 
 
 def _value_steps(edit: Edit, site: Site) -> Iterator[UndoStep]:

@@ -10,7 +10,7 @@ import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from attrs import Factory, frozen
+from attrs import Factory, evolve, frozen
 
 from memqos.base.distributions import TALOS, UPSTREAM, Distribution
 from memqos.kubelet.sources.flags import format_flag
@@ -18,11 +18,15 @@ from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.remediation.talos import TalosNode
 from memqos.memory_manager.startup.validate import ValidationInput, is_draft
-from memqos.reporting.advice import Command
+from memqos.reporting.advice import Advice, AdviceType, Command, Step
 
 
 TOLERANCE_OPTION = "--drift-tolerance"
 REBASELINE_SUBCOMMAND = "rebaseline-checkpoint"
+#: The fields whose kubelet flag ``validate-checkpoint`` also accepts, such as --kube-reserved.
+OPTION_FIELDS = frozenset(
+    {"memoryManagerPolicy", "reservedMemory", "systemReserved", "kubeReserved", "evictionHard"}
+)
 
 
 @frozen(kw_only=True)
@@ -136,6 +140,14 @@ def rebaseline_command(remedy: Remedy, node: NodeAccess) -> Command:
     tolerance = (TOLERANCE_OPTION, remedy.tolerance) if remedy.tolerance else ()
     argv = (*node.program, REBASELINE_SUBCOMMAND, *node.arguments, *tolerance, "--write")
     return Command(argv, node.needs_root)
+
+
+def flag_check(flags: Mapping[str, Any], names: InputNames, node: NodeAccess) -> Advice:
+    """Return how to repeat a check with new values for some of the `OPTION_FIELDS`."""
+    names = evolve(names, flags={**names.flags, **flags})
+    words = (*node.program, "validate-checkpoint", *names.arguments())
+    step = Step(command=Command(words, needs_root=node.is_local))
+    return Advice(AdviceType.FIX, "Check the new flags before you restart kubelet.", (step,))
 
 
 def state_path(name: str, node: NodeAccess) -> str:

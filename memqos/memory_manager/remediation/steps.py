@@ -7,33 +7,28 @@ that the user passed to memqos, and that the node does not have yet.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator
 
 from attrs import evolve
 
-from memqos.base.distributions import UPSTREAM, BootService, Rollout
+from memqos.base.distributions import UPSTREAM, Rollout
 from memqos.base.wording import join_words, sentence
-from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
 from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.node_access import (
-    REBASELINE_SUBCOMMAND,
-    TOLERANCE_OPTION,
-    InputNames,
     NodeAccess,
     rebaseline_command,
     state_path,
 )
+from memqos.memory_manager.remediation.reboot_steps import prevention_steps
 from memqos.memory_manager.remediation.remedy import Action, Remedy, edit_step
 from memqos.memory_manager.remediation.talos import Method
 from memqos.memory_manager.remediation.talos_steps import (
     TALOS_CONFIRM,
-    TALOS_GUIDE,
     TALOS_RESTORE,
     talos_cautions,
     talos_steps,
 )
-from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
+from memqos.reporting.advice import Advice, AdviceType, Command, Step
 from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
 
 
@@ -44,17 +39,9 @@ _DRAIN_OPTIONS = (
     # While kubelet is down, nothing confirms that a pod is deleted, and a plain drain never ends.
     "--skip-wait-for-delete-timeout=60",
 )
-_SET_TOLERANCE = (
-    "Before the next reboot, set kubelet's own drift tolerance as follows. It will take effect "
-    "when kubelet next starts."
-)
 _CHECK_AGAIN = "Run memqos again before you restart kubelet."
 #: The summary of a fix that consists of edits.
 CORRECT_CONFIG = "Correct the kubelet configuration."
-#: The fields whose kubelet flag is replaced by the same option of ``validate-checkpoint``.
-OPTION_FIELDS = frozenset(
-    {"memoryManagerPolicy", "reservedMemory", "systemReserved", "kubeReserved", "evictionHard"}
-)
 
 
 def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
@@ -87,6 +74,15 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
     return _checkpoint_advice(remedy, node)
 
 
+def is_rolled_out(remedy: Remedy, node: NodeAccess) -> bool:
+    """Return whether a platform applies the remedy by draining the node and resetting it."""
+    changes_settings = bool(remedy.fields) or node.is_draft
+    return changes_settings and node.distribution.rollout_resets_checkpoints
+
+
+# Advice that does not restart kubelet yet
+
+
 def _instruction_advice(remedy: Remedy) -> Advice:
     """Ask for the values that only the operator knows, and for another check."""
     summary = " ".join((*remedy.instructions, _CHECK_AGAIN))
@@ -105,53 +101,7 @@ def _investigation_advice(remedy: Remedy, node: NodeAccess) -> Advice:
     return Advice(remedy.type, summary, tuple(steps), remedy.precautions + remedy.side_effects)
 
 
-def _checkpoint_advice(remedy: Remedy, node: NodeAccess) -> Advice:
-    """Return the advice for a remedy in which the operator resets or updates a checkpoint."""
-    steps = (*map(Step, remedy.instructions), *_state_steps(remedy, node))
-    effects = [*remedy.precautions, *remedy.side_effects]
-    if remedy.needs_drain:
-        effects += _drain_effects(node)
-    if node.is_draft and node.distribution == UPSTREAM:  # The draft replaces the main file.
-        effects.append(INSTALLER_CAUTION)
-    if node.is_talos:
-        effects += talos_cautions(remedy, node)
-    return Advice(remedy.type, _state_summary(remedy), steps, tuple(effects))
-
-
-def is_rolled_out(remedy: Remedy, node: NodeAccess) -> bool:
-    """Return whether a platform applies the remedy by draining the node and resetting it."""
-    changes_settings = bool(remedy.fields) or node.is_draft
-    return changes_settings and node.distribution.rollout_resets_checkpoints
-
-
-def flag_check(flags: Mapping[str, Any], names: InputNames, node: NodeAccess) -> Advice:
-    """Return how to repeat a check with new values for some of the `OPTION_FIELDS`."""
-    names = evolve(names, flags={**names.flags, **flags})
-    words = (*node.program, "validate-checkpoint", *names.arguments())
-    step = Step(command=Command(words, needs_root=node.is_local))
-    return Advice(AdviceType.FIX, "Check the new flags before you restart kubelet.", (step,))
-
-
-def check_node(name: str) -> Step:
-    """Return the step that validates a node of which only a log was read."""
-    argv = ("memqos", "validate-checkpoint")
-    collect = f"Collect the files of {name} as {TALOS_GUIDE} describes, and then run:"
-    on_talos = Step(collect, Command((*argv, "--root", "DIR")))
-    return Step(f"Run this on {name}:", Command(argv, needs_root=True), on_talos=on_talos)
-
-
-def reboot_advice(node: NodeAccess) -> Advice:
-    """Return how to keep the drift of a reboot from stopping kubelet."""
-    if node.kubelet_tolerance:
-        return Advice(AdviceType.FIX, _SET_TOLERANCE, (_set_tolerance(node.kubelet_tolerance),))
-    if node.distribution.boot_service is BootService.UNSUPPORTED:
-        summary = (
-            f"{node.distribution.name} cannot update the checkpoint at boot. Check that kubelet "
-            "has started before you reboot the next node."
-        )
-        return Advice(AdviceType.WORKAROUND, summary)
-    summary = "Prevent this failure before the next reboot."
-    return Advice(AdviceType.FIX, summary, (_install_unit(node),))
+# Advice that changes only settings
 
 
 def _settings_advice(remedy: Remedy, node: NodeAccess) -> Advice:
@@ -194,6 +144,22 @@ def _rollout_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         yield Step("Replace the node through its node group or autoscaler.")
 
 
+# Advice that changes a checkpoint
+
+
+def _checkpoint_advice(remedy: Remedy, node: NodeAccess) -> Advice:
+    """Return the advice for a remedy in which the operator resets or updates a checkpoint."""
+    steps = (*map(Step, remedy.instructions), *_state_steps(remedy, node))
+    effects = [*remedy.precautions, *remedy.side_effects]
+    if remedy.needs_drain:
+        effects += _drain_effects(node)
+    if node.is_draft and node.distribution == UPSTREAM:  # The draft replaces the main file.
+        effects.append(INSTALLER_CAUTION)
+    if node.is_talos:
+        effects += talos_cautions(remedy, node)
+    return Advice(remedy.type, _state_summary(remedy), steps, tuple(effects))
+
+
 def _state_summary(remedy: Remedy) -> str:
     is_rebaseline = remedy.action is Action.REBASELINE
     actions = {
@@ -208,99 +174,6 @@ def _state_summary(remedy: Remedy) -> str:
     if remedy.state_files and not remedy.needs_drain:
         sentences.append("No running pod depends on it, so the node needs no drain.")
     return " ".join(sentences)
-
-
-def _drain_effects(node: NodeAccess) -> tuple[str, ...]:
-    manifests, listing = "staticPodPath", "crictl pods"
-    if node.is_talos:
-        manifests, listing = node.distribution.place, "talosctl containers -k"
-    return (
-        "If kubelet is down, the evicted pods will keep running until it starts again.",
-        (
-            "The drain will skip DaemonSet and static pods. If Guaranteed ones remain, kubelet "
-            "may kill them or run them unpinned. A deleted DaemonSet pod will return to the "
-            "cordoned node, so give its DaemonSet a nodeSelector that only the other nodes match. "
-            "That edit can also restart its pods on those nodes. To remove a static pod, move its "
-            f"manifest out of {manifests}. Restore these pods only after kubelet has started "
-            f"again and '{listing}' no longer lists the old ones."
-        ),
-    )
-
-
-def _check_flags_step(node: NodeAccess) -> Step:
-    files = ("--kubelet-config", "CONFIG_FILE", "--kubelet-config", "FLAGS_FILE")
-    command = Command((*node.program, "...", *files))
-    place = (
-        "the extraArgs of the machine configuration"
-        if node.is_talos
-        else "its systemd unit or command line"
-    )
-    return Step(
-        f"Check kubelet's flags in {place}, because memqos may not have "
-        "seen all of them. If one sets a policy or a reservation (such as --cpu-manager-policy, "
-        "--memory-manager-policy, or --kube-reserved), stop here, save all the flags to a file, "
-        f"and repeat your command as '{command}'."
-    )
-
-
-def _save_piped_input(node: NodeAccess) -> Iterator[Step]:
-    # Otherwise, the command would wait for its input while kubelet is stopped.
-    for name in node.arguments:
-        if name in ("-", "/dev/stdin") or name.startswith("/dev/fd/"):
-            yield Step(f"Save the piped input to a file, and use its name instead of '{name}'.")
-
-
-def _set_tolerance(value: str) -> Step:
-    edit = Edit(KUBELET_CONFIGURATION, {OPTIONS_FIELD: {DRIFT_TOLERANCE: value}})
-    return Step("Set this field.", edit=edit)
-
-
-def service_limit(tolerance: str) -> str:
-    """Say what memqos-rebaseline.service needs on a node that has no automatic tolerance."""
-    return (
-        f"/proc/iomem does not list the kernel, so the service needs {TOLERANCE_OPTION} "
-        f"{tolerance}, and repairs no more than that."
-    )
-
-
-def _install_unit(node: NodeAccess) -> Step:
-    tolerance = (TOLERANCE_OPTION, node.repair_tolerance) if node.repair_tolerance else ()
-    command = Command((*node.program, REBASELINE_SUBCOMMAND, *tolerance, "--print-unit"))
-    limit = f" {service_limit(node.repair_tolerance)}" if node.repair_tolerance else ""
-    if node.distribution.boot_service is BootService.PROVISIONED:
-        return Step(
-            "To update the checkpoint at every boot, have the node's provisioning install and "
-            "enable memqos-rebaseline.service before kubelet starts, because /etc does not "
-            f"survive a reboot on this {node.distribution.name} node. '{command}' prints the unit."
-            f"{limit}"
-        )
-    text = (
-        "To update the checkpoint at every boot, install a systemd service. The service will take "
-        f"effect at the next boot.{limit}"
-    )
-    if node.distribution.rollout_resets_checkpoints:
-        text += (
-            " A node that replaces this one will not have the service, so also install memqos "
-            "and the service wherever you set up new nodes, such as in their user data."
-        )
-    unit = "memqos-rebaseline.service"
-    script = (
-        # A failed command leaves an empty file, which systemd would take for a masked unit.
-        f"{command} > {unit} &&",
-        f"install -m 644 {unit} /etc/systemd/system &&",
-        # With runc 1.1.5, a reload of systemd resets memory.oom.group in every running container.
-        f"systemctl enable --no-reload {unit}",
-    )
-    # The step has no `command`, so that a scripted repair does not install a service.
-    return Step(f"{text} As root on the node, run: {' '.join(script)}", script=script)
-
-
-def _move_state_file(name: str, node: NodeAccess) -> Step:
-    path = state_path(name, node)
-    if path.startswith("-"):
-        path = f"./{path}"
-    command = Command(("mv", path, f"{path}.old"), node.needs_root or not node.is_local)
-    return Step("Move the old checkpoint aside.", command)
 
 
 def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
@@ -326,12 +199,8 @@ def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         # replacements with UnexpectedAdmissionError (observed with 1.34).
         uncordon = Command(("kubectl", "uncordon", name))
         yield Step("Uncordon the node once none of its pods is Terminating.", uncordon)
-    if not is_rebaseline or node.distribution.deletes_checkpoints_at_boot:
-        return
-    if node.kubelet_tolerance:
-        yield from (Step(_SET_TOLERANCE), _set_tolerance(node.kubelet_tolerance))
-    elif node.needs_service and node.distribution.boot_service is not BootService.UNSUPPORTED:
-        yield _install_unit(node)
+    if is_rebaseline:
+        yield from prevention_steps(node)
 
 
 def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
@@ -352,6 +221,49 @@ def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     yield evolve(_service_step("start", node), always=is_rebaseline)  # even after a refusal
 
 
+def _drain_effects(node: NodeAccess) -> tuple[str, ...]:
+    manifests, listing = "staticPodPath", "crictl pods"
+    if node.is_talos:
+        manifests, listing = node.distribution.place, "talosctl containers -k"
+    return (
+        "If kubelet is down, the evicted pods will keep running until it starts again.",
+        (
+            "The drain will skip DaemonSet and static pods. If Guaranteed ones remain, kubelet "
+            "may kill them or run them unpinned. A deleted DaemonSet pod will return to the "
+            "cordoned node, so give its DaemonSet a nodeSelector that only the other nodes match. "
+            "That edit can also restart its pods on those nodes. To remove a static pod, move its "
+            f"manifest out of {manifests}. Restore these pods only after kubelet has started "
+            f"again and '{listing}' no longer lists the old ones."
+        ),
+    )
+
+
+# Single steps
+
+
+def _check_flags_step(node: NodeAccess) -> Step:
+    files = ("--kubelet-config", "CONFIG_FILE", "--kubelet-config", "FLAGS_FILE")
+    command = Command((*node.program, "...", *files))
+    place = (
+        "the extraArgs of the machine configuration"
+        if node.is_talos
+        else "its systemd unit or command line"
+    )
+    return Step(
+        f"Check kubelet's flags in {place}, because memqos may not have "
+        "seen all of them. If one sets a policy or a reservation (such as --cpu-manager-policy, "
+        "--memory-manager-policy, or --kube-reserved), stop here, save all the flags to a file, "
+        f"and repeat your command as '{command}'."
+    )
+
+
+def _save_piped_input(node: NodeAccess) -> Iterator[Step]:
+    # Otherwise, the command would wait for its input while kubelet is stopped.
+    for name in node.arguments:
+        if name in ("-", "/dev/stdin") or name.startswith("/dev/fd/"):
+            yield Step(f"Save the piped input to a file, and use its name instead of '{name}'.")
+
+
 def _install_draft(node: NodeAccess, *, has_edits: bool) -> Iterator[Step]:
     """Yield the step without which kubelet would start with its old settings."""
     update = "Update the node's kubelet configuration with the settings that you passed"
@@ -359,6 +271,14 @@ def _install_draft(node: NodeAccess, *, has_edits: bool) -> Iterator[Step]:
         yield Step(f"{update}, including the changes above.")
     elif node.is_draft:
         yield Step(f"{update}.")
+
+
+def _move_state_file(name: str, node: NodeAccess) -> Step:
+    path = state_path(name, node)
+    if path.startswith("-"):
+        path = f"./{path}"
+    command = Command(("mv", path, f"{path}.old"), node.needs_root or not node.is_local)
+    return Step("Move the old checkpoint aside.", command)
 
 
 def _service_step(verb: str, node: NodeAccess) -> Step:

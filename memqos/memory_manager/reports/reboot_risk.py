@@ -13,7 +13,7 @@ from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_thre
 from memqos.memory_manager.policy.config import Tolerance, ToleranceSource
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal
-from memqos.memory_manager.remediation.steps import reboot_advice
+from memqos.memory_manager.remediation.reboot_steps import reboot_advice
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Edit, Step, fix

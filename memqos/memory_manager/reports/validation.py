@@ -18,9 +18,9 @@ from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.next_start import explain_failures, new_value, report_next_start
 from memqos.kubelet.validation.rejections import state_caution
 from memqos.memory_manager.policy.result import ValidationResult
-from memqos.memory_manager.remediation.node_access import default_access
+from memqos.memory_manager.remediation.node_access import OPTION_FIELDS, default_access, flag_check
 from memqos.memory_manager.remediation.remedy import Action, Remedy
-from memqos.memory_manager.remediation.steps import OPTION_FIELDS, check_node, flag_check
+from memqos.memory_manager.remediation.talos_steps import TALOS_GUIDE
 from memqos.memory_manager.reports.failure_findings import (
     failure_findings,
     memory_findings,
@@ -39,7 +39,7 @@ from memqos.memory_manager.startup.validate import (
 )
 from memqos.placement.site import Site, site_of
 from memqos.placement.steps import place, place_finding
-from memqos.reporting.advice import MissingInput, fix
+from memqos.reporting.advice import Command, MissingInput, Step, fix
 from memqos.reporting.findings import Finding, Location, Note, Report
 
 
@@ -204,7 +204,7 @@ def report_log(
     advice = fix(
         f"{diagnosis.instruction} A log can be old or forged, so check the node before you "
         "change it.",
-        check_node(diagnosis.node),
+        _check_node_step(diagnosis.node),
     )
     findings = [
         evolve(finding, advice=advice, location=Location(node.source, result.log_line))
@@ -219,3 +219,11 @@ def report_log(
         image=image,
         pod_names=node.pod_names,
     )
+
+
+def _check_node_step(name: str) -> Step:
+    """Return the step that validates a node of which only a log was read."""
+    argv = ("memqos", "validate-checkpoint")
+    collect = f"Collect the files of {name} as {TALOS_GUIDE} describes, and then run:"
+    on_talos = Step(collect, Command((*argv, "--root", "DIR")))
+    return Step(f"Run this on {name}:", Command(argv, needs_root=True), on_talos=on_talos)

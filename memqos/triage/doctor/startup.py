@@ -13,7 +13,7 @@ from attrs import evolve
 
 from memqos.base.distributions import Distribution
 from memqos.base.wording import counted, sentence
-from memqos.memory_manager.remediation.steps import service_limit
+from memqos.memory_manager.remediation.reboot_steps import service_limit
 from memqos.memory_manager.remediation.tolerances import repair_tolerance
 from memqos.placement.site import Site
 from memqos.placement.steps import place

@@ -21,6 +21,7 @@ from memqos.base.versions import NEWEST_KUBELET
 from memqos.core import KernelImage
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import parse_documents
+from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager.policy.machine import Machine, find_logged_machine, parse_machine_info
 from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
 from memqos.reporting.advice import MissingInput
@@ -29,6 +30,26 @@ from memqos.reporting.findings import Note
 
 _UNKNOWN_DRIFT = "memqos cannot tell how much a reboot can change the size of a NUMA node"
 _NO_IOMEM = Note(f"without the node's /proc/iomem, {_UNKNOWN_DRIFT}", MissingInput.REMOTE_IOMEM)
+
+
+def find_machine(
+    host: Host, machine_info: str | None, config: KubeletConfig | None, *, has_kubelet: bool
+) -> tuple[Machine | None, tuple[str, ...]]:
+    """Return the machine's NUMA topology and any warnings.
+
+    The topology is None if only the kubelet configuration can be checked.
+    """
+    if config is None or machine_info is not None:
+        return read_topology(host, machine_info)
+    if host.is_local and not has_kubelet:  # the NUMA nodes of a CI runner are irrelevant
+        return None, ()
+    try:
+        return read_machine(host)
+    except HostIOError:
+        # With the policy None, kubelet does not compare its checkpoint with the NUMA nodes.
+        if has_kubelet and config.memory_manager_policy != "None":
+            raise
+        return None, ()
 
 
 def read_topology(host: Host, machine_info: str | None) -> tuple[Machine, tuple[str, ...]]:

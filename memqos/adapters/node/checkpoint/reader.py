@@ -16,13 +16,19 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.checkpoint.access import find_unit, read_pod_names
 from memqos.adapters.node.checkpoint.backups import read_backups
+from memqos.adapters.node.checkpoint.config import (
+    describe_version_source,
+    has_user_settings,
+    read_config,
+    without_passed_edits,
+)
 from memqos.adapters.node.checkpoint.machine import (
     describe_topology_source,
+    find_machine,
     read_kernel_image,
-    read_topology,
     with_node_state,
 )
-from memqos.adapters.node.checkpoint.origin import Origin, find_origin, may_be_node, select_config
+from memqos.adapters.node.checkpoint.origin import Origin, find_origin, may_be_node
 from memqos.adapters.node.checkpoint.state_files import (
     CheckpointFile,
     checkpoint_content,
@@ -35,14 +41,11 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.node.kubelet.root_dir import find_root_dir, read_recorded_root_dir
 from memqos.adapters.node.kubelet.snapshot_sources import require_saved_flags
-from memqos.adapters.node.memory import CHECKPOINT, locate_checkpoint, read_kernel, read_machine
+from memqos.adapters.node.memory import CHECKPOINT, locate_checkpoint, read_kernel
 from memqos.core import KernelImage
-from memqos.errors import HostIOError, InputError, UnreadSettingError
-from memqos.kubelet.config import KubeletConfig, with_source
+from memqos.errors import HostIOError, InputError
 from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
-from memqos.kubelet.validation.next_start import without_checked
 from memqos.memory_manager.policy.config import placeholder_machine
-from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.remediation.node_access import InputNames
 from memqos.memory_manager.startup.prediction import (
     fails_on_any_machine,
@@ -210,7 +213,7 @@ def read_node_inputs(
         node_name=read_node_name(host) if origin.describes_node else None,
         unit=None if origin.is_remote else find_unit(host),
         pod_names=read_pod_names(host),
-        version_source=_version_source(kubelet, validation) if validation else "",
+        version_source=describe_version_source(kubelet, validation) if validation else "",
         notes=notes,
         machine_source=machine_source,
         site=site_of(
@@ -234,7 +237,7 @@ def _read_own_source(
     else:
         # With no settings to check either, a missing directory suggests a wrong mount.
         file = read_own_checkpoint(
-            host, root_dir, directory_required=not _has_user_settings(kubelet)
+            host, root_dir, directory_required=not has_user_settings(kubelet)
         )
     _require_checkpoint_size(file)
     origin = find_origin(host, None, options.machine_info, root_dir=root_dir)
@@ -278,13 +281,13 @@ def _read_node(
         missing_ok=options.first_start,
         is_live=origin.is_live,
     )
-    config, config_gap = _read_config(kubelet, origin, has_checkpoint=content is not None)
+    config, config_gap = read_config(kubelet, origin, has_checkpoint=content is not None)
     if config is not None:
-        config = _without_passed_edits(config, kubelet, options)
+        config = without_passed_edits(config, kubelet, options.feature_gates)
 
     # A copied checkpoint with the wrong policy fails anywhere, so this machine does not matter.
     ignores_host = host.is_local and origin.is_copy and fails_on_any_machine(content, config)
-    machine, warnings = _find_machine(
+    machine, warnings = find_machine(
         host, options.machine_info, config, has_kubelet=origin.has_kubelet and not ignores_host
     )
     validation = ValidationInput(
@@ -300,7 +303,7 @@ def _read_node(
     )
     if origin.describes_node and origin.has_kubelet:
         validation = with_node_state(validation, host, kubelet)
-    if not _has_user_settings(kubelet):
+    if not has_user_settings(kubelet):
         # If a shell computes some of the node's flags, those may cure what looks like an error.
         validation = without_incomplete_config(validation)
     return NodeReading(
@@ -317,74 +320,12 @@ def _read_node(
     )
 
 
-def _read_config(
-    kubelet: KubeletReader, origin: Origin, *, has_checkpoint: bool
-) -> tuple[KubeletConfig | None, Note | None]:
-    """Return kubelet's configuration, and the reason if the check must do without it.
-
-    A checkpoint alone can still be compared with the machine. If there is one, an unusable
-    configuration therefore need not be an error.
-    """
-    try:
-        if has_checkpoint and not kubelet.files:
-            return kubelet.config_or_gap()  # Do without a configuration that is partly unseen.
-        config = select_config(kubelet, origin)
-        if has_checkpoint or kubelet.allow_unread:
-            return kubelet.skip_unsupported(config)  # Do without that of a very old kubelet.
-    except UnreadSettingError as error:
-        return kubelet.skip_unread(error)  # This raises it again, unless `allow_unread` is set.
-    return config, None
-
-
-def _without_passed_edits(
-    config: KubeletConfig, kubelet: KubeletReader, options: InputOverrides
-) -> KubeletConfig:
-    """Stop reporting an edited flag in kubelet's unit once the user passes its new value.
-
-    That value is then part of the configuration that is checked.
-    """
-    next_start = config.source.next_start
-    if next_start is None:
-        return config
-    passed_fields = {**kubelet.flags, "featureGates": options.feature_gates}
-    return with_source(config, next_start=without_checked(next_start, passed_fields))
-
-
-def _find_machine(
-    host: Host, machine_info: str | None, config: KubeletConfig | None, *, has_kubelet: bool
-) -> tuple[Machine | None, tuple[str, ...]]:
-    """Return the machine's NUMA topology and any warnings.
-
-    The topology is None if only the kubelet configuration can be checked.
-    """
-    if config is None or machine_info is not None:
-        return read_topology(host, machine_info)
-    if host.is_local and not has_kubelet:  # the NUMA nodes of a CI runner are irrelevant
-        return None, ()
-    try:
-        return read_machine(host)
-    except HostIOError:
-        # With the policy None, kubelet does not compare its checkpoint with the NUMA nodes.
-        if has_kubelet and config.memory_manager_policy != "None":
-            raise
-        return None, ()
-
-
 def _compares_copy_with_this_machine(host: Host, options: InputOverrides) -> bool:
     """Return whether this machine is read for a checkpoint outside kubelet's default directory."""
     if options.checkpoint is None or options.machine_info is not None or not host.is_local:
         return False
     directory = os.path.dirname(os.path.abspath(options.checkpoint))
     return options.checkpoint == "-" or directory != DEFAULT_ROOT_DIR
-
-
-def _version_source(kubelet: KubeletReader, validation: ValidationInput) -> str:
-    is_stated = kubelet.version is None and not validation.version_assumed
-    return "stated in the configuration" if is_stated else kubelet.version_source
-
-
-def _has_user_settings(kubelet: KubeletReader) -> bool:
-    return bool(kubelet.files or kubelet.flags)
 
 
 def _input_names(host: Host, kubelet: KubeletReader, options: InputOverrides) -> InputNames:

@@ -6,8 +6,9 @@ from attrs import evolve
 from memqos.base.distributions import TALOS
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.remediation.node_access import NodeAccess
+from memqos.memory_manager.remediation.reboot_steps import reboot_advice
 from memqos.memory_manager.remediation.remedy import Action, Remedy
-from memqos.memory_manager.remediation.steps import plan_steps, reboot_advice
+from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Edit
 
 
