@@ -41,6 +41,11 @@ def shows_k0s(main_file: str, root_dir: str | None = None) -> bool:
     return bool(_K0S_FILE.search(main_file)) or root_dir == _K0S_ROOT_DIR
 
 
+def is_k0s(site: Site) -> bool:
+    """Return whether k0s generates the configuration that was read."""
+    return site.config is not None and site.config.source.is_k0s
+
+
 def clear_k0s_presets(fields: Mapping[str, object]) -> dict[str, object]:
     """Replace None with "" in the fields that k0s presets, for which null keeps the preset."""
     return {
@@ -89,10 +94,12 @@ def with_kube_reserved_hint(site: Site, edited: Collection[str]) -> Site:
     config, distribution = site.config, site.distribution
     if distribution.sized_reservation != "kubeReserved":
         return site
+    # In a generated file, kubeReserved may be the platform's default for this instance type.
     is_set_by_user = config and "memory" in config.kube_reserved and not site.is_generated
     if is_set_by_user:
         return site
 
+    # Without a configuration, memqos cannot tell whether the total includes kubeReserved.
     is_missing_from_total = config and not config.kube_reserved and "kubeReserved" not in edited
     if is_missing_from_total:
         action = "The total assumes no kubeReserved, so add any that the nodes get."

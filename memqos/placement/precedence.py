@@ -114,6 +114,7 @@ def _file_for_new_field(name: str, sources: ConfigFragment) -> str | None:
 
 def main_file_fields(sources: ConfigFragment, main_file: str) -> frozenset[str]:
     """Return the fields that `locate_edits` aims at the main file, not at flags or drop-ins."""
+    # kubelet reads its main file first, so that one is no drop-in even if it is named like one.
     first_merged_file = next(iter(sources.fields_by_file), main_file)
     # Try an edit of every field. The current values show which of them are maps or lists.
     every_field = {**dict.fromkeys(FIELDS), **sources.document()}

@@ -71,6 +71,7 @@ def place_alternative(step: Step, site: Site) -> Step | None:
     change = _join_sentences(step.description, *places)
     if distribution.rollout_resets_checkpoints:
         # No container survives such a rollout, so no cgroup is left with its old values.
+        # A plain audit therefore replaces the step's command, which is for resetting those.
         check = Command(("memqos", "audit-cgroups"))
         return Step(f"{change} {distribution.rollout_caution} Afterward, check a node:", check)
     return Step(f"{change} {RESET_LEFTOVERS}", step.command)

@@ -15,11 +15,11 @@ from memqos.base.distributions import BOTTLEROCKET, TALOS, UPSTREAM, Distributio
 from memqos.base.wording import join_words
 from memqos.kubelet.config import with_source
 from memqos.kubelet.sources.flags import flag_name
-from memqos.placement.edits import steps_in_files, steps_without_files
+from memqos.placement.places import choose_places
 from memqos.placement.precedence import KUBELET_FLAGS
 from memqos.placement.site import Site
 from memqos.placement.syntax import edit_lines
-from memqos.reporting.advice import Advice, Edit, Step, UndoStep
+from memqos.reporting.advice import Advice, Edit, UndoStep
 from memqos.reporting.findings import Location
 
 
@@ -65,12 +65,11 @@ def _locate_field(name: str, value: object, site: Site) -> list[Edit]:
     files = site.files
     flag_location = site.config.source.flag_locations.get(name) if site.config else None
     if flag_location and files and files.content and files.content.is_flags_only:
-        # Several files can add to the flags, and the one that has this flag overrides the others.
+        # Without a configuration file, flags are edited in `files.main`. But several files can add
+        # to the flags, and the one that has this flag overrides the others, so use that one.
         site = evolve(site, files=evolve(files, main=flag_location.file))
-    fields = {name: value}
-    steps = steps_in_files(fields, site) or steps_without_files(fields, site, template=Step())
-    edits = (step.edit for step in steps if step.edit)
-    return [_with_flag_file(edit, flag_location, site.distribution) for edit in edits]
+    places = choose_places({name: value}, site)
+    return [_with_flag_file(placed.edit, flag_location, site.distribution) for placed in places]
 
 
 def _with_flag_file(edit: Edit, location: Location | None, distribution: Distribution) -> Edit:

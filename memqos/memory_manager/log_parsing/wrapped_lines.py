@@ -37,6 +37,7 @@ def unwrap_lines(text: str) -> str:
     A structured log is only stripped. Its values can hold a pod's text, which joining or
     unescaping could turn into a message of its own.
     """
+    # A pasted manifest or the output of 'kubectl describe' can hold a pod's text, too.
     lines = [line.removesuffix("\r") for _, line in numbered_lines(blank_quoted_objects(text))]
     if _is_structured(text, lines):
         return text.strip()
@@ -45,7 +46,8 @@ def unwrap_lines(text: str) -> str:
 
 def _is_structured(text: str, lines: Sequence[str]) -> bool:
     """Return whether a log has JSON, YAML, or a multi-line value, which klog opens with ``=<``."""
-    if is_in_json_string(text, 0) or is_cloud_logging_yaml(text):
+    starts_inside_json = is_in_json_string(text, 0)  # The paste lacks the start of its record.
+    if starts_inside_json or is_cloud_logging_yaml(text):
         return True
     return any(line.endswith("=<") or has_json(line) for line in lines)
 

@@ -4,6 +4,9 @@ kubelet stops at its first error, and a restart with only that one fixed would s
 is still running. So the *partial* remedy for the first error is *completed*: memqos applies it to
 a copy of the node, checks again, and adds whatever is still needed. A setting whose intended value
 is not evident gets no edit, but an *instruction* for the operator.
+
+Each ``advise`` function chooses the partial remedy for one kind of first error. That supplies the
+explanation and the first edits. `complete_remedy` then decides the action.
 """
 
 from __future__ import annotations
@@ -89,11 +92,13 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     if decision.is_undecodable:
         return Remedy(action=Action.CONFIGURE, explanation=decision.detail)
 
-    remedy = memory_remedy(inputs, decision)
-    if remedy.action is Action.NONE and decision.other_failures:
+    partial = memory_remedy(inputs, decision)
+    if partial.action is Action.NONE and decision.other_failures:
         remedy = advise_failure(inputs, decision.other_failures[0])
-    elif _may_be_incomplete(remedy, decision):
-        remedy = complete_remedy(inputs, remedy)
+    elif _may_be_incomplete(partial, decision):
+        remedy = complete_remedy(inputs, partial)
+    else:
+        remedy = partial
     return evolve(remedy, what_if=try_tolerances(inputs))
 
 
@@ -116,17 +121,22 @@ def advise_with_excess(inputs: ValidationInput) -> Remedy:
     includes the correction, because kubelet records ``reservedMemory`` in the new checkpoint
     before it compares the reservations with the node's capacity.
     """
-    fields = repair_config(inputs)
-    corrected = with_fields(inputs, fields)
-    remedy = memory_remedy(corrected, evaluate(corrected))
-    if remedy.action is Action.NONE:
-        explanation = "the checkpoint matches this machine once the reservations are corrected"
-        remedy = Remedy(action=Action.CONFIGURE, explanation=explanation)
-    elif remedy.action is Action.RESET and fields and records_other_reservation(corrected):
-        explanation = "the checkpoint does not match the corrected reservedMemory either"
-        remedy = evolve(remedy, explanation=explanation)
-    remedy = complete_remedy(inputs, evolve(remedy, fields={**fields, **remedy.fields}))
+    remedy = complete_remedy(inputs, _partial_remedy_with_excess(inputs))
     return evolve(remedy, what_if=try_tolerances(inputs))
+
+
+def _partial_remedy_with_excess(inputs: ValidationInput) -> Remedy:
+    corrections = repair_config(inputs)
+    corrected = with_fields(inputs, corrections)
+    partial = memory_remedy(corrected, evaluate(corrected))
+    if partial.action is Action.NONE:
+        explanation = "the checkpoint matches this machine once the reservations are corrected"
+        return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=dict(corrections))
+    if partial.action is Action.RESET and corrections and records_other_reservation(corrected):
+        explanation = "the checkpoint does not match the corrected reservedMemory either"
+    else:
+        explanation = partial.explanation
+    return evolve(partial, explanation=explanation, fields={**corrections, **partial.fields})
 
 
 def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
@@ -145,21 +155,31 @@ def advise_failure(inputs: ValidationInput, failure: Finding) -> Remedy:
     """
     remedy = complete_remedy(inputs, other_failure_remedy(inputs, failure))
     if remedy.instructions and failure.rule is CPU_MANAGER_STATE:
-        # The reset of cpu_manager_state must wait for the operator's values. The remedy's other
-        # changes, such as the repair of a drift, would not fix this failure.
-        return evolve(remedy, action=Action.CONFIGURE, fields={}, side_effects=())
+        # Only the operator's values can show whether cpu_manager_state needs a reset, so ask for
+        # those alone. Any edits or re-baseline in `remedy` are for other errors, and would not fix
+        # this one.
+        return Remedy(
+            action=Action.CONFIGURE,
+            explanation=remedy.explanation,
+            instructions=remedy.instructions,
+            tolerance=remedy.tolerance,
+        )
     return remedy
 
 
-def complete_remedy(inputs: ValidationInput, remedy: Remedy) -> Remedy:
-    """Extend a partial remedy with everything else that kubelet needs before it can start."""
-    errors = setting_errors(inputs, remedy.fields)
+def complete_remedy(inputs: ValidationInput, partial: Remedy) -> Remedy:
+    """Extend a partial remedy with everything else that kubelet needs before it can start.
+
+    The explanation always stays. If no setting needs the operator, the edits are extended, and the
+    action, state files and drain are chosen anew from the checks that fail even with those edits.
+    """
+    errors = setting_errors(inputs, partial.fields)
     if any(map(_needs_operator, errors)):
-        return _ask_operator(inputs, errors, remedy.explanation)
-    if remedy.action in (Action.NONE, Action.INVESTIGATE):
-        return remedy
+        return _ask_operator(inputs, errors, partial.explanation)
+    if partial.action in (Action.NONE, Action.INVESTIGATE):
+        return partial
     # The edits come first, because the final settings decide which checkpoints are still valid.
-    edited, remaining = _add_edits(inputs, remedy)
+    edited, remaining = _add_edits(inputs, partial)
     return _add_checkpoint_changes(edited, remaining)
 
 
@@ -178,9 +198,8 @@ def _add_edits(inputs: ValidationInput, remedy: Remedy) -> tuple[Remedy, list[Re
             break
         fields.update(corrections[0].fields)
         effects += corrections[0].side_effects
-    return evolve(
-        remedy, fields=fields, side_effects=describe_changes(fields) + effects
-    ), remaining
+    edited = evolve(remedy, fields=fields, side_effects=describe_changes(fields) + effects)
+    return edited, remaining
 
 
 def _add_checkpoint_changes(remedy: Remedy, remaining: Sequence[Remedy]) -> Remedy:
@@ -194,21 +213,27 @@ def _add_checkpoint_changes(remedy: Remedy, remaining: Sequence[Remedy]) -> Reme
         else:
             unresolved.append(partial)
 
+    tolerance, needs_recheck = remedy.tolerance, remedy.needs_recheck
     if rebaselines:  # Its steps also move aside the state files of any reset.
-        remedy = evolve(remedy, action=Action.REBASELINE, tolerance=rebaselines[0].tolerance)
+        action = Action.REBASELINE
+        tolerance = rebaselines[0].tolerance
     elif resets:
-        remedy = evolve(remedy, action=Action.RESET, tolerance=None)
+        action = Action.RESET
+        tolerance = None
     elif unresolved:
+        action = Action.INVESTIGATE
         needs_recheck = any(partial.needs_recheck for partial in unresolved)
-        remedy = evolve(remedy, action=Action.INVESTIGATE, needs_recheck=needs_recheck)
     else:
-        remedy = evolve(remedy, action=Action.CONFIGURE)
+        action = Action.CONFIGURE
 
     effects = list(remedy.side_effects)
     effects += (effect for reset in resets for effect in reset.side_effects)
     effects += (f"{_STILL_FAILS} {sentence(partial.explanation)}" for partial in unresolved)
     return evolve(
         remedy,
+        action=action,
+        tolerance=tolerance,
+        needs_recheck=needs_recheck,
         state_files=tuple(name for reset in resets for name in reset.state_files),
         needs_drain=any(reset.needs_drain for reset in resets),
         side_effects=tuple(dict.fromkeys(effects)),
@@ -246,6 +271,8 @@ def _ask_operator(inputs: ValidationInput, errors: Sequence[Finding], explanatio
 
 
 def _memory_remedy_after(inputs: ValidationInput, fields: Mapping[str, object]) -> Remedy:
-    """Return the remedy once `fields` are set, past errors that cannot affect the checkpoint."""
+    """Return the Memory Manager's partial remedy once `fields` are set."""
+    # The settings that await the operator are still invalid, and would end the prediction early.
+    # `for_repair` makes it pass over those that cannot affect the checkpoint.
     corrected = for_repair(with_fields(inputs, fields))
     return memory_remedy(corrected, evaluate(corrected))

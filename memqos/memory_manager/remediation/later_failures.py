@@ -3,11 +3,15 @@
 kubelet stops at its first error, but a remedy corrects all of them, so a report must give the
 reason for each of its changes. To find those, memqos applies the remedy to a copy of the node, one
 error at a time, and predicts the next start after each.
+
+An *excess* means that more memory is reserved than the node has. kubelet checks that last, so both
+a rejected checkpoint and a wrong ``reservedMemory`` can hide it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
+from typing import NamedTuple
 
 from attrs import evolve
 
@@ -62,6 +66,14 @@ _RESERVATIONS = frozenset({"reservedMemory", "systemReserved", "kubeReserved", "
 _ExplainedFailure = tuple[ValidationResult, Remedy]
 
 
+class _FailedStart(NamedTuple):
+    """A predicted start of kubelet, after a part of the remedy."""
+
+    inputs: ValidationInput  # the node with the `edits`
+    failure: ValidationResult
+    edits: Mapping[str, object]  # all that were applied so far
+
+
 def later_failures(
     inputs: ValidationInput, result: ValidationResult, remedy: Remedy
 ) -> Iterator[_ExplainedFailure]:
@@ -82,7 +94,8 @@ def _failures_behind_instructions(
     inputs: ValidationInput, remedy: Remedy
 ) -> Iterator[_ExplainedFailure]:
     """Look past the settings that have no edit, because only the operator knows their values."""
-    # A reservation that is too large is a valid value, so what follows from it is no guess.
+    # Collect the invalid settings, for which the prediction has to assume a value. An excess is
+    # not among them: its values are valid, so a failure that follows from them is real.
     errors = [
         error for error in setting_errors(inputs) if error.rule is not RESERVATION_EXCEEDS_CAPACITY
     ]
@@ -101,34 +114,52 @@ def _failures_behind_instructions(
 def _failures_behind_edits(
     inputs: ValidationInput, failure: ValidationResult, remedy: Remedy
 ) -> Iterator[_ExplainedFailure]:
-    """Apply the edits for `failure`, yield the next failure, and repeat with that one.
-
-    kubelet checks last whether more memory is reserved than the node has (an *excess*), so a wrong
-    ``reservedMemory`` and a rejected checkpoint can each hide that.
-    """
-    applied: dict[str, object] = {}
-    for _ in range(MAX_CORRECTIONS):
-        if inputs.config is None or failure.reason not in CONFIG_ERRORS:
-            return
-        if failure.reason in RESERVATION_ERRORS:
-            # Look before the edits, which correct all reservations at once.
-            excess = excess_reservation(inputs.config, inputs.machine)
+    """Yield the failure of each start after the one with `failure`, and any excess on the way."""
+    first_start = _FailedStart(inputs, failure, edits={})
+    if excess := _excess_behind_reserved_memory(first_start):
+        yield excess, remedy
+    for start in _later_starts(first_start, remedy):
+        yield start.failure, evolve(remedy, explanation=_explain_failure(start))
+        for excess in (
+            hidden_excess(start.inputs, start.failure),
+            _excess_behind_reserved_memory(start),
+        ):
             if excess:
-                yield evolve(failure, excess=excess), remedy
+                yield excess, remedy
 
-        edits = _edits_for(failure, remedy)
-        if not has_new_values(edits, applied):
-            return
-        applied.update(edits)
-        inputs = with_fields(inputs, edits)
 
-        next_failure = _predict_failure(inputs)
-        if next_failure is None or _is_caused_by_edits(next_failure, applied):
+def _later_starts(start: _FailedStart, remedy: Remedy) -> Iterator[_FailedStart]:
+    """Correct one error at a time, for as long as that uncovers another."""
+    for _ in range(MAX_CORRECTIONS):
+        next_start = _start_after_correction(start, remedy)
+        if next_start is None:
             return
-        failure = next_failure
-        yield failure, evolve(remedy, explanation=_explain_failure(inputs, failure, applied))
-        if excess_behind_checkpoint := hidden_excess(inputs, failure):
-            yield excess_behind_checkpoint, remedy
+        yield next_start
+        start = next_start
+
+
+def _start_after_correction(start: _FailedStart, remedy: Remedy) -> _FailedStart | None:
+    """Apply the edits for one failure. Return None if there are none, or they uncover nothing."""
+    if start.inputs.config is None or start.failure.reason not in CONFIG_ERRORS:
+        return None
+    new_edits = _edits_for(start.failure, remedy)
+    if not has_new_values(new_edits, start.edits):
+        return None
+    corrected = with_fields(start.inputs, new_edits)
+    all_edits = {**start.edits, **new_edits}
+    failure = _predict_failure(corrected)
+    if failure is None or _is_caused_by_edits(failure, all_edits):
+        return None
+    return _FailedStart(corrected, failure, all_edits)
+
+
+def _excess_behind_reserved_memory(start: _FailedStart) -> ValidationResult | None:
+    """Find an excess that no later start shows, since all reservations are corrected at once."""
+    config = start.inputs.config
+    if config is None or start.failure.reason not in RESERVATION_ERRORS:
+        return None
+    excess = excess_reservation(config, start.inputs.machine)
+    return evolve(start.failure, excess=excess) if excess else None
 
 
 def _predict_failure(inputs: ValidationInput) -> ValidationResult | None:
@@ -168,16 +199,15 @@ def _is_caused_by_edits(failure: ValidationResult, edited: Collection[str]) -> b
     return failure.reason in (Reason.SYSTEM_RESERVED_DIFFERS, *ASSIGNMENTS_DIFFER)
 
 
-def _explain_failure(
-    inputs: ValidationInput, failure: ValidationResult, edited: Collection[str]
-) -> str:
+def _explain_failure(start: _FailedStart) -> str:
     """Explain a failure, and say so if that relies on values that are not in the file yet."""
+    inputs, failure, edited = start
     explanation = memory_remedy(inputs, failure).explanation
     if explanation == NO_FURTHER_CAUSE:  # It adds nothing to kubelet's own message.
         return explanation
     if failure.reason in RESERVATION_ERRORS:  # The explanation lists each part of the total.
         relies_on_edits = not _RESERVATIONS.isdisjoint(edited)
-    else:
+    else:  # Of the reservations, a checkpoint records only reservedMemory.
         relies_on_edits = "reservedMemory" in edited
     if relies_on_edits:
         return f"{sentence(explanation)} This assumes the corrected settings above."

@@ -241,6 +241,7 @@ def _explain_unknown_kernel_size(inputs: ValidationInput, drift_bytes: int) -> s
         "from /proc/iomem"
     )
     # If /proc/iomem never lists the kernel, only the operator can allow more than the margin.
+    # `repair_tolerance` is set only on such a node, where it limits a repair to that margin.
     if repair_tolerance(inputs) and abs(drift_bytes) > KernelImage.GRACE_BYTES:
         explanation += (
             ". If no memory has failed, run rebaseline-checkpoint with a drift tolerance that "

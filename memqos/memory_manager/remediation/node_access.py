@@ -91,6 +91,7 @@ class NodeAccess:
         shows_flags: Whether memqos saw kubelet's flags, which override its configuration file.
         is_draft: Whether the node has other policies or reservations than those that were checked.
         edits_copy: Whether edits rely on supplied files or options that kubelet may not have.
+            Even without `is_draft`, an edit of such a copy must still be brought to the node.
         distribution: The node's distribution.
         talos: What decides the steps if that is Talos.
         program: The command that starts memqos.

@@ -208,5 +208,6 @@ def _explain_wrong_total(
     if "systemReserved" in edits and "reservedMemory" not in edits:
         sentences.append("To keep reservedMemory as it is, change systemReserved")
     elif config.has_relative_threshold and edits.keys() == {"evictionHard"}:
+        # The edit replaces the percentage in evictionHard with a fixed size.
         sentences.append("The size in the fix makes the sum match the current reservedMemory")
     return ". ".join(sentences)

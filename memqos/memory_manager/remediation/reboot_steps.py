@@ -16,6 +16,7 @@ from memqos.memory_manager.remediation.node_access import (
     TOLERANCE_OPTION,
     NodeAccess,
 )
+from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
 
 
@@ -39,9 +40,9 @@ def reboot_advice(node: NodeAccess) -> Advice:
     return Advice(AdviceType.FIX, summary, (_install_unit(node),))
 
 
-def prevention_steps(node: NodeAccess) -> Iterator[Step]:
+def prevention_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     """Yield the steps that follow the repair of a drift, if the node could fail that way again."""
-    if node.distribution.deletes_checkpoints_at_boot:
+    if remedy.action is not Action.REBASELINE or node.distribution.deletes_checkpoints_at_boot:
         return
     if node.kubelet_tolerance:
         yield Step(_SET_TOLERANCE)

@@ -1,8 +1,11 @@
 """Expand a remedy into ordered steps for one node.
 
-The operator stops kubelet, changes its settings and checkpoints, and starts it again, unless a
-platform *rolls out* the change by draining or replacing the node. A *draft* is a configuration
-that the user passed to memqos, and that the node does not have yet.
+A remedy changes kubelet's settings, its checkpoints (the *state files*), or both. A checkpoint is
+either *reset*, which moves it aside, or *re-baselined*, which updates its sizes. The operator
+usually stops kubelet, makes the changes, and starts it again. Some platforms instead *roll out*
+new settings by draining or replacing the node, and Talos has a procedure of its own.
+
+A *draft* is a configuration that the user passed to memqos, and that the node does not have yet.
 """
 
 from __future__ import annotations
@@ -40,8 +43,7 @@ _DRAIN_OPTIONS = (
     "--skip-wait-for-delete-timeout=60",
 )
 _CHECK_AGAIN = "Run memqos again before you restart kubelet."
-#: The summary of a fix that consists of edits.
-CORRECT_CONFIG = "Correct the kubelet configuration."
+_CORRECT_CONFIG = "Correct the kubelet configuration."
 
 
 def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
@@ -56,21 +58,30 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
     """
     if remedy.action is Action.NONE:
         return Advice(AdviceType.NO_ACTION, remedy.explanation)
-    if node.is_talos:  # It has neither a shell nor systemd.
-        cautions = node.talos.static_caution(remedy.fields)
-        remedy = evolve(remedy, needs_recheck=False, precautions=cautions + remedy.precautions)
-        node = evolve(node, unit=None)
+    if node.is_talos:
+        return _talos_advice(remedy, node)
+    return _advice_for_action(remedy, node)
 
+
+def _talos_advice(remedy: Remedy, node: NodeAccess) -> Advice:
+    """Adapt the advice to Talos, which has no shell to run memqos in, and no systemd."""
+    cautions = node.talos.static_caution(remedy.fields)
+    remedy = evolve(remedy, needs_recheck=False, precautions=cautions + remedy.precautions)
+    if remedy.instructions:  # Talos would restart kubelet with values that nobody has checked.
+        return _instruction_advice(remedy)
+    return _advice_for_action(remedy, evolve(node, unit=None))
+
+
+def _advice_for_action(remedy: Remedy, node: NodeAccess) -> Advice:
     only_changes_settings = remedy.action is Action.CONFIGURE or is_rolled_out(remedy, node)
-    # Applying settings restarts kubelet in both cases, so the operator's values are checked first.
-    if remedy.instructions and (only_changes_settings or node.is_talos):
+    if remedy.instructions and only_changes_settings:
         return _instruction_advice(remedy)
     if remedy.action is Action.INVESTIGATE:
         return _investigation_advice(remedy, node)
     if only_changes_settings:
         return _settings_advice(remedy, node)
-    if node.is_talos and node.talos.method(remedy) is Method.RESTORE:
-        return Advice(AdviceType.WORKAROUND, TALOS_RESTORE)
+    if node.is_talos:
+        return _talos_checkpoint_advice(remedy, node)
     return _checkpoint_advice(remedy, node)
 
 
@@ -78,6 +89,11 @@ def is_rolled_out(remedy: Remedy, node: NodeAccess) -> bool:
     """Return whether a platform applies the remedy by draining the node and resetting it."""
     changes_settings = bool(remedy.fields) or node.is_draft
     return changes_settings and node.distribution.rollout_resets_checkpoints
+
+
+def has_generic_summary(advice: Advice) -> bool:
+    """Return whether the summary only introduces edits, so that a specific one can replace it."""
+    return advice.explanation == _CORRECT_CONFIG
 
 
 # Advice that does not restart kubelet yet
@@ -108,14 +124,15 @@ def _settings_advice(remedy: Remedy, node: NodeAccess) -> Advice:
     """Return the advice for a change of settings after which the user resets no checkpoint."""
     distribution = node.distribution
     if remedy.fields and not any(map(distribution.can_change, remedy.fields)):
-        # Placement turns this edit into a sentence about the fields that the platform lacks.
+        # The platform offers none of the fields, so there is nothing to apply. The edit only tells
+        # `place_edits` which values to name when it explains that.
         summary = f"{distribution.name} generates kubelet's configuration."
         return Advice(remedy.type, summary, (edit_step(remedy),))
     if distribution.generates_config:
         summary = f"Change kubelet's settings through {distribution.name}."
         steps = tuple(_rollout_steps(remedy, node))
     else:
-        summary = CORRECT_CONFIG
+        summary = _CORRECT_CONFIG
         steps = (
             edit_step(remedy),
             *_install_draft(node, has_edits=True),
@@ -148,16 +165,38 @@ def _rollout_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
 
 
 def _checkpoint_advice(remedy: Remedy, node: NodeAccess) -> Advice:
-    """Return the advice for a remedy in which the operator resets or updates a checkpoint."""
-    steps = (*map(Step, remedy.instructions), *_state_steps(remedy, node))
+    """Return how to reset or re-baseline a checkpoint while kubelet is stopped."""
+    steps = (
+        *_preparation_steps(remedy, node),
+        *_with_drain(_stopped_steps(remedy, node), remedy, node),
+        *prevention_steps(remedy, node),
+    )
     effects = [*remedy.precautions, *remedy.side_effects]
     if remedy.needs_drain:
-        effects += _drain_effects(node)
+        effects += _drain_effects(manifests="staticPodPath", listing="crictl pods")
     if node.is_draft and node.distribution == UPSTREAM:  # The draft replaces the main file.
         effects.append(INSTALLER_CAUTION)
-    if node.is_talos:
-        effects += talos_cautions(remedy, node)
     return Advice(remedy.type, _state_summary(remedy), steps, tuple(effects))
+
+
+def _talos_checkpoint_advice(remedy: Remedy, node: NodeAccess) -> Advice:
+    """Return how to reset or re-baseline a checkpoint on Talos, which cannot stop kubelet."""
+    method = node.talos.method(remedy)
+    if method is Method.RESTORE:  # This release offers no way to reach the checkpoint.
+        return Advice(AdviceType.WORKAROUND, TALOS_RESTORE)
+    steps = list(_preparation_steps(remedy, node))
+    if method is Method.AUTOMATIC:  # Only recent releases remove the checkpoint themselves.
+        steps.append(Step(TALOS_CONFIRM))
+    steps += _with_drain(talos_steps(remedy, node), remedy, node)
+    steps += prevention_steps(remedy, node)
+
+    effects = [*remedy.precautions, *remedy.side_effects]
+    if remedy.needs_drain:
+        effects += _drain_effects(
+            manifests=node.distribution.place, listing="talosctl containers -k"
+        )
+    effects += talos_cautions(remedy, node)
+    return Advice(remedy.type, _state_summary(remedy), tuple(steps), tuple(effects))
 
 
 def _state_summary(remedy: Remedy) -> str:
@@ -176,31 +215,32 @@ def _state_summary(remedy: Remedy) -> str:
     return " ".join(sentences)
 
 
-def _state_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
-    """Yield the steps that change the settings and state files, with any drain."""
-    name = node_argument(node.name)
-    is_rebaseline = remedy.action is Action.REBASELINE
+def _preparation_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
+    """Yield what the operator must settle before any pod or service is stopped."""
+    yield from map(Step, remedy.instructions)
     if remedy.state_files and not node.shows_flags:
         yield _check_flags_step(node)
-    if is_rebaseline:
+    if remedy.action is Action.REBASELINE:
         yield from _save_piped_input(node)
-    if node.is_talos and node.talos.method(remedy) is Method.AUTOMATIC:
-        yield Step(TALOS_CONFIRM)
-    if remedy.needs_drain:
-        drain = Command(("kubectl", "drain", name, *_DRAIN_OPTIONS))
-        yield Step(
-            "Drain the node, and remove any Guaranteed DaemonSet or static pods. The drain will "
-            "evict the other pods and delete their emptyDir data.",
-            drain,
-        )
-    yield from talos_steps(remedy, node) if node.is_talos else _stopped_steps(remedy, node)
-    if remedy.needs_drain:
-        # kubelet assigns memory to evicted pods that still run, and can then reject their
-        # replacements with UnexpectedAdmissionError (observed with 1.34).
-        uncordon = Command(("kubectl", "uncordon", name))
-        yield Step("Uncordon the node once none of its pods is Terminating.", uncordon)
-    if is_rebaseline:
-        yield from prevention_steps(node)
+
+
+def _with_drain(steps: Iterator[Step], remedy: Remedy, node: NodeAccess) -> list[Step]:
+    """Put `steps` between a drain and an uncordon, if the remedy needs that."""
+    if not remedy.needs_drain:
+        return list(steps)
+    name = node_argument(node.name)
+    drain = Step(
+        "Drain the node, and remove any Guaranteed DaemonSet or static pods. The drain will "
+        "evict the other pods and delete their emptyDir data.",
+        Command(("kubectl", "drain", name, *_DRAIN_OPTIONS)),
+    )
+    # kubelet assigns memory to evicted pods that still run, and can then reject their
+    # replacements with UnexpectedAdmissionError (observed with 1.34).
+    uncordon = Step(
+        "Uncordon the node once none of its pods is Terminating.",
+        Command(("kubectl", "uncordon", name)),
+    )
+    return [drain, *steps, uncordon]
 
 
 def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
@@ -218,13 +258,12 @@ def _stopped_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
         )
         if node.local_copy is not None:
             yield Step(f"Copy {node.local_copy} to {node.checkpoint} on the node.")
-    yield evolve(_service_step("start", node), always=is_rebaseline)  # even after a refusal
+    # kubelet must be started again even if memqos refuses to re-baseline the checkpoint.
+    yield evolve(_service_step("start", node), always=is_rebaseline)
 
 
-def _drain_effects(node: NodeAccess) -> tuple[str, ...]:
-    manifests, listing = "staticPodPath", "crictl pods"
-    if node.is_talos:
-        manifests, listing = node.distribution.place, "talosctl containers -k"
+def _drain_effects(*, manifests: str, listing: str) -> tuple[str, ...]:
+    """Warn of the pods that outlast a drain, given where static pods are defined and listed."""
     return (
         "If kubelet is down, the evicted pods will keep running until it starts again.",
         (

@@ -56,11 +56,13 @@ def talos_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     elif method is Method.POD:  # The pod needs kubelet, which the new settings would stop.
         yield from _pod_steps(remedy, node)
         yield from edits
+        # Unlike `is_draft`, `may_be_draft` also holds if the node's own settings are unknown.
         may_have_new_settings = bool(edits) or node.talos.may_be_draft
         yield _APPLY if may_have_new_settings else _RESTART
     else:  # 'talosctl debug', after an upgrade if the release may be too old for it
         if method is Method.UPGRADE or node.talos.version is None:
             yield Step(_TALOS_UPGRADE)
+        # Settings are new if they differ from the node's (a draft) or from the checkpoint's.
         if edits or node.is_draft or node.talos.changes_settings(remedy):
             # The settings come first, or kubelet would write a new checkpoint with the old ones.
             yield from edits

@@ -1,17 +1,21 @@
 """Describe kubelet's failed startup checks as findings, each with a location and a fix.
 
 The Memory Manager's failures share one remedy. The *other* failures, such as those of the CPU
-Manager or of swap, each have their own.
+Manager or of swap, each have their own. Two details need the node's configuration, which a log
+lacks, so `failure_findings` adds them afterward: the flags behind a wrong total of reserved
+memory, and the names of rejected feature gates.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import groupby
+from typing import Literal
 
 from attrs import evolve
 
 from memqos.base.wording import clause, sentence
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import effective_gates
 from memqos.kubelet.gate_repairs import describe_gate_repairs
 from memqos.kubelet.validation.memory_manager import total_flags, with_total_sources
@@ -24,12 +28,12 @@ from memqos.memory_manager.remediation.advisor import advise_failure
 from memqos.memory_manager.remediation.changes import TOTAL, Changes
 from memqos.memory_manager.remediation.node_access import NodeAccess
 from memqos.memory_manager.remediation.remedy import Remedy
-from memqos.memory_manager.remediation.steps import CORRECT_CONFIG
+from memqos.memory_manager.remediation.steps import has_generic_summary
 from memqos.memory_manager.reports.failures import MemoryFailure, cover_unseen_checkpoints
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.reporting.advice import edited_fields
-from memqos.reporting.findings import Finding
+from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules import memory_manager as rules
 from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING, FLAG_INVALID, GATE_INVALID
 
@@ -67,50 +71,68 @@ def memory_findings(
         # The check passes, but kubelet takes the pods in random order, and another order may fail.
         findings = (Finding(rule=rules.ORDER_DEPENDENT, message=result.detail),)
     for finding in findings:
-        described = evolve(
-            finding,
-            message=_full_message(finding.message, result),
-            evidence={"reason": result.reason},
-        )
-        located = _locate_finding(described, result, remedy, node)
-        if finding.rule is CONFIG_DIR_MISSING:  # no setting or state file corrects it
-            yield located
-            continue
-        # For an excess reservation, the message and the explanation are the same.
-        yield node.with_remedy(located, remedy, explains=result.excess is None)
+        described = _describe_finding(finding, result, remedy, node)
+        if finding.rule is CONFIG_DIR_MISSING:  # No setting or state file corrects it.
+            yield described
+        else:
+            # For an excess reservation, the message and the explanation are the same.
+            yield node.with_remedy(described, remedy, explains=result.excess is None)
 
 
-def _locate_finding(
+def _describe_finding(
     finding: Finding, result: ValidationResult, remedy: Remedy, node: NodeContext
 ) -> Finding:
-    """Point a finding at its container, if any, and at either a setting or the checkpoint."""
+    """Fill in all but the fix. A finding points at either a setting or the checkpoint."""
+    if result.rejects_config:
+        first_corrected_field = next(iter(remedy.fields), None)
+        setting, location = finding.setting or first_corrected_field, None
+    else:
+        setting, location = None, node.state_location()
+
     where = {key: str(value) for key, value in (result.where or {}).items()}
     pod = where.get("pod")  # The checkpoint has only its UID.
     if pod and pod in node.pod_names:
         pod = f"Pod/{node.pod_names[pod]}"
-    finding = evolve(finding, pod=pod, container=where.get("container") or None)
-    if not result.rejects_config:
-        return evolve(finding, setting=None, location=node.state_location())
-    first_corrected_field = next(iter(remedy.fields), None)
-    return evolve(finding, setting=finding.setting or first_corrected_field, location=None)
+    return evolve(
+        finding,
+        message=_full_message(finding.message, result),
+        evidence={"reason": result.reason},
+        setting=setting,
+        location=location,
+        pod=pod,
+        container=where.get("container") or None,
+    )
 
 
 def _full_message(message: str, result: ValidationResult) -> str:
-    """Complete a message, which is a clause by memqos, a whole sentence, or kubelet's own text."""
-    cause = result.cause
     if result.reason is Reason.TOTAL_DIFFERS:
         message += ", and kubelet with the Static policy starts only if the sizes match exactly"
-
-    if result.memory_checks_pass or isinstance(cause, (Difference, LoadFailure)):
-        return sentence(message)  # memqos describes the checkpoint in its own words.
-    is_from_config_validation = result.excess or (
-        isinstance(cause, ConfigRejection) and cause.findings
-    )
-    if is_from_config_validation:
-        return message  # Every command prints these in the same words.
-    if result.reason in _PARAPHRASED_REASONS and result.log_line is None:
+    form = _message_form(result)
+    if form == "clause":
         return sentence(message)
-    return f"At startup, kubelet reports: {message}"
+    if form == "quotation":
+        return f"At startup, kubelet reports: {message}"
+    return message
+
+
+def _message_form(result: ValidationResult) -> Literal["clause", "sentence", "quotation"]:
+    """Return the form of a result's messages, which depends on who wrote them.
+
+    clause:     memqos' model of the Memory Manager, which uses no capital letter or period
+    sentence:   memqos' validation of the configuration, whose words all commands share
+    quotation:  kubelet
+    """
+    cause = result.cause
+    describes_checkpoint = result.memory_checks_pass or isinstance(
+        cause, (Difference, LoadFailure)
+    )
+    if describes_checkpoint:
+        return "clause"
+    if result.excess or (isinstance(cause, ConfigRejection) and cause.findings):
+        return "sentence"
+    if result.reason in _PARAPHRASED_REASONS and result.log_line is None:
+        return "clause"
+    return "quotation"
 
 
 def _with_source_of_total(finding: Finding, result: ValidationResult, changes: Changes) -> Finding:
@@ -118,14 +140,22 @@ def _with_source_of_total(finding: Finding, result: ValidationResult, changes: C
     config = changes.config
     if config is None or result.reason not in WRONG_TOTAL:
         return finding
-    only_reservations_changed = changes.names == [TOTAL]
-    if only_reservations_changed and "reservedMemory" not in config.source.flag_fields:
+    message = with_total_sources(finding.message, config)
+    # `changes` lists what differs from the checkpoint. TOTAL is its name for the sum of
+    # systemReserved, kubeReserved and evictionHard.
+    only_total_changed = changes.names == [TOTAL]
+    if only_total_changed and "reservedMemory" not in config.source.flag_fields:
         # The file with reservedMemory still matches the checkpoint, so point at a flag instead.
-        flag_lines = (
-            location for location in total_flags(config).values() if location and location.line
-        )
-        finding = evolve(finding, location=next(flag_lines, None))
-    return evolve(finding, message=with_total_sources(finding.message, config))
+        # If no flag has a known line, the finding is later located by its setting, as usual.
+        return evolve(finding, message=message, location=_first_reservation_flag(config))
+    return evolve(finding, message=message)
+
+
+def _first_reservation_flag(config: KubeletConfig) -> Location | None:
+    for location in total_flags(config).values():
+        if location and location.line:
+            return location
+    return None
 
 
 def _other_findings(
@@ -161,17 +191,22 @@ def _with_gate_repair(
         return findings
     gates = effective_gates(inputs.resolved.config, inputs.minor_version)
     repair = sentence(describe_gate_repairs(gates, inputs.minor_version))
+    return [
+        _mention_repair(finding, repair) if _fixes_gates(finding) else finding
+        for finding in findings
+    ]
 
-    def with_repair(finding: Finding) -> Finding:
-        advice = finding.advice
-        if finding.rule is not GATE_INVALID and "featureGates" not in edited_fields(advice):
-            return finding
-        if advice.explanation == CORRECT_CONFIG:  # This generic sentence adds nothing.
-            explanation = repair
-        elif advice.undo:  # The advice opens with a choice: undo the change, or keep it.
-            explanation = f"{advice.explanation} In either case, {clause(repair)}."
-        else:
-            explanation = f"{repair} {advice.explanation}"
-        return evolve(finding, advice=evolve(advice, explanation=explanation))
 
-    return [with_repair(finding) for finding in findings]
+def _fixes_gates(finding: Finding) -> bool:
+    return finding.rule is GATE_INVALID or "featureGates" in edited_fields(finding.advice)
+
+
+def _mention_repair(finding: Finding, repair: str) -> Finding:
+    advice = finding.advice
+    if has_generic_summary(advice):
+        explanation = repair
+    elif advice.undo:  # The advice opens with a choice: undo the change, or keep it.
+        explanation = f"{advice.explanation} In either case, {clause(repair)}."
+    else:
+        explanation = f"{repair} {advice.explanation}"
+    return evolve(finding, advice=evolve(advice, explanation=explanation))

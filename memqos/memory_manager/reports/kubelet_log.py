@@ -225,7 +225,8 @@ def _retry_with_unwrapped_lines(
     retry = _find_failure(unwrapped, order_votes)
     if retry.cause is None:
         return failure
-    # The line numbers of the joined text are not those of the user's file.
+    # The line numbers of the joined text are not those of the user's file, so keep the line
+    # that the first search found, if any.
     return retry._replace(line_number=failure.line_number)
 
 

@@ -162,6 +162,7 @@ def _advice_for_message(error: ConfigRejection, node: str) -> Recommendation | N
             f"memoryManagerPolicy was changed from {old_policy} to {new_policy}",
             "You probably need to restore the old policy, which will keep the pinned memory.",
         )
+    # kubelet reports a missing file for its drop-ins, or for the --config that kubeadm writes.
     is_about_drop_ins = "merge kubelet" in message
     if "no such file or directory" in message and not is_about_drop_ins:
         return Recommendation(

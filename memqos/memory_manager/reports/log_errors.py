@@ -14,7 +14,8 @@ from memqos.errors import redact_urls
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 
 
-# A quantity as Go prints its struct, such as {{9000 0}}. The group is the number.
+# A quantity as Go prints its struct, such as {{9000 0}} or, with its other fields,
+# {{9 0} {<nil>}  DecimalSI}. The group is the number.
 _QUANTITY = re.compile(r"\{\{(\d{1,20}) 0\}[^{}]{0,9}(?:\{<nil>\}[^{}]{0,20})?\}")
 _MANAGER_TAG = r"(?:\[memorymanager\] )?"  # often omitted from pasted messages
 NUMA_LIMIT_ERROR = r"unsupported on machines with more than \d+ NUMA Nodes"
@@ -38,9 +39,11 @@ _OTHER_ERROR = (
     r'|(?:state file|Policy start error)" err="(?=\[memorymanager\]))'
     # This error is left out, because it only refers to a difference in an earlier line.
     r'(?!.{0,40}the expected machine state[\w ]*")'
-    # Inner quotes come in pairs, so a line that is wrapped after one is not complete.
+    # The text has up to five pairs of inner quotes, like those around "static" above. A line that
+    # is wrapped after an inner quote is therefore not taken for complete.
     r'((?:[^"]{0,300}"[^"]{0,200}"){0,5}?[^"]{0,1000})'
-    # The closing quote comes before the next key or the end of the line.
+    # The closing quote comes before the next key or the end of the line. A quote after a space
+    # opens an inner pair instead.
     r'(?<! )"(?: \w+=|\s*$)'
 )
 # The errors of a kubelet with a drift tolerance (KEP-6232). No other error begins like these, so

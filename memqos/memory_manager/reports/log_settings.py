@@ -25,6 +25,8 @@ _KNOWN_FLAG = rf'(?<![^ "(])--(?:{"|".join((*FLAGS, *CONFIG_ONLY_FIELDS))})'
 #   unknown flag: --kube-reserve
 #   bad flag syntax: ---kube-reserved=cpu=1
 #   unknown command ephemeral-storage=1Gi
+#   invalid argument "0:memory=1Gi,1:memory=1Gi" for "--reserved-memory" flag
+# "pid" and "fs." are parts of values such as pid=1000, pid.available and nodefs.available.
 _MISTYPED_FLAG = (
     r'(?:unknown flag: |flag syntax: |for "--|unknown command \W?)[\w.:-]{0,40}'
     r"(?:reserv|evict|memory|cpu|hugepages|ephemeral|pid[=.]|fs\.|manager|enforce|swap|feature)"
@@ -35,6 +37,7 @@ _REMOVED_FLAG = rf"unknown flag: --(?!network|cni|container-runtime)(?:{'|'.join
 _SUBJECT_PHRASES = (
     r"eviction (?:signal|threshold|percentage|grace|minimum)",
     r"reserved (?:memory|cpu|cgroup)",
+    # failed to parse quantity "1GB" for "memory" resource: ...
     r'(?:cannot reserve|quantity for) "|" resource: ',  # cannot reserve "gpu" resource
     r"numa topology|topologymanager option",
     r"(?:^|: |parse )reserved-cpus(?:: \d| list)",  # unable to parse reserved-cpus list: ...

@@ -66,7 +66,8 @@ class NodeContext:
         If `explains` is set, the remedy's explanation becomes the diagnosis in the evidence.
         """
         diagnosis = remedy.explanation if explains else finding.evidence.get("diagnosis")
-        # This changes the remedy only if kubelet's unit is broken, so that its flags are in doubt.
+        # If the configuration in `changes` comes from a unit that systemd would not start, its
+        # flags are too doubtful to justify a reset. On any other node, the remedy stays as it is.
         remedy = without_reset(remedy, self.changes)
         advice = plan_steps(remedy, self.access)
         return evolve(

@@ -39,7 +39,7 @@ def find_drift_risk(
 
     # The service refuses to rewrite a checkpoint that has fields which memqos does not know.
     service_refusal = unknown_field_refusal(inputs)
-    if service_refusal and not should_set_tolerance:
+    if service_refusal and not should_set_tolerance:  # Neither it nor kubelet can help.
         return _unrepairable_warning(service_refusal, node)
     has_working_service = inputs.coverage.is_rebaselined and not service_refusal
     # If kubelet has a small tolerance, the service by default repairs no more than that.

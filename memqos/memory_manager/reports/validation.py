@@ -183,6 +183,7 @@ def _reasons_for_unknown(inputs: ValidationInput) -> Iterator[Note]:
 def _next_start_report(inputs: ValidationInput, checks: Report, node: NodeContext) -> Report:
     """Report mistakes in kubelet's systemd unit, and edited flags that `checks` did not cover."""
     start = inputs.config.source.next_start if inputs.config else None
+    # With `is_repair`, the check is for an update of the checkpoint, rather than for a start.
     if start is None or not inputs.coverage.is_node or inputs.coverage.is_repair:
         return Report()
     report = report_next_start(start, checks)
@@ -193,6 +194,7 @@ def _next_start_report(inputs: ValidationInput, checks: Report, node: NodeContex
     if node.names is None or not can_pass_as_options:
         return report
     run_again = flag_check(new_values, node.names, node.access)
+    # A finding with a setting is about an edited flag. Mistakes in the unit keep their own fix.
     return report.with_advice(lambda finding: run_again if finding.setting else finding.advice)
 
 

@@ -20,20 +20,23 @@ from memqos.reporting.findings import Note
 def read_config(
     kubelet: KubeletReader, origin: Origin, *, has_checkpoint: bool
 ) -> tuple[KubeletConfig | None, Note | None]:
-    """Return kubelet's configuration, and the reason if the check must do without it.
+    """Return kubelet's configuration and its gap, if any.
 
-    A checkpoint alone can still be compared with the machine. If there is one, an unusable
-    configuration therefore need not be an error.
+    These problems are gaps, each under its own condition:
+
+        drop-ins were not copied     there is a checkpoint, and the user passed no configuration
+        kubelet is too old           there is a checkpoint, or `kubelet.allow_unread` is set
+        a setting cannot be read     `kubelet.allow_unread` is set
     """
+    can_skip_drop_ins = has_checkpoint and not kubelet.files
+    can_skip_old_kubelet = has_checkpoint or kubelet.allow_unread
     try:
-        if has_checkpoint and not kubelet.files:
-            return kubelet.config_or_gap()  # Do without a configuration that is partly unseen.
+        if can_skip_drop_ins:
+            return kubelet.config_or_gap()  # This handles all three problems.
         config = select_config(kubelet, origin)
-        if has_checkpoint or kubelet.allow_unread:
-            return kubelet.skip_unsupported(config)  # Do without that of a very old kubelet.
+        return kubelet.skip_unsupported(config) if can_skip_old_kubelet else (config, None)
     except UnreadSettingError as error:
         return kubelet.skip_unread(error)  # This raises it again, unless `allow_unread` is set.
-    return config, None
 
 
 def without_passed_edits(

@@ -123,7 +123,7 @@ def with_node_state(
         with_coverage(
             validation,
             is_node=True,
-            own_config=kubelet.own_config if config else None,
+            own_config=kubelet.own_config if config else None,  # only to compare with `config`
             may_run_guaranteed_pods=may_have_pods,
             is_running=bool(read_kubelet_state(host).is_running),
             is_rebaselined=is_rebaselined(host),

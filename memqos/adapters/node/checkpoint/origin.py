@@ -64,6 +64,7 @@ def find_origin(
         describes_node = True
     return Origin(
         is_live=is_live,
+        # The file at kubelet's default path is no copy, even without a pods directory beside it.
         is_copy=not is_live and not _is_default_path(checkpoint),
         is_remote=is_remote,
         has_kubelet=has_kubelet,
@@ -82,6 +83,18 @@ def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
 
 def _is_default_path(checkpoint: str | None) -> bool:
     return os.path.abspath(checkpoint or "") == f"/{CHECKPOINT}"
+
+
+def uses_local_machine(host: Host, checkpoint: str | None, machine_info: str | None) -> bool:
+    """Return whether this machine is read for a checkpoint outside kubelet's default directory."""
+    if checkpoint is None or machine_info is not None or not host.is_local:
+        return False
+    return checkpoint == "-" or os.path.dirname(os.path.abspath(checkpoint)) != DEFAULT_ROOT_DIR
+
+
+def has_run_kubelet(host: Host, origin: Origin) -> bool:
+    """Return whether kubelet has a root directory here, at the checkpoint or the default path."""
+    return origin.is_live or host.exists(os.path.dirname(CHECKPOINT))
 
 
 def may_be_node(host: Host, root_dir: str) -> bool:

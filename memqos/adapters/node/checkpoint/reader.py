@@ -7,7 +7,6 @@ then be a mere laptop, so `Origin` decides which of its facts still apply.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping
 from typing import NamedTuple
 
@@ -28,7 +27,13 @@ from memqos.adapters.node.checkpoint.machine import (
     read_kernel_image,
     with_node_state,
 )
-from memqos.adapters.node.checkpoint.origin import Origin, find_origin, may_be_node
+from memqos.adapters.node.checkpoint.origin import (
+    Origin,
+    find_origin,
+    has_run_kubelet,
+    may_be_node,
+    uses_local_machine,
+)
 from memqos.adapters.node.checkpoint.state_files import (
     CheckpointFile,
     checkpoint_content,
@@ -41,7 +46,7 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.node.kubelet.root_dir import find_root_dir, read_recorded_root_dir
 from memqos.adapters.node.kubelet.snapshot_sources import require_saved_flags
-from memqos.adapters.node.memory import CHECKPOINT, locate_checkpoint, read_kernel
+from memqos.adapters.node.memory import locate_checkpoint, read_kernel
 from memqos.core import KernelImage
 from memqos.errors import HostIOError, InputError
 from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
@@ -83,45 +88,32 @@ class InputOverrides(NamedTuple):
 
 
 class NodeInputs(NamedTuple):
-    """The inputs of checkpoint validation, and their sources.
+    """What a command checks, and the facts that its report and its fixes need."""
 
-    Attributes:
-        host: The node's root filesystem.
-        names: The files and settings that the user passed.
-        validation: The data to validate, or None if a kubelet log was passed instead.
-        log: The kubelet log, if one was passed.
-        image: The kernel image, if known.
-        kernel_release: The output of ``uname -r``, if known.
-        checkpoint_path: The path to display.
-        checkpoint_file: The file that an update replaces, or None if there is no such file.
-        node_checkpoint: The absolute path of the checkpoint on its node.
-        is_copy: Whether the checkpoint is a copy, rather than the file on the live node.
-        node_name: The name of the Node object, if known.
-        unit: kubelet's systemd unit, if known.
-        pod_names: The known ``namespace/name`` of each pod, by UID.
-        version_source: A description of how the kubelet version was determined.
-        notes: Problems found while reading.
-        machine_source: Where the NUMA topology comes from. Empty if it is unknown.
-        site: Where the fixes are made.
-    """
-
-    host: Host
-    names: InputNames
+    # What to check. Exactly one of these is set, depending on the file that the user passed.
     validation: ValidationInput | None
     log: str | None
-    image: KernelImage | None
-    kernel_release: str | None
-    checkpoint_path: str
-    checkpoint_file: str | None
-    node_checkpoint: str
-    is_copy: bool
+
+    # That file, or else the node's own checkpoint.
+    checkpoint_path: str  # for display
+    checkpoint_file: str | None  # what an update replaces, or None if it must not write
+    node_checkpoint: str  # the absolute path of the checkpoint on its node
+    is_copy: bool  # rather than the file on the live node
+
+    # The node. None means unknown.
+    host: Host
     node_name: str | None
-    unit: str | None
-    pod_names: Mapping[str, str]
-    version_source: str
-    notes: tuple[Note, ...]
-    machine_source: str
-    site: Site
+    unit: str | None  # kubelet's systemd unit
+    image: KernelImage | None
+    kernel_release: str | None  # as from ``uname -r``
+    pod_names: Mapping[str, str]  # ``namespace/name`` by UID
+    site: Site  # where the fixes are made
+
+    # How the inputs were obtained.
+    names: InputNames  # the files and settings that the user passed
+    version_source: str  # empty for a log
+    machine_source: str  # empty if the NUMA topology is unknown
+    notes: tuple[Note, ...]  # problems found while reading
 
     def require_validation(self) -> ValidationInput:
         """Return the data to validate. Raise `InputError` if a kubelet log was passed instead."""
@@ -181,23 +173,20 @@ def read_node_inputs(
     file, origin = source.file, source.origin
     image, image_note = read_kernel_image(host, options.iomem, is_remote=origin.is_remote)
 
-    validation = log = None
-    notes: tuple[Note, ...] = ()
-    writable_path = file.writable_path
-    machine_source = ""
+    notes: tuple[Note, ...]
     if source.is_log:
+        validation = None
         config = kubelet.given_config
         log = decode_log(file.data or b"", file.display_path)
-        if options.iomem and image_note:
-            notes = (image_note,)
+        notes = (image_note,) if options.iomem and image_note else ()
     else:
         validation, notes = assess(_read_node(host, kubelet, options, source, image, image_note))
         config = validation.config
-        if validation.checkpoint != file.data:
-            # Rewriting a checkpoint that was extracted from other text would discard that text.
-            writable_path = None
-        if validation.coverage.machine_known:
-            machine_source = describe_topology_source(host, options.machine_info)
+        log = None
+    # Rewriting a checkpoint that was extracted from other text would discard that text.
+    is_extracted = validation is not None and validation.checkpoint != file.data
+    has_topology = validation is not None and validation.coverage.machine_known
+    machine_source = describe_topology_source(host, options.machine_info) if has_topology else ""
 
     return NodeInputs(
         host=host,
@@ -207,7 +196,7 @@ def read_node_inputs(
         image=image,
         kernel_release=read_kernel(host),
         checkpoint_path=file.display_path,
-        checkpoint_file=writable_path,
+        checkpoint_file=None if is_extracted else file.writable_path,
         node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or source.root_dir),
         is_copy=origin.is_copy,
         node_name=read_node_name(host) if origin.describes_node else None,
@@ -306,26 +295,21 @@ def _read_node(
     if not has_user_settings(kubelet):
         # If a shell computes some of the node's flags, those may cure what looks like an error.
         validation = without_incomplete_config(validation)
+    # Besides the inputs, `assess` needs the signs that the checkpoint is from another machine.
     return NodeReading(
         inputs=validation,
         name=options.checkpoint,
         is_other_root=not host.is_local,
         is_collected=read_recorded_root_dir(host) is not None,
-        uses_local_machine=not ignores_host and _compares_copy_with_this_machine(host, options),
-        has_run_kubelet=origin.is_live or host.exists(os.path.dirname(CHECKPOINT)),
+        uses_local_machine=(
+            not ignores_host and uses_local_machine(host, options.checkpoint, options.machine_info)
+        ),
+        has_run_kubelet=has_run_kubelet(host, origin),
         backups=read_backups(file.writable_path) if file.writable_path else (),
         checkpoint_notes=checkpoint_notes,
         machine_notes=tuple(map(Note, warnings)),
         image_note=image_note,
     )
-
-
-def _compares_copy_with_this_machine(host: Host, options: InputOverrides) -> bool:
-    """Return whether this machine is read for a checkpoint outside kubelet's default directory."""
-    if options.checkpoint is None or options.machine_info is not None or not host.is_local:
-        return False
-    directory = os.path.dirname(os.path.abspath(options.checkpoint))
-    return options.checkpoint == "-" or directory != DEFAULT_ROOT_DIR
 
 
 def _input_names(host: Host, kubelet: KubeletReader, options: InputOverrides) -> InputNames:

@@ -63,6 +63,7 @@ def read_reservation_input(
     origin = find_origin(host, checkpoint, machine_info, root_dir=root_dir)
     is_node = origin.describes_node
     # A copied checkpoint stands for its own node, to which this machine's settings do not apply.
+    # `select_config` would still use them if the user passed no configuration file.
     is_foreign_copy = not is_node and not origin.is_live
     config = kubelet.given_config if is_foreign_copy else select_config(kubelet, origin)
 

@@ -49,6 +49,7 @@ def read_named_checkpoint(host: Host, path: str) -> CheckpointFile:
             data = read_input("-", limit=MAX_LOG_BYTES)
         return CheckpointFile(data, "standard input", writable_path=None)
     if os.path.isdir(path):
+        # The hint for this kind of error names --root, which is the option that takes a directory.
         raise MissingInputError(MissingInput.MATCHING_MACHINE, "is a directory", source=path)
     with explaining_log_size():
         raw = read_checkpoint(host, path, limit=MAX_LOG_BYTES)

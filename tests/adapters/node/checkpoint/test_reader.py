@@ -9,10 +9,9 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint.access import find_unit
-from memqos.adapters.node.checkpoint.origin import find_origin
+from memqos.adapters.node.checkpoint.origin import find_origin, uses_local_machine
 from memqos.adapters.node.checkpoint.reader import (
     InputOverrides,
-    _compares_copy_with_this_machine,
     read_node_inputs,
     read_validation_input,
 )
@@ -67,7 +66,7 @@ def test_saved_node_is_read_with_an_assumed_version() -> None:
 def test_only_an_external_checkpoint_may_be_from_another_machine(
     root: str, options: InputOverrides, *, expected: bool
 ) -> None:
-    assert _compares_copy_with_this_machine(Host(root), options) is expected
+    assert uses_local_machine(Host(root), options.checkpoint, options.machine_info) is expected
 
 
 def test_checkpoint_next_to_pods_is_compared_with_this_machine(fs: FakeFilesystem) -> None:

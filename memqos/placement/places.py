@@ -1,0 +1,111 @@
+"""Choose the place in which a new value for a kubelet setting takes effect and lasts.
+
+The fields are first divided among kubelet's files and flags, by precedence. If a *platform*
+generates one of those, its edit then moves to the platform's own settings. Most platforms, such as
+Talos and EKS, have a `Distribution` that lists these. Rancher and k0s are known by their paths.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from attrs import evolve
+
+from memqos.base.distributions import Distribution
+from memqos.placement.platforms import (
+    K0S_PLACE,
+    RANCHER_PLACE,
+    hints_for,
+    is_k0s,
+    is_rancher_file,
+    shows_k0s,
+)
+from memqos.placement.precedence import (
+    KUBELET_FLAGS,
+    LocatedEdit,
+    fields_to_set_as_flags,
+    file_and_flag_edits,
+    locate_edits,
+)
+from memqos.placement.site import ConfigFiles, Site
+from memqos.reporting.advice import Edit
+
+
+class PlacedEdit(NamedTuple):
+    """The values to set in one place. `Edit.target` names it, as a phrase that follows "in"."""
+
+    edit: Edit
+    file: str | None = None  # the path, if the operator edits a file that memqos read
+    hints: Sequence[str] = ()  # the platform's remarks on these fields
+    is_generic: bool = False  # Neither kubelet's files nor a platform are known.
+
+
+def choose_places(fields: Mapping[str, object], site: Site) -> list[PlacedEdit]:
+    """Place fields by the files that were read, or by the platform if those cannot be edited."""
+    files = site.files
+    placed = []
+    if files and (not site.distribution.generates_config or _is_platform_input(files)):
+        for located in _divide_among_files(fields, files, site):
+            placed += _redirect_if_generated(located, files, site)
+    return placed or places_without_files(fields, site)
+
+
+def places_without_files(fields: Mapping[str, object], site: Site) -> list[PlacedEdit]:
+    """Place fields by the platform alone, and name no file."""
+    placed: list[PlacedEdit] = []
+    for edit in file_and_flag_edits(fields, site.config):
+        if site.distribution.generates_config:
+            placed += _platform_places(edit, site.distribution)
+        elif is_k0s(site) and not edit.as_flags:  # A worker profile of k0s has only fields.
+            placed.append(PlacedEdit(evolve(edit, target=K0S_PLACE)))
+        else:
+            placed.append(PlacedEdit(edit, is_generic=True))
+    return placed
+
+
+def _is_platform_input(files: ConfigFiles) -> bool:
+    """Return whether the user passed a platform's own settings, such as a Talos patch."""
+    if files.content is None or not files.is_given:
+        return False
+    return files.content.is_pool or bool(files.content.talos_sections)
+
+
+def _divide_among_files(
+    fields: Mapping[str, object], files: ConfigFiles, site: Site
+) -> list[LocatedEdit]:
+    sources = files.content
+    if sources and files.is_given:
+        # The node's flags also override a file that the user passed. Only their names matter here.
+        sources = evolve(sources, flags=dict.fromkeys(fields_to_set_as_flags(site.config)))
+    return locate_edits(fields, sources, files.main)
+
+
+def _redirect_if_generated(
+    located: LocatedEdit, files: ConfigFiles, site: Site
+) -> list[PlacedEdit]:
+    """Move an edit to the platform's settings if the platform would overwrite its file or flag."""
+    edit, file = located
+    if file and is_rancher_file(file):
+        return [PlacedEdit(evolve(edit, target=RANCHER_PLACE))]
+    edits_main_file_of_node = edit.target == files.main and not files.is_given
+    if (file and shows_k0s(file)) or (is_k0s(site) and edits_main_file_of_node):
+        return [PlacedEdit(evolve(edit, target=K0S_PLACE))]
+    edits_command_line = edit.target == KUBELET_FLAGS
+    if edits_command_line and site.distribution.accepts_flags:  # as in Talos' extraArgs
+        return list(_platform_places(edit, site.distribution))
+    return [PlacedEdit(edit, file)]
+
+
+def _platform_places(edit: Edit, distribution: Distribution) -> Iterator[PlacedEdit]:
+    """Divide an edit among the platform's places, leaving out the fields that it lacks."""
+    by_place: dict[str, dict[str, object]] = {}
+    for name, value in edit.fields.items():
+        if place := distribution.place_of(name, as_flag=edit.as_flags):
+            by_place.setdefault(place, {})[name] = value
+    # With a `flags_key`, the place already mentions flags, as in "spec.kubelet.flags of ...".
+    must_mention_flags = edit.as_flags and not distribution.flags_key
+    for place, fields in by_place.items():
+        target = f"{KUBELET_FLAGS} in {place}" if must_mention_flags else place
+        hints = hints_for(fields, distribution)
+        yield PlacedEdit(evolve(edit, target=target, fields=fields), hints=hints)
