@@ -53,10 +53,10 @@ DEPENDENT: dict[str, tuple[Fields, Fields]] = {
     ),
     "qos-cgroups": ({"cgroupsPerQOS": False}, {"enforceNodeAllocatable": ["none"]}),
 }
-#: The verdict for each kind of source, and the checks that are skipped instead.
+#: The verdict for each kind of source, and the settings that pass instead.
 SOURCES = {
     "complete": (FAIL, ()),
-    "pool": (FAIL, ()),
+    "pool": (FAIL, ("reserved-cgroup",)),  # k0s presets kubeReservedCgroup.
     "eks": (FAIL, ("enforced-amount", "reserved-cpu")),
     "drop-in.conf": (UNKNOWN, ("reserved-cpu",)),
     "flags": (UNKNOWN, ("reserved-cpu",)),

@@ -48,8 +48,10 @@ UNTHROTTLE = re.compile(
 UNPROTECT = re.compile(
     r"(echo 0 >|Write 0 to) /sys/fs/cgroup/\S+/memory\.(min|low)|Memory(Min|Low)=0\b"
 )
+#: Advice to change a memory reservation. Reserving CPUs does not affect reservedMemory.
 RESERVE = re.compile(
-    r"\b(raise|lower|reserve|add)\b(?:[^.]|\.\w)*(systemReserved|kubeReserved|evictionHard)",
+    r"\b(raise|lower|reserve(?! the CPUs)|add)\b"
+    r"(?:[^.]|\.\w)*(systemReserved|kubeReserved|evictionHard)",
     re.IGNORECASE,
 )
 RESIZE = re.compile(r"resources\.(requests|limits)\.memory|requests and limits")
