@@ -47,9 +47,9 @@ class Document:
         locate: Returns the line of a JSON path such as ``$.a[0].b``, or of its nearest ancestor.
         template: The file in Helm's ``# Source:`` comment, or None.
         is_large: Whether it is a large JSON document, or an item of one.
-        repeated_keys: Each key that appears again, after the mapping that has it.
+        repeated_keys: A pair of the mapping and the key, for each key that appears again.
         entries: If there is such a key, all keys and values of the top-level mapping, in order.
-        strings: The quoted and block scalars of a YAML document.
+        strings: The quoted and block scalars of a YAML document, which can embed more YAML.
         path: The JSON path of `data`. If it is an item that `iterate_items` split off, `number`,
             `line` and the paths for `locate` are those of the whole list.
     """

@@ -24,6 +24,7 @@ _MAX_PATH_LENGTH = 4096
 _TAIL_LENGTH = 1024
 # A document's last line, the separator and a byte order mark: "a: 1\n---\n\ufeff". kubectl splits
 # the stream at the separator and decodes each part as a file, which drops a mark at its start.
+# The last line can itself follow a mark, and must not be another separator.
 _MARKED_DOCUMENT = r"(?:(?<=\n)|(?<=\n\ufeff))((?!---).*\n---\r?\n)\ufeff"
 # Lines that kubectl can take for the start of a document, although they are text in YAML.
 # The first is `---#`, or `---` before unusual whitespace.

@@ -36,7 +36,10 @@ _BOTTLEROCKET_FIELDS: Final = (
 
 
 def edit_lines(edit: Edit) -> list[str]:
-    """Format an edit's fields as kernel parameters, kubelet flags or YAML lines."""
+    """Format an edit's fields as kernel parameters, kubelet flags, TOML or YAML lines.
+
+    An edit of the node itself has no file to paste into, and so no lines.
+    """
     if edit.target == NODE:
         return []
     if edit.target == KERNEL_COMMAND_LINE:
@@ -45,6 +48,7 @@ def edit_lines(edit: Edit) -> list[str]:
         return [_extra_args_line(name, value) for name, value in edit.fields.items()]
     if edit.as_flags:
         return [_flag_line(edit.flag_prefix, name, value) for name, value in edit.fields.items()]
+    # Bottlerocket's TOML is used only if it has a key for every field, and none is removed.
     has_keys = all(name in _BOTTLEROCKET_FIELDS and value for name, value in edit.fields.items())
     if edit.target == BOTTLEROCKET.place and has_keys:
         return [_bottlerocket_line(name, value) for name, value in edit.fields.items()]

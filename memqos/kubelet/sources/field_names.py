@@ -60,6 +60,7 @@ def spelled_field(name: str) -> str | None:
     ('memorySwap.swapBehavior', 'systemReserved')
     """
     # k3s and RKE2 ignore dashes before the name of a flag, and NAME-=VALUE extends its value.
+    # A name with outer dashes is therefore a flag in their syntax, and not a misplaced field.
     if not is_field_name(name) or name != name.strip("-"):
         return None
     while name:

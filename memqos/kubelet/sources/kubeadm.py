@@ -63,7 +63,8 @@ def find_replacing_file(unit: Unit, texts: Mapping[str, str]) -> str:
     same_name = [name for name in texts if name.endswith(posixpath.basename(kubeadm_drop_in))]
     drop_in_in_effect = same_name[-1]
     is_hidden = drop_in_in_effect != kubeadm_drop_in
-    if "config-dir" in flags and (not is_hidden or "--config-dir" in texts[drop_in_in_effect]):
+    is_hidden_without_directory = is_hidden and "--config-dir" not in texts[drop_in_in_effect]
+    if "config-dir" in flags and not is_hidden_without_directory:
         return ""  # The directory replaces the file on purpose.
     if is_hidden:
         return drop_in_in_effect

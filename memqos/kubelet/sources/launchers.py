@@ -126,7 +126,9 @@ def rank_service(
     `lacks_config` says that ``--config`` names a missing file, and `is_unused` that kubelet's
     checkpoint is in the default directory instead of the launcher's.
     """
-    if launcher == "k0s":  # Its --config is not kubelet's, but it always passes --root-dir.
+    if launcher == "k0s":
+        # Its own flags, such as --config, are not kubelet's. But an enabled k0s always passes
+        # at least --root-dir to kubelet.
         passes_flags = is_enabled or "kubelet-extra-args" in flags
     else:
         passes_flags = has_flag(flags)

@@ -47,6 +47,7 @@ class NodeSources(NamedTuple):
         command = self.overrides.command
         overrides = Overrides(command) if self.is_merged else self.overrides
         config = overrides.merge(main_file)
+        # kubelet has other defaults without a file. A file that is named but unseen still counts.
         has_only_flags = config.fields is None and not config.referenced_files
         if has_only_flags and not config.defaults:
             config = evolve(config, defaults=NO_FILE_DEFAULTS)

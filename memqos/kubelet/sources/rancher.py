@@ -102,4 +102,5 @@ def choose_file_to_edit(arguments: Mapping[str, list[str]]) -> str:
     for file, flags in reversed(flags_by_file.items()):
         if any(name in FLAGS for name in flags):
             return file
+    # No file sets a flag that memqos reads, so none would override a change in the first.
     return next(iter(arguments))

@@ -126,6 +126,7 @@ def _recorded_totals(inputs: ValidationInput) -> dict[str, int]:
 
 def _total_step(config: KubeletConfig, totals: Mapping[str, int]) -> UndoStep:
     """Ask for the recorded total. The current parts follow, because no file shows a default."""
+    # These are raw texts from a file, so a malformed one could hold a secret.
     system = redact(config.system_reserved.get(MEMORY, "0"))
     kube = redact(config.kube_reserved.get(MEMORY, "0"))
     threshold = redact(config.memory_available or "0")

@@ -34,6 +34,7 @@ def resolve_settings(config: KubeletConfig, minor_version: int | None) -> Memory
     newer = resolve_config(config, minor_version=None, assumed_version=assume_version(config))
     if newer.minor_version == settings.minor_version:
         return settings  # A newer version would not help.
+    # Errors of the newer version remain findings. Those that only the default has are uncertain.
     uncertainty = uncertain_refusal(settings.errors, newer.minor_version, newer.errors)
     return evolve(newer, validation=newer.validation + Report(unchecked=[uncertainty]))
 

@@ -185,6 +185,7 @@ def _unit_corrections(
     block: ResourcesBlock, nanos: Mapping[AmountKey, int], page_size: int
 ) -> dict[str, str]:
     """Return what was meant by memory amounts of less than a page, as in {"limits": "512Mi"}."""
+    # The sides are requests, limits and max. Only a LimitRange has the last.
     nanos_by_side = {side: nanos.get((side, "memory")) for side in LIMIT_RANGE_KEYS}
     tiny_texts = {
         side: block.amounts[side, "memory"].text

@@ -65,7 +65,8 @@ def trace_request(
 def trace_in_kustomization(rendered: Problem, candidates: Sequence[Problem]) -> Problem | None:
     """Return the base or patch that a problem comes from, or None if that is not clear."""
     if rendered.depends_on_qos_class:
-        # A workload's base is never a candidate for such a problem, so any match could be wrong.
+        # A base does not show the final QoS class, so `FindingMerger` omits its problem from the
+        # candidates. Any that remains could be the wrong one.
         return None
     if len(candidates) == 1:  # Kustomize computes no amounts, so some input must state this one.
         return candidates[0]

@@ -101,6 +101,7 @@ def _complete_advice(finding: Finding, plan: Plan, pod: Pod, cache: SideEffectCa
 def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iterator[SkippedCheck]:
     config, node = plan.config, plan.node
     if node.is_assumed:
+        # The input has several Node objects, and memqos has checked only one of them.
         yield SkippedCheck("other-nodes", MissingInput.NODE_NAME)
     if config.kubelet.source.is_partial:
         yield SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)

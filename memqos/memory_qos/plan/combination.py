@@ -113,6 +113,7 @@ def _group_by_problem(
                 continue
             # A total is reported once, even if a change makes it a warning in only some targets.
             severity = None if finding.code in codes_with_total else finding.severity
+            # `codes` also has the codes of the finding's symptoms.
             problem = (finding.codes, severity, finding.path, finding.setting)
             # Two findings of one plan can differ only in their messages, as for two reserved
             # cgroups. They stay apart, and the second joins the second of every other plan.

@@ -117,6 +117,7 @@ def _blame_on_change(finding: Finding) -> Finding:
     if not finding.prevents_startup:
         return finding
     summary = "kubelet would not start after the proposed change"
+    # A headline could use the old predicate in place of the summary.
     return evolve(finding, summary=summary, predicate=None)
 
 

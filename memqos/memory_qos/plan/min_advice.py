@@ -52,6 +52,7 @@ def use_soft_policy(plan: Plan) -> Advice | None:
     )
     return evolve(
         advice,
+        # The command is an audit, which lists the cgroups that still have their old values.
         steps=(*advice.steps, Step(RESET_LEFTOVERS, list_resets(is_rollback=False))),
         alternative=Step(
             "Alternatively, set the memory request below the limit, which will make a Guaranteed "

@@ -137,7 +137,7 @@ def _mark_unlisted(incident: Incident) -> Incident:
 
 def _add_logged_capacity(incidents: list[Incident]) -> list[Incident]:
     """Take the size of each node from the largest total in its node-wide OOM reports."""
-    # The kernel counts the node's memory in pages.
+    # The kernel logs the total in pages, so it is reliable only if the page size is known.
     node_wide = [item for item in incidents if item.is_node_shortage and item.event.page_size]
     nodes = {}
     for item in sorted(node_wide, key=lambda item: item.memory.total_bytes or 0):
@@ -172,6 +172,7 @@ def _mark_blamed(incidents: list[Incident]) -> list[Incident]:
 
     This keeps the report from advising both a limit and a higher limit for one daemon.
     """
+    # Only the advice for a limit outside the pods reads the mark.
     if not any(item.cause is KillCause.OTHER_LIMIT for item in incidents):
         return incidents
     blamed = {program for item in incidents for program in blamed_programs(item)}

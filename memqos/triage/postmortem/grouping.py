@@ -171,6 +171,7 @@ def _edited_limit(kill: KillExplanation) -> _EditedLimit | None:
     if not (kill.is_own_limit and kill.pod_name and edits):
         return None
     workload = kill.workload if is_named_by_kubernetes(kill) else workload_name(kill.pod_name)
+    # The path of a field names its container, as in containers[app].resources.limits.memory.
     return _EditedLimit(workload, field=next(iter(edits[0].fields)))
 
 

@@ -82,6 +82,7 @@ def _is_sum(pod: PlannedCgroup, containers: Sequence[PlannedCgroup]) -> bool:
     if len(containers) == 1 and pod.files.items() <= containers[0].files.items():
         return True  # The usual case needs no arithmetic.
     for file, value in pod.files.items():
+        # "max" means that nothing is set: it adds nothing to the total, and needs no match.
         values = (container.files.get(file, "0") for container in containers)
         total = sum(parse_int(item) for item in values if item != "max")
         if value not in ("max", str(total)):

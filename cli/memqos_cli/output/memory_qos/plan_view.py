@@ -206,6 +206,7 @@ def note_plan_state(plan: Plan, output: Output) -> None:
         return
     if output.notice:  # The `change_notice` takes its place.
         return
+    # Each line becomes a note, so the state must be on one line.
     unwrapped_state = " ".join(_plan_state_text(plan).split())
     text = clause(unwrapped_state) + "\n"
     if plan.behavior is not None:

@@ -102,6 +102,7 @@ def parse_file(
     """
     config = parse_fragment(data, name, is_drop_in=is_drop_in, follows_talos=follows_talos)
     config = evolve(config, flag_locations=dict.fromkeys(config.flags, Location(name)))
+    # A value of a type that kubelet cannot decode is recorded as a fault.
     return _record_fields(check_passed_types(config, name, is_drop_in=is_drop_in), name)
 
 

@@ -51,6 +51,7 @@ def node_files_to_edit(host: Host, name: str, config: ConfigFragment | None) -> 
     root = _copy_root(host)
     # A snapshot of k3s or RKE2 records which file on the node has the list of kubelet's flags.
     if host.is_snapshot() and (flags_file := host.find_text(FLAGS_SOURCE_RECORD).strip()):
+        # An empty list is enough to make the advice edit kubelet-arg in that file.
         return ConfigFiles(flags_file, parse_rancher_arguments([]), copy_root=root)
     if config is None:
         usual_file = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
@@ -66,6 +67,7 @@ def node_files_to_edit(host: Host, name: str, config: ConfigFragment | None) -> 
         _NODE_CONFIG,
         evolve(config, fields_by_file={}),
         copy_root=root,
+        # An edit cannot target the files in an archive, but an undo names them if they are real.
         in_archive=None if may_be_merged else files,
     )
 

@@ -67,7 +67,7 @@ def check_installation(
         return installation, predict_next_start(installation)
     except (HostIOError, InputError) as error:
         is_k3s = process is not None and find_launcher(process.argv[0], running) == "k3s"
-        if not running and not is_k3s:  # k3s counts even if its process shows no flags.
+        if not running and not is_k3s:  # k3s embeds kubelet, so it can run without flags.
             raise
         if isinstance(error, HostIOError):  # A healthy node can keep its files private.
             return None, NextStart(unread_file=error.path)

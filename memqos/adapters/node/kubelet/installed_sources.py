@@ -69,6 +69,7 @@ def installed_sources(host: Host, launcher: str, service: Service) -> NodeSource
     if launcher == "kubelet":
         return _kubelet_service_sources(host, service)
     if launcher in RANCHER_LAUNCHERS and "kubelet-arg" in service.flags:
+        # The unit itself configures kubelet, which `default_sources` would not see.
         return installed_rancher_sources(host, launcher, service)
     if may_be_leftover(launcher, service):  # Any other installer may have replaced it.
         return default_sources(host)
@@ -95,6 +96,7 @@ def _kubelet_service_sources(host: Host, service: Service) -> NodeSources | None
     is_in_use = service.is_enabled and "config" not in unit_flags
     if sources := default_sources(host, "kubelet" if is_in_use else None):
         return sources
+    # There are flags, but no file in any known place. Either kubelet needs none, or it is unseen.
     has_only_flags = has_flag(unit_flags) and "config" not in unit_flags
     return _read_unit_command(host, service, command)._replace(lacks_file=not has_only_flags)
 

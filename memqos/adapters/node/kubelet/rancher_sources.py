@@ -127,6 +127,7 @@ def _read_sources(
         _parse_with_defaults(distribution, flags, arguments.place),
         flag_faults=faults,
         flag_locations=locate_flags(flags, texts),
+        # The command line can add to the files, so it must be seen in the process or in the unit.
         shows_flags=bool(accepted or (service.unit and service.unit.arguments)),
         missing_config_dir=missing_config_dir(host, flags.get("config-dir", [""])[-1]),
     )
@@ -153,6 +154,7 @@ def _parse_with_defaults(distribution: str, flags: Flags, place: str) -> ConfigF
     settings = {flag: values for flag, values in flags.items() if flag not in _COPY_NAMES}
     document = {"kubelet-arg": _as_arguments(settings)}
     fragment = parse_fragment(json.dumps(document).encode(), place)
+    # The parser took the document for a user's file, but it holds only this node's flags.
     return evolve(fragment, unread=(), distribution=DISTRIBUTIONS[distribution], is_pool=False)
 
 

@@ -36,6 +36,7 @@ def find_root_dir(host: Host, configured: str | None = None) -> str:
         InputError: The directory is ambiguous, or is not a literal absolute path.
         HostIOError: A k3s or RKE2 configuration file cannot be read.
     """
+    # Only a snapshot has a recorded directory, and it keeps its checkpoints in the default one.
     if configured is not None and read_recorded_root_dir(host) is None:
         return resolve_root_dir({"root-dir": [configured]})
     processes = find_kubelet(host).verified

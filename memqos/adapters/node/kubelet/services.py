@@ -124,6 +124,7 @@ def _read_rank(host: Host, launcher: str, service: Service) -> tuple[bool, ...]:
     is_unused = False
     with suppress(MemqosError):  # A broken leftover must not stop the search.
         flags = read_start_flags(host, launcher, service)
+        # If only the default directory has a checkpoint, another service's kubelet wrote it.
         has_own_checkpoint = _has_checkpoint(host, resolve_root_dir(flags))
         is_unused = not has_own_checkpoint and _has_checkpoint(host, DEFAULT_ROOT_DIR)
 

@@ -78,6 +78,7 @@ def shared_memory_user(incident: Incident) -> Consumer | None:
 
     for process in filter(None, (*memory.consumers, memory.victim)):
         mapped = process.shmem_bytes
+        # With a threshold of 0, the RSS of any process would pass.
         if mapped is None and not_shared > 0 and process.rss_bytes > rss_threshold:
             mapped = process.rss_bytes
         if mapped and mapped >= nearly_all:

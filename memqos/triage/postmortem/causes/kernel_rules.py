@@ -198,6 +198,7 @@ def _jvm_heap(incident: Incident, blame: Blame, *, filled_own_limit: bool) -> Fi
         return None
     if filled_own_limit and lower_heap(incident):
         return None  # The advice for the limit already names the JVM's option.
+    # Without statistics, nothing shows what filled the limit, so the heap cannot be ruled out.
     may_have_filled_limit = not incident.is_shared and not incident.memory.breakdown
     if not (filled_own_limit or may_have_filled_limit or blame.victim_filled_node):
         return None
@@ -216,6 +217,7 @@ def _group_kill(incident: Incident, main_cause: Finding) -> Finding | None:
     if not event.is_group or incident.pod is None or len(event.processes) < 2:
         return None
     may_be_process_memory = main_cause.rule in (rules.PROCESS_MEMORY, rules.UNDETERMINED)
+    # If the container as a whole explains the shortage, its victim alone does not.
     may_be_one_process = may_be_process_memory and not blamed_group_bytes(incident)
 
     processes = counted(len(event.processes), "process")

@@ -79,7 +79,7 @@ def _find_peak(kill: Incident, peaks: Counter[_User]) -> Peak | None:
     """Return the container's or program's peak usage if doubling the limit would not cover it."""
     limit = reached_limit(kill)
     doubled = doubled_bytes(limit)
-    if not doubled:
+    if not doubled:  # The limit is unknown or implausible.
         return None
     workload = known_workload(kill) or kill.pod
     program = kill.event.victim.name if kill.event.victim else None

@@ -36,6 +36,7 @@ SHRINK_HOST_TMPFS = fix(
 
 def fit_tmpfs(incident: Incident) -> Advice:
     """Return advice for a pod whose files in tmpfs filled its limit."""
+    # At the pod's own limit, `resize_victim` may advise a smaller heap, but files used the memory.
     advice = (
         double_limit(reached_limit(incident)) if incident.is_own_limit else resize_victim(incident)
     )

@@ -117,6 +117,7 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     )
     advice = limit_daemon(edit_memory(None, anywhere, for_any_pod=True))
     if incident.cause is KillCause.OTHER_LIMIT:
+        # The process is in no pod, and Talos has no systemd, so neither setting applies there.
         return evolve(advice, on_talos=raise_service_limit(incident))
     return evolve(advice, on_talos=edit_memory(None, in_pod, for_any_pod=True))
 
@@ -147,7 +148,7 @@ def kill_single_process(incident: Incident) -> Advice:
     steps = ["set singleProcessOOMKill: true in the kubelet configuration (1.32 or later)"]
     if not distribution.generates_config:
         steps.append("restart kubelet")
-    if not distribution.rollout_resets_checkpoints:
+    if not distribution.rollout_resets_checkpoints:  # Such a rollout recreates every pod.
         steps.append("and recreate the pod")
     cautions = [
         (

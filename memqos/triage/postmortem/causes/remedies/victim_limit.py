@@ -26,6 +26,7 @@ def reached_limit(incident: Incident) -> ReachedLimit:
         qos=incident.qos or (qos_class(manifest) if manifest else None),
         container=container,
         unnamed=unnamed,
+        # For a pod, this is None unless Talos generates the pod from a setting of its own.
         setting=control_plane_limit(manifest) if incident.pod else "the limit",
         node_bytes=incident.node.allocatable_bytes or incident.node.capacity_bytes,
         peak=incident.peak,
