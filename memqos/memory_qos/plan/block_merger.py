@@ -8,12 +8,16 @@ With ``memory: 512m`` in a chart's values, three checks find the same mistake:
 
 The rendered problem links the other two. The planned finding then takes the source's line and
 `Finding.cause`, by which a report merges findings, and the source problem is not reported again.
+
+A problem that `depends_on_qos_class` is only a suspicion, because one block does not show the
+pod's class. It is never reported itself, and serves only to trace a planned finding to a chart.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from attrs import evolve
 
@@ -49,12 +53,26 @@ _LARGE_REQUEST_RULES = (
 )
 
 
+class _Key(NamedTuple):
+    """What a planned finding is about."""
+
+    pod: str | None
+    code: str
+    part: str | None  # the field, or else the container; None for the whole pod
+
+
 class FindingMerger:
-    """Starts with the planned findings and source problems, and takes each rendered problem."""
+    """Starts with the planned findings and source problems, and takes each rendered problem.
+
+    Call `findings` last. Every planned finding is in its result, and so is each source problem
+    that none of them took over. If several rendered problems match one planned finding, the first
+    decides its cause.
+    """
 
     def __init__(self, planned: Iterable[Finding], source_problems: Iterable[Problem]) -> None:
         self._planned = [_PlannedFinding(finding) for finding in expand_findings(planned)]
         self._planned_by_key = {item.key: item for item in self._planned}
+        # A source problem and its rendered copies have the same signature: code, text and value.
         self._sources_by_signature: dict[Hashable, list[Problem]] = defaultdict(list)
         # What to report for each problem that no planned finding has taken over.
         self._unplanned: dict[Problem, Finding] = {}
@@ -85,9 +103,9 @@ class FindingMerger:
 
         if source:
             self._unplanned.pop(source, None)
-            planned.move_to(source.finding.location, self._assign_cause(source, rendered.block))
+            planned.take_over(source.finding.location, self._assign_cause(source, rendered.block))
         elif not rendered.depends_on_qos_class:
-            planned.move_to(rendered.finding.location, rendered.finding.cause)
+            planned.take_over(rendered.finding.location, rendered.finding.cause)
 
     def locate_large_request(
         self, rendered: ResourcesBlock, values: Sequence[ResourcesBlock], template: Template
@@ -96,13 +114,13 @@ class FindingMerger:
         for rule in _LARGE_REQUEST_RULES:
             is_about_container = rule is REQUEST_NEAR_LIMIT
             container = rendered.container if is_about_container else None
-            planned = self._planned_by_key.get((rendered.subject, rule.code, container))
+            planned = self._planned_by_key.get(_Key(rendered.subject, rule.code, container))
             if planned is None or container_to_edit(planned.finding) != rendered.container:
                 continue
             source, possible = trace_request(planned.finding, rendered, values, template)
             planned.add_possible_lines(possible)
             if source:
-                planned.finding = evolve(planned.finding, location=source.finding.location)
+                planned.point_at(source.finding.location)
 
     def findings(self) -> Iterator[Finding]:
         """Yield all findings. The planned ones come first, to lead those with the same cause."""
@@ -124,9 +142,9 @@ class FindingMerger:
         """Return the plan's own finding about a rendered problem, if it has one."""
         pod, code = rendered.pod, rendered.code
         if rendered.rule is MIN_EQUALS_MAX:  # The plan reports this rule for the whole pod.
-            return self._planned_by_key.get((pod, code, None))
-        about_field = self._planned_by_key.get((pod, code, rendered.evidence["field"]))
-        return about_field or self._planned_by_key.get((pod, code, rendered.container))
+            return self._planned_by_key.get(_Key(pod, code, None))
+        about_field = self._planned_by_key.get(_Key(pod, code, rendered.evidence["field"]))
+        return about_field or self._planned_by_key.get(_Key(pod, code, rendered.container))
 
     def _add_unplanned(self, rendered: Problem, sources: Sequence[Problem]) -> None:
         """Report a problem that the plan lacks at its sources, or else at the rendered object."""
@@ -142,8 +160,9 @@ class FindingMerger:
     def _assign_cause(self, source: Problem, rendered: ResourcesBlock) -> tuple[str, str] | None:
         """Choose a cause that keeps the findings of two workloads apart, if they share a source.
 
-        The first workload gets the source's own cause, so it merges with any other finding about
-        that line. Each later one gets a new cause.
+        Suppose that one line of values.yaml sets the limits of both web and worker. web comes
+        first and gets the line's own cause, so it merges with any other finding about that line.
+        The cause for worker also includes its name, so it is reported separately.
         """
         # Overlays can rename web to prod-web and dev-web, which still count as one workload.
         definition = source.block if name_match_length(source.block, rendered) else rendered
@@ -163,15 +182,18 @@ class _PlannedFinding:
         self._possible_lines: set[Location] = set()
 
     @property
-    def key(self) -> tuple[str | None, str, str | None]:
-        """The pod, the code, and the field or else the container. That is None for a whole pod."""
+    def key(self) -> _Key:
         finding = self.finding
-        return finding.pod, finding.code, finding.evidence.get("field", finding.container)
+        return _Key(finding.pod, finding.code, finding.evidence.get("field", finding.container))
 
-    def move_to(self, location: Location | None, cause: tuple[str, str] | None) -> None:
-        # Each container can match a finding about its whole pod. The first one sets the cause.
+    def take_over(self, location: Location | None, cause: tuple[str, str] | None) -> None:
+        """Take the line and cause of a problem, unless another container of the pod came first."""
         if self.finding.cause is None:
             self.finding = evolve(self.finding, location=location, cause=cause)
+
+    def point_at(self, location: Location | None) -> None:
+        """Set only the line, for a finding that has no source problem to merge with."""
+        self.finding = evolve(self.finding, location=location)
 
     def add_possible_lines(self, sources: Iterable[Problem]) -> None:
         for source in sources:

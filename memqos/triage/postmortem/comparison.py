@@ -4,6 +4,12 @@ A kill at a workload's own limit is compared with that limit today. A kill or ev
 node is compared with the limit of its *culprit*, the container or service that filled the node.
 A pod that is gone counts as a change, unless it is part of a *series*, in which each new pod is
 killed in turn. A change of None means that the kill still stands as it was diagnosed.
+
+The steps depend on each other in this order:
+
+1. Find the series that still go on, and put the kills of each into one group.
+2. Judge each kill alone, and then take back `POD_GONE` if its group shows that the kills go on.
+3. Split each group, so that all kills of a part have the same change.
 """
 
 from __future__ import annotations
@@ -32,7 +38,14 @@ from memqos.triage.postmortem.current_node import CurrentNode
 from memqos.triage.postmortem.events import KillCause
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 from memqos.triage.postmortem.grouping import group_events
-from memqos.triage.postmortem.series import Series, SeriesKey, find_series, series_key, series_of
+from memqos.triage.postmortem.series import (
+    Series,
+    SeriesKey,
+    find_series,
+    join_series,
+    series_key,
+    series_of,
+)
 
 
 _OWN_LIMITS = (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT, KillCause.OTHER_LIMIT)
@@ -50,12 +63,9 @@ def split_by_change(
     A series is over after `recent_seconds` at the latest.
     """
     comparison = _Comparison(analysis.events, node, age_of, recent_seconds)
-    for group in _join_series(analysis.groups, comparison.series):
-        changes = [comparison.change_since(kill) for kill in group.events]
-        changes = _reconsider_gone_pods(group, changes, comparison.series)
-
+    for group in join_series(analysis.groups, comparison.series):
         parts = defaultdict(list)
-        for kill, change in zip(group.events, changes):
+        for kill, change in zip(group.events, comparison.judge(group)):
             workload = _workload_of_deleted_pod(kill, change)
             parts[change, workload].append(evolve(kill, workload=workload) if workload else kill)
         for (change, _), kills in parts.items():
@@ -63,7 +73,7 @@ def split_by_change(
 
 
 class _Comparison:
-    """Judges one kill at a time, with what the whole log shows about its limit and its culprit."""
+    """Judges each kill, with what the whole log shows about its limit and its culprit."""
 
     def __init__(
         self,
@@ -80,13 +90,17 @@ class _Comparison:
         self._last_kill_by_limit = {limit_identity(kill): kill for kill in at_own_limit}
 
         killed_culprits = self._culprits.own_kills()
-        self.series = find_series([*at_own_limit, *killed_culprits], age_of, recent_seconds)
-        for kill in killed_culprits:
-            if (key := series_key(kill)) and self._ends_series(kill):
-                del self.series[key]
+        found = find_series([*at_own_limit, *killed_culprits], age_of, recent_seconds)
+        # A workload that filled the node in pod after pod cannot do so again under a lower limit.
+        ended = {series_key(kill) for kill in killed_culprits if self._ends_series(kill, found)}
+        self.series = {key: series for key, series in found.items() if key not in ended}
 
-    def change_since(self, kill: KillExplanation) -> ChangeSinceKill | None:
-        """Return what has changed since a kill or an eviction."""
+    def judge(self, group: KillGroup) -> list[ChangeSinceKill | None]:
+        """Return what has changed since each kill or eviction of a group, in its order."""
+        changes = [self._change_since(kill) for kill in group.events]
+        return _reconsider_gone_pods(group, changes, self.series)
+
+    def _change_since(self, kill: KillExplanation) -> ChangeSinceKill | None:
         culprit = self._culprits.of(kill)
         if culprit and self._precedes_reading(kill):
             return self._change_of_culprit(kill, culprit)
@@ -125,12 +139,12 @@ class _Comparison:
         # The removal of one of several large pods is no change.
         return CAUSE_GONE if stands_out(culprit, kill) else None
 
-    def _ends_series(self, kill: KillExplanation) -> bool:
+    def _ends_series(self, kill: KillExplanation, found: Mapping[SeriesKey, Series]) -> bool:
         """Return whether this is the last pod of a series, and its workload has a limit now.
 
         The earlier pods may have no names by which to find their workload.
         """
-        series, culprit = series_of(kill, self.series), self._culprits.of(kill)
+        series, culprit = series_of(kill, found), self._culprits.of(kill)
         if series is None or culprit is None or series.last_pod != kill.pod:
             return False
         return (
@@ -154,31 +168,6 @@ class _Comparison:
         return sorted(kills, key=lambda kill: self._age_of(kill) or 0, reverse=True)
 
 
-def _join_series(
-    groups: Sequence[KillGroup], all_series: Mapping[SeriesKey, Series]
-) -> list[KillGroup]:
-    """Move the deleted pods of each series into the group of its last pod, if that is listed.
-
-    They were grouped apart, because only a pod in the pod list is named after its workload.
-    """
-    group_of_last_pod = {}
-    for index, group in enumerate(groups):
-        for kill in group.events:
-            series = series_of(kill, all_series)
-            if series and kill.manifest and kill.pod == series.last_pod:
-                group_of_last_pod[series_key(kill), kill.diagnoses[0].code] = index
-
-    events_by_group: dict[int, tuple[KillExplanation, ...]] = defaultdict(tuple)
-    for index, group in enumerate(groups):
-        kill = group.example
-        target = group_of_last_pod.get((series_key(kill), kill.diagnoses[0].code))
-        if kill.manifest is None and target is not None:
-            events_by_group[target] = group.events + events_by_group[target]  # oldest first
-        else:
-            events_by_group[index] += group.events
-    return [KillGroup(events) for events in events_by_group.values()]
-
-
 def _reconsider_gone_pods(
     group: KillGroup, changes: list[ChangeSinceKill | None], all_series: Mapping[SeriesKey, Series]
 ) -> list[ChangeSinceKill | None]:
@@ -200,5 +189,7 @@ def _workload_of_deleted_pod(kill: KillExplanation, change: ChangeSinceKill | No
 
     Such kills were grouped by their process name, which several workloads can share.
     """
+    # On a full node (is_shared), the change describes the culprit. Only the pod list then tells
+    # whether the victim's pod is gone.
     is_deleted = change is POD_GONE or (kill.is_shared and kill.is_unlisted)
     return workload_name(kill.pod_name or "") if is_deleted else ""

@@ -8,10 +8,11 @@ Times here are *ages*: the seconds since a kill, so the latest kill has the smal
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple, TypeVar
 
 from memqos.triage.postmortem.causes.incident import Incident
+from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 
 
 _MIN_SERIES_PODS = 3
@@ -81,6 +82,31 @@ def series_of(kill: Incident, series: Mapping[SeriesKey, Series]) -> Series | No
     return series.get(key) if key else None
 
 
+def join_series(
+    groups: Sequence[KillGroup], all_series: Mapping[SeriesKey, Series]
+) -> list[KillGroup]:
+    """Move the deleted pods of each series into the group of its last pod, if that is listed.
+
+    They were grouped apart, because only a pod in the pod list is named after its workload.
+    """
+    group_of_last_pod = {}
+    for index, group in enumerate(groups):
+        for kill in group.events:
+            series = series_of(kill, all_series)
+            if series and kill.manifest and kill.pod == series.last_pod:
+                group_of_last_pod[series_key(kill), kill.diagnoses[0].code] = index
+
+    events_by_group: dict[int, tuple[KillExplanation, ...]] = defaultdict(tuple)
+    for index, group in enumerate(groups):
+        kill = group.example
+        target = group_of_last_pod.get((series_key(kill), kill.diagnoses[0].code))
+        if kill.manifest is None and target is not None:
+            events_by_group[target] = group.events + events_by_group[target]  # oldest first
+        else:
+            events_by_group[index] += group.events
+    return [KillGroup(events) for events in events_by_group.values()]
+
+
 def _ongoing_series(
     ages_by_pod: Mapping[str | None, list[float]], max_seconds: float
 ) -> Series | None:
@@ -97,8 +123,11 @@ def _ongoing_series(
 def _gaps(ages_by_pod: Iterable[list[float]], max_seconds: float) -> list[float]:
     """Return the seconds between the successive pods of the latest series.
 
-    Pods whose kills overlap count as one. A gap starts a new series only if it is unusually long
-    and also exceeds `max_seconds`, so that a nightly job and a job that retries each form one.
+    Pods whose kills overlap count as one. A gap starts a new series only if both of these hold:
+
+    - It is unusually long, which the daily gap of a nightly job is not. What is usual is known
+      only once there are enough pods for a series.
+    - It exceeds `max_seconds`, which the growing pauses of a job that retries do not.
     """
     oldest, *others = sorted(ages_by_pod, key=max, reverse=True)
     gaps: list[float] = []
