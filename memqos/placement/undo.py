@@ -2,6 +2,10 @@
 
 A flag overrides its field, and a platform overwrites the files that it generates. A setting that
 is restored in the wrong place therefore changes nothing, and leaves the operator with a drain.
+
+An *undo* restores the settings with which kubelet last started. Its `fields` have known values,
+and become lines to paste. Its `steps` are sentences about settings whose values are unknown.
+A *place* is an `Edit.target`: a file, kubelet's flags, or a platform's setting.
 """
 
 from __future__ import annotations
@@ -31,19 +35,27 @@ def place_undo(advice: Advice, site: Site) -> Advice:
     undo = advice.undo
     if undo is None:
         return advice
-    if site.files and site.files.in_archive:
-        site = evolve(site, files=site.files.in_archive)
-    if site.distribution.rollout_resets_checkpoints:
-        # A rollout would drain the node, so the undo edits the files that have the change.
-        config = site.config and with_source(site.config, distribution=UPSTREAM)
-        site = evolve(site, config=config, distribution=UPSTREAM)
+    site = _site_for_undo(site)
     edits = _edits_by_place(undo.fields, site)
     steps = [step for edit in edits for step in _value_steps(edit, site)]
     named_target = edits[0].target if len(edits) == 1 else None
     steps += [_place_sentence(step, site, named_target) for step in undo.steps]
     placed = evolve(undo, fields={}, steps=tuple(steps))
+    # The explanation quotes the undo, followed by the advice for a change that was meant.
     explanation = advice.explanation.replace(str(undo), str(placed), 1)
     return evolve(advice, explanation=explanation, undo=placed)
+
+
+def _site_for_undo(site: Site) -> Site:
+    """Aim at the files that have the change, even where other advice names no file."""
+    if site.files and site.files.in_archive:
+        # No program can edit a file in an archive, but its name tells the operator where to look.
+        site = evolve(site, files=site.files.in_archive)
+    if site.distribution.rollout_resets_checkpoints:
+        # A rollout would drain the node, so treat it as a node without a platform.
+        config = site.config and with_source(site.config, distribution=UPSTREAM)
+        site = evolve(site, config=config, distribution=UPSTREAM)
+    return site
 
 
 def _edits_by_place(fields: Mapping[str, object], site: Site) -> list[Edit]:
@@ -86,17 +98,23 @@ def _value_steps(edit: Edit, site: Site) -> Iterator[UndoStep]:
     """Yield the step with the lines to paste, and then the platform's hints for them."""
     # kubelet adds up repeated --reserved-memory flags, so appending a line is not enough.
     text = f"In {_describe_place(edit, site)}, add or replace:"
-    yield UndoStep(text, lines=tuple(_lines_to_paste(edit, site)))
-    if site.distribution == TALOS and edit.fields.get("reservedMemory") and not edit.as_flags:
-        yield UndoStep(_TALOS_LIST)
+    if site.distribution == TALOS:
+        yield from _talos_steps(text, edit)
+    else:
+        yield UndoStep(text, lines=tuple(_lines_to_paste(edit)))
     for name in edit.fields:
         if hint := site.distribution.hints.get(name):
             yield UndoStep(hint)
 
 
-def _lines_to_paste(edit: Edit, site: Site) -> list[str]:
-    if site.distribution == TALOS:
-        return edit_lines(evolve(edit, accepts_null=False))
+def _talos_steps(text: str, edit: Edit) -> Iterator[UndoStep]:
+    # A null does not reset a field on Talos, so such a line must say to delete the field.
+    yield UndoStep(text, lines=tuple(edit_lines(evolve(edit, accepts_null=False))))
+    if edit.fields.get("reservedMemory") and not edit.as_flags:
+        yield UndoStep(_TALOS_LIST)
+
+
+def _lines_to_paste(edit: Edit) -> list[str]:
     is_json = edit.target.endswith(".json") or ".json.d/" in edit.target
     if is_json and not edit.as_flags:
         members = (f'"{name}": {json.dumps(value)}' for name, value in edit.fields.items())
@@ -107,10 +125,12 @@ def _lines_to_paste(edit: Edit, site: Site) -> list[str]:
 def _place_sentence(step: UndoStep, site: Site, named_target: str | None) -> UndoStep:
     """Spell the settings of a sentence as their places do, and say where they are.
 
+    If a flag sets it, "reservedSystemCPUs" in the sentence becomes "--reserved-cpus".
     `named_target` is the only place that the undo has named so far, if there is one.
     """
     text = step.text
-    # The value is unknown. Any string selects the last file, which overrides the others.
+    # Only the places are needed. `_locate_field` returns every file that sets a map, but for a
+    # string only the one that takes effect, so a string stands in for each unknown value.
     edits = _edits_by_place(dict.fromkeys(step.settings, ""), site)
     for edit in edits:
         for name in edit.fields:

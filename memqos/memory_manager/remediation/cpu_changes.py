@@ -2,6 +2,9 @@
 
 Its checkpoint records the policy and the CPUs that pods can use, but not the reserved CPUs. With
 strict-cpu-reservation it omits those, so they look like CPUs that the machine has gained.
+
+The checkpoint has two sets: the CPUs that are *assigned* exclusively, and the *shared* rest. If
+CPUs 0-7 are online, 2-3 assigned and 4-7 shared, it *omits* 0-1, which were strictly reserved.
 """
 
 from __future__ import annotations
@@ -46,15 +49,22 @@ def restore_reserved_cpus(inputs: ValidationInput, config: KubeletConfig) -> Und
     except InputError:  # A malformed list has its own fix.
         return None
     online = inputs.online_cpus or frozenset()
-    was_lost_with_policy = inputs.resolved.config.cpu_manager_policy != "static" and any(
-        unreserved_cpu_errors(config)
-    )
-    if was_lost_with_policy or (
-        _may_have_same_cpus(state, online, reserved)
-        and isinstance(compare_cpus(state, config, online), Finding)
-    ):
-        return _describe_step(config, reserved, omitted=online - state.shared - state.assigned)
-    return None
+    omitted = online - state.shared - state.assigned
+    if _was_removed_with_policy(inputs.resolved.config, restored=config):
+        return _describe_step(config, reserved, omitted=omitted)
+    if not _may_have_same_cpus(state, online, reserved):
+        return None  # No setting brings back the CPUs that the checkpoint was written for.
+    # The comparison can also pass, or be skipped.
+    rejects_checkpoint = isinstance(compare_cpus(state, config, online), Finding)
+    return _describe_step(config, reserved, omitted=omitted) if rejects_checkpoint else None
+
+
+def _was_removed_with_policy(current: KubeletConfig, *, restored: KubeletConfig) -> bool:
+    """Return whether the reserved CPUs were removed along with the static policy.
+
+    That policy needs reserved CPUs, so kubelet would not start if only the policy were restored.
+    """
+    return current.cpu_manager_policy != "static" and any(unreserved_cpu_errors(restored))
 
 
 def _comparable_state(inputs: ValidationInput, config: KubeletConfig) -> CPUState | None:
@@ -67,18 +77,22 @@ def _comparable_state(inputs: ValidationInput, config: KubeletConfig) -> CPUStat
         return None
     if not state.has_valid_checksum or state.policy not in CPU_POLICIES:
         return None
-    return evolve(state, assigned=state.assigned | (state.pod_assigned - state.shared))
+    # A pod with pod-level resources can hold CPUs that none of its containers is assigned.
+    # They must not look omitted.
+    held_by_pods = state.pod_assigned - state.shared
+    return evolve(state, assigned=state.assigned | held_by_pods)
 
 
 def _may_have_same_cpus(state: CPUState, online: frozenset[int], reserved: frozenset[int]) -> bool:
     """Return whether kubelet can have written the checkpoint with the CPUs that are online now."""
     recorded = state.shared | state.assigned
     is_consistent = state.shared and state.shared.isdisjoint(state.assigned)
-    if not is_consistent or not recorded <= online:
+    has_lost_cpus = not recorded <= online
+    if not is_consistent or has_lost_cpus:
         return False
     highest_known = max(recorded | reserved)
-    higher = [cpu for cpu in online if cpu > highest_known]
-    return len(higher) <= len(online) * _MAX_RESERVED_SHARE
+    possibly_new = [cpu for cpu in online if cpu > highest_known]
+    return len(possibly_new) <= len(online) * _MAX_RESERVED_SHARE
 
 
 def _describe_step(

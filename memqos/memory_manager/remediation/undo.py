@@ -2,6 +2,11 @@
 
 A new checkpoint usually costs a drain, which the *undo* of an accidental change avoids.
 memqos cannot know whether a change was meant, so it never asks how a setting came to change.
+
+A *reset* moves checkpoints aside (`Remedy.state_files`), so that kubelet writes new ones. A
+*drift* is a change in a NUMA node's memory size across a reboot. Its *repair*, or *rebaseline*,
+updates the checkpoint and needs no drain. A *lost flag* is one that kubelet had, but that its
+next start will lack.
 """
 
 from __future__ import annotations
@@ -12,7 +17,6 @@ from attrs import evolve
 
 from memqos.base.wording import clause, join_words
 from memqos.kubelet.validation.next_start import lost_flags
-from memqos.kubelet.validation.rejections import describe_changes
 from memqos.kubelet.validation.unit_mistakes import after_unit_fix, unit_mistakes
 from memqos.memory_manager.remediation.changes import Changes
 from memqos.memory_manager.remediation.node_access import NodeAccess, rebaseline_command
@@ -41,32 +45,27 @@ class _Outcome(Enum):
     UNKNOWN = auto()
 
 
-def without_reset(remedy: Remedy, changes: Changes) -> Remedy:
-    """Keep only the repair of a drift, if systemd would not start kubelet's unit.
-
-    The flags that memqos finds in such a unit may not be those of any start.
-    """
-    if not unit_mistakes(changes.config):
-        return remedy
-    if remedy.action is not Action.REBASELINE:
-        return Remedy(action=Action.INVESTIGATE, explanation=remedy.explanation)
-    effects = describe_changes(remedy.fields)
-    return evolve(remedy, state_files=(), needs_drain=False, side_effects=effects)
-
-
 def with_undo_first(advice: Advice, remedy: Remedy, changes: Changes, node: NodeAccess) -> Advice:
     """Put what must come first before the advice for a remedy, and set its `Advice.condition`.
 
     That is the fix of a unit that systemd would not start, or else the settings to restore.
     """
     if unit_mistakes(changes.config):
-        is_drift = remedy.action is Action.REBASELINE and not remedy.state_files
-        return after_unit_fix(advice if is_drift else None, changes.config)
+        # The flags in a broken unit are in doubt, so they must not lead to a reset.
+        only_repairs_drift = remedy.action is Action.REBASELINE and not remedy.state_files
+        return after_unit_fix(advice if only_repairs_drift else None, changes.config)
+    return _with_settings_to_restore(advice, remedy, changes, node)
+
+
+def _with_settings_to_restore(
+    advice: Advice, remedy: Remedy, changes: Changes, node: NodeAccess
+) -> Advice:
+    """Offer to restore any lost flags, and the changed settings if that saves a checkpoint."""
     flags = lost_flags(changes.config, remedy.state_files)
     # Without its files, a configuration differs in settings that nobody has changed.
     has_lost_files = not flags.keys().isdisjoint(_FILE_FLAGS)
     if has_lost_files or not _may_replace_checkpoint(remedy, node):
-        changes = Changes(config=changes.config, is_node=changes.is_node)
+        changes = Changes(config=changes.config, is_node=changes.is_node)  # Offer only the flags.
     names = [*flags, *changes.names]
     if not names:
         return advice
@@ -117,7 +116,10 @@ def _is_repair(remedy: Remedy, node: NodeAccess) -> bool:
 def _introduce(outcome: _Outcome, remedy: Remedy, changes: Changes, node: NodeAccess) -> str:
     """Return the clause before the steps, with a promise only if kubelet is known to start."""
     action = "restore these settings"
-    if node.distribution.rollout_resets_checkpoints and changes.is_node and not node.is_draft:
+    # A draft is a configuration that the user has passed, and that the node does not have yet.
+    is_edit_on_node = changes.is_node and not node.is_draft
+    if node.distribution.rollout_resets_checkpoints and is_edit_on_node:
+        # An undo through the platform would drain the node.
         action = "undo the edit on the node itself to restore these settings"
     if outcome in (_Outcome.STILL_FAILS, _Outcome.UNKNOWN):
         return f"If you did not mean this change, {action}"

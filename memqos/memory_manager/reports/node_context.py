@@ -12,12 +12,14 @@ from collections.abc import Mapping
 from attrs import evolve, field, frozen
 
 from memqos.base.wording import sentence
+from memqos.kubelet.validation.rejections import describe_changes
+from memqos.kubelet.validation.unit_mistakes import unit_mistakes
 from memqos.memory_manager.remediation.changes import Changes, find_changes
 from memqos.memory_manager.remediation.node_access import InputNames, NodeAccess
-from memqos.memory_manager.remediation.remedy import Remedy
+from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.tolerances import kubelet_tolerance, repair_tolerance
-from memqos.memory_manager.remediation.undo import with_undo_first, without_reset
+from memqos.memory_manager.remediation.undo import with_undo_first
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Finding, Location, Note
@@ -66,9 +68,8 @@ class NodeContext:
         If `explains` is set, the remedy's explanation becomes the diagnosis in the evidence.
         """
         diagnosis = remedy.explanation if explains else finding.evidence.get("diagnosis")
-        # If the configuration in `changes` comes from a unit that systemd would not start, its
-        # flags are too doubtful to justify a reset. On any other node, the remedy stays as it is.
-        remedy = without_reset(remedy, self.changes)
+        if unit_mistakes(self.changes.config):
+            remedy = _without_reset(remedy)
         advice = plan_steps(remedy, self.access)
         return evolve(
             finding,
@@ -84,3 +85,14 @@ class NodeContext:
         """Return the location of the checkpoint, or of the state file `name` next to it."""
         directory = posixpath.dirname(self.source)
         return Location(posixpath.join(directory, name) if name else self.source, 1)
+
+
+def _without_reset(remedy: Remedy) -> Remedy:
+    """Keep only the repair of a drift, for a kubelet whose unit systemd would not start.
+
+    The flags that memqos finds in such a unit may not be those of any start.
+    """
+    if remedy.action is not Action.REBASELINE:
+        return Remedy(action=Action.INVESTIGATE, explanation=remedy.explanation)
+    effects = describe_changes(remedy.fields)  # Those of the reset no longer apply.
+    return evolve(remedy, state_files=(), needs_drain=False, side_effects=effects)
