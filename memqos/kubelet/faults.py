@@ -134,7 +134,7 @@ class NextStart:
     Each attribute that ends in ``_file`` names the file with one problem, or is empty.
 
     Attributes:
-        has_full_command: Whether the checks use the flags in the files. For a running kubelet,
+        checks_file_flags: Whether the checks use the flags in the files. For a running kubelet,
             the files must show its whole command, or else the flags of the process are checked.
             A stopped kubelet has only its files, which are used unless it `computes_flags`.
         may_need_reload: Whether that command differs, so that systemd may not have loaded it.
@@ -150,7 +150,7 @@ class NextStart:
         computes_flags: Whether a shell's command substitution can give a stopped kubelet any flag.
     """
 
-    has_full_command: bool = False
+    checks_file_flags: bool = False
     may_need_reload: bool = False
     edits: tuple[EditedFlag, ...] = ()
     missing_file: str = ""
@@ -170,4 +170,4 @@ class NextStart:
         """
         refused = (self.rejected_file, self.masking_file, self.clearing_file)
         files = (*refused, self.missing_file, self.malformed_file, self.replacing_file)
-        return any(files) or (bool(self.edits) and not self.has_full_command)
+        return any(files) or (bool(self.edits) and not self.checks_file_flags)

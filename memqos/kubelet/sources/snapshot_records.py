@@ -157,7 +157,7 @@ def decode_next_start(value: object) -> NextStart:
     item = fields.mapping({"edits": value} if isinstance(value, list) else value, "$")
     edits = fields.items(item.get("edits"), "$.edits")
     return NextStart(
-        has_full_command=fields.boolean(item.get("isWhole", False), "$.isWhole"),
+        checks_file_flags=fields.boolean(item.get("isWhole", False), "$.isWhole"),
         may_need_reload=fields.boolean(item.get("mayNeedReload", False), "$.mayNeedReload"),
         edits=tuple(_decode_edit(edit, "$.edits") for edit in edits),
         missing_file=fields.string(item.get("missingFile", ""), "$.missingFile"),

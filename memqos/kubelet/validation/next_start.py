@@ -60,7 +60,7 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
         lost_config = _LOST_CONFIG if _is_drop_in(start.replacing_file) else _LOST_DROP_IN
         findings.append(evolve(lost_config, location=Location(start.replacing_file)))
 
-    if not start.has_full_command:
+    if not start.checks_file_flags:
         problem = "memqos could not read this file, which can set kubelet's flags"
         return Report(
             findings=[*map(_edit_warning, start.edits), *findings],
@@ -176,7 +176,7 @@ def _restore_running_flag(edit: EditedFlag, config: KubeletConfig) -> str:
 def _checked_edits(config: KubeletConfig | None) -> tuple[EditedFlag, ...]:
     """Return the edits whose new values the startup checks have used."""
     start = config.source.next_start if config else None
-    return start.edits if start and start.has_full_command else ()
+    return start.edits if start and start.checks_file_flags else ()
 
 
 def without_checked(start: NextStart, fields: Mapping[str, Any]) -> NextStart:

@@ -1,11 +1,8 @@
 """Read the configuration and version of a kubelet. Every node command does this here.
 
-The configuration is built in three steps, each of which overrides the one before:
-
-1. The main file: the files that the user has *given*, or else the node's own.
-2. The node's drop-ins and flags. Startup checks take the flags of kubelet's next start, and
-   audits those of the running kubelet. The two differ between an edit and the restart.
-3. The flags that the user passes to memqos.
+A kubelet keeps its settings until it restarts, so after an edit a node has two configurations.
+Startup checks need that of the *next start*. Audits need the *running* one, which made the
+cgroups. This module chooses between them, and `ConfigLayers` builds each.
 """
 
 from __future__ import annotations
@@ -19,51 +16,29 @@ from typing import Any, NamedTuple, Union
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cpus import read_hardware
-from memqos.adapters.node.distribution import read_distribution
-from memqos.adapters.node.kubelet.editable_files import given_files_to_edit, node_files_to_edit
+from memqos.adapters.node.kubelet.config_layers import ConfigLayers
 from memqos.adapters.node.kubelet.given_config import (
     GivenConfig,
-    apply_node_overrides,
     apply_talos_patch,
     read_given_config,
 )
 from memqos.adapters.node.kubelet.installation import find_malformed_file
-from memqos.adapters.node.kubelet.node_config import (
-    SourceFinder,
-    find_node_config,
-    read_node_files,
-    runs_k0s,
-)
-from memqos.adapters.node.kubelet.snapshot_sources import may_hide_config_dir
 from memqos.adapters.node.kubelet.sources import next_sources, running_sources
 from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.base.versions import unsupported_config
 from memqos.errors import InputError, MemqosError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
-from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.fragment import ConfigFragment
-from memqos.kubelet.sources.merging import apply_overlay
-from memqos.kubelet.sources.overrides import keep_reserved_cpu
 from memqos.kubelet.sources.removed_flags import faults_for_version
 from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.review import review_config
-from memqos.placement.precedence import main_file_fields
-from memqos.placement.site import ConfigFiles, with_distribution
+from memqos.placement.site import ConfigFiles
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note
 
 
 StrPath = Union[str, "os.PathLike[str]"]
-
-_NO_CONFIG = "no kubelet configuration was found, so defaults are assumed for unset fields"
-
-
-class _Settings(NamedTuple):
-    """The result of the first two steps."""
-
-    name: str = ""  # of the source, for messages
-    fragment: ConfigFragment | None = None  # None if no configuration was found
 
 
 class _Version(NamedTuple):
@@ -74,7 +49,14 @@ class _Version(NamedTuple):
 class KubeletReader:
     """The configuration and version of a kubelet. Each is read once, on first use.
 
-    The configuration is that of kubelet's next start, unless the reader comes from `for_audit`.
+    Choose by the question:
+
+    - What will kubelet start with? `config`.
+    - What does it run with? `config` of the reader from `for_audit`.
+    - What did the user pass, regardless of the node? `given_config`.
+    - What does the node have, regardless of what the user passed? `own_config`.
+
+    A check that also works without a configuration calls `config_or_gap` instead of `config`.
 
     Source: ``mergeKubeletConfigurations`` in ``cmd/kubelet/app/server.go``.
 
@@ -109,8 +91,8 @@ class KubeletReader:
         self.validate = validate
         self.allow_unread = allow_unread
         self.is_audit = False
-        # The copies from `with_version` and `for_audit` share this, so the node is read once.
-        self._settings_by_finder: dict[SourceFinder, _Settings] = {}
+        # The layers depend on neither the version nor `is_audit`, so copies can share them.
+        self._layers = ConfigLayers(host, self.files, self.flags, validate)
 
     @property
     def config(self) -> KubeletConfig | None:
@@ -121,15 +103,13 @@ class KubeletReader:
             InputError: A file is malformed or in an unsupported format, or a copy of a node lacks
                 kubelet's ``--config-dir``.
         """
-        config = self._audit_config if self.is_audit else self._next_config
+        config = self._running_config if self.is_audit else self._next_config
         return self._with_faults_of_version(config)
 
     @property
     def given_config(self) -> KubeletConfig | None:
         """The configuration in `files` and `flags` alone, for a kubelet on another machine."""
-        if self._given is None:
-            return self._parse_with_flags(_Settings())
-        return self._parse_with_flags(_Settings(self._given.name, self._given.fragment))
+        return self._layers.without_node()
 
     @property
     def own_config(self) -> KubeletConfig | None:
@@ -145,7 +125,9 @@ class KubeletReader:
             return None
         if config is None or config.source.is_partial:
             return None
-        user_passed_flags = self.flags or (self._given and self._given.fragment.flags)
+        user_passed_flags = self.flags or (
+            self._layers.given and self._layers.given.fragment.flags
+        )
         if user_passed_flags and not config.source.shows_flags:
             return None  # The node may have the same flags, unseen.
         return config
@@ -153,21 +135,12 @@ class KubeletReader:
     @property
     def given_root_dir(self) -> str | None:
         """The ``--root-dir`` that `files` specify, if any."""
-        return None if self._given is None else self._given.fragment.root_dir
+        return None if self._layers.given is None else self._layers.given.fragment.root_dir
 
     @property
     def config_files(self) -> ConfigFiles | None:
         """The files in which to edit the configuration, or None if they cannot be read."""
-        if self.host is None:
-            return None
-        # A misspelled flag makes the next start unreadable, but an audit must still give advice.
-        for find in (next_sources, running_sources):
-            with suppress(MemqosError):
-                name, merged = self._read_settings(self.host, find)
-                if merged and self._given:
-                    return given_files_to_edit(self.host, self.files, self._given.fragment, merged)
-                return node_files_to_edit(self.host, name, merged)
-        return None
+        return self._layers.files_to_edit()
 
     @property
     def version(self) -> int | None:
@@ -216,7 +189,7 @@ class KubeletReader:
         """Return only what `flags` set, with `error` as a note. Raise it unless `allow_unread`."""
         if not self.allow_unread:
             raise error
-        return self._parse_with_flags(_Settings()), Note(str(error), MissingInput.KUBELET_CONFIG)
+        return self._layers.only_flags(), Note(str(error), MissingInput.KUBELET_CONFIG)
 
     def with_version(self, version: int | None) -> KubeletReader:
         """Return a reader that requests `version`, and does not read the configuration again."""
@@ -238,19 +211,15 @@ class KubeletReader:
         """
         # Without files, the current configuration is the node's, or unknown if there is no node.
         no_files = ConfigFragment(is_partial=self.host is None)
-        current = self._given.fragment if self._given else no_files
+        current = self._layers.given.fragment if self._layers.given else no_files
         files = [file]
         proposed = read_given_config(files, self.host, follows_talos=current.is_talos)
         if patched := apply_talos_patch(current, proposed.fragment):
             files = [*self.files, file]
             proposed = GivenConfig(" and ".join(files), patched)
         reader = KubeletReader(self.host, files, version=version, validate=self.validate)
-        reader._given = proposed  # Fill its cache, because a pipe cannot be read again.
+        reader._layers.given = proposed  # Fill its cache, because a pipe cannot be read again.
         return reader
-
-    @cached_property
-    def _given(self) -> GivenConfig | None:
-        return read_given_config(self.files, self.host) if self.files else None
 
     @cached_property
     def _installed_version(self) -> _Version:
@@ -259,21 +228,19 @@ class KubeletReader:
 
     @cached_property
     def _next_config(self) -> KubeletConfig | None:
-        if self.host is None:
-            return self.given_config
-        return self._read_config(self.host, next_sources)
+        return self._layers.merged(next_sources)
 
     @cached_property
-    def _audit_config(self) -> KubeletConfig | None:
+    def _running_config(self) -> KubeletConfig | None:
         """The best estimate of what kubelet runs with, whose files may have changed since."""
-        is_configz = self._given is not None and self._given.fragment.shows_defaults
+        is_configz = self._layers.given is not None and self._layers.given.fragment.shows_defaults
         if self.host is None or is_configz:  # There are no running flags to add.
             return self._next_config
 
         # Prefer the running flags with the files on disk. But the file that they name may be gone,
         # and after an edit of both, the old flags may not fit the new file.
         with suppress(MemqosError):
-            config = self._read_config(self.host, running_sources)
+            config = self._layers.merged(running_sources)
             if not self._cannot_be_running(self.host, config):
                 return config
         # Then take the next start, if its settings can be read.
@@ -281,7 +248,7 @@ class KubeletReader:
             require_settings(self._next_config, self.version)
             return self._next_config
         # Neither is usable, so report the problem of the first, as an error or as findings.
-        return self._read_config(self.host, running_sources)
+        return self._layers.merged(running_sources)
 
     def _cannot_be_running(self, host: Host, config: KubeletConfig | None) -> bool:
         """Return whether kubelet runs, although it would have rejected `config`."""
@@ -289,6 +256,7 @@ class KubeletReader:
         if config is None or config.source.running_gates is None:  # No process was seen.
             return False
         version = self.version or assume_version(config)
+        # Assume that kubelet has KEP-6232, so that its feature gate is not taken for an error.
         review = review_config(
             config, version, read_hardware(host), kep_6232=True, is_running=True
         )
@@ -302,65 +270,3 @@ class KubeletReader:
             config.source.flag_faults, self.version, self._installed_version.minor
         )
         return with_source(config, flag_faults=tuple(faults))
-
-    def _read_config(self, host: Host, find: SourceFinder) -> KubeletConfig | None:
-        settings = self._read_settings(host, find)
-        _require_drop_ins(host, settings.fragment)
-        config = self._parse_with_flags(settings)
-        if config is None:
-            return None
-        return self._with_node_facts(host, config, settings)
-
-    def _read_settings(self, host: Host, find: SourceFinder) -> _Settings:
-        if find in self._settings_by_finder:
-            return self._settings_by_finder[find]
-        if given := self._given:
-            settings = _Settings(given.name, apply_node_overrides(host, given.fragment, find))
-        elif found := find_node_config(host, find):
-            settings = _Settings(*found)
-        else:
-            settings = _Settings()
-        self._settings_by_finder[find] = settings
-        return settings
-
-    def _parse_with_flags(self, settings: _Settings) -> KubeletConfig | None:
-        name, fragment = settings
-        if not self.flags:
-            return None if fragment is None else effective_config(fragment, name, self.validate)
-        if fragment is None:
-            # Flags that include the policy count as the Memory Manager's complete configuration,
-            # like that of a node pool.
-            has_policy = "memoryManagerPolicy" in self.flags
-            fragment = ConfigFragment(notes=(_NO_CONFIG,), is_partial=True, is_pool=has_policy)
-        flags = keep_reserved_cpu(self.flags, fragment)
-        return effective_config(
-            apply_overlay(fragment, ConfigFragment(flags=flags)), name, self.validate
-        )
-
-    def _with_node_facts(
-        self, host: Host, config: KubeletConfig, settings: _Settings
-    ) -> KubeletConfig:
-        """Add what advice needs to know about the node, such as its distribution."""
-        in_main_file: frozenset[str] = frozenset()
-        # The user can pass files on a machine that has no kubelet, and so no main file to edit.
-        is_kubelet_node = self._given is None or bool(read_node_files(host))
-        if settings.fragment and is_kubelet_node:
-            in_main_file = main_file_fields(settings.fragment, settings.name)
-        return with_source(
-            with_distribution(config, read_distribution(host)),
-            may_hide_reserved_cpu=not config.source.shows_flags,
-            main_file_fields=in_main_file,
-            is_k0s=config.source.is_k0s or runs_k0s(host, settings.name),
-        )
-
-
-def _require_drop_ins(host: Host, fragment: ConfigFragment | None) -> None:
-    """Raise MissingInputError if a copy of a node lacks drop-ins that could change the result."""
-    if fragment is None or fragment.fatal_faults:  # Such a fault stops kubelet in any case.
-        return
-    if fragment.missing_config_dir and may_hide_config_dir(host):
-        raise MissingInputError(
-            MissingInput.DROP_INS,
-            f"kubelet's --config-dir {fragment.missing_config_dir} was not found. "
-            "If it does not exist on the node either, kubelet will not start",
-        )

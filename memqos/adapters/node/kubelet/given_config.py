@@ -1,9 +1,12 @@
 """Read the *given* kubelet configuration, which is the one in the files that the user passes.
 
 It normally stands in for the node's main file, so the node's flags and drop-ins still override it.
-Three kinds of input differ. The output of kubelet's ``/configz`` already includes the overrides.
-A *pool* is a platform's complete node pool configuration, from which the platform generates them.
-A *Talos patch* has a meaning only on top of its machine configuration.
+Three kinds of input differ, and `ConfigFragment` marks each:
+
+- *configz* (`shows_defaults`) is the output of kubelet's endpoint, which includes the overrides.
+- A *pool* (`is_pool`) is a platform's complete node pool configuration, such as Talos' machine
+  configuration. The platform generates the overrides from it.
+- A *Talos patch* (`talos_settings`, but no pool) needs its machine configuration below it.
 """
 
 from __future__ import annotations
@@ -22,14 +25,13 @@ from memqos.adapters.node.distribution import read_distribution, read_talos_vers
 from memqos.adapters.node.kubelet.config_files import parse_file
 from memqos.adapters.node.kubelet.installation import read_next_start
 from memqos.adapters.node.kubelet.node_config import SourceFinder, find_overrides, read_node_files
-from memqos.base.distributions import EKS, TALOS
+from memqos.base.distributions import EKS, TALOS, Distribution, first_recognized
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
 from memqos.kubelet.sources.fragment import ConfigFragment, find_unread
 from memqos.kubelet.sources.merging import apply_overlay
 from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, is_drop_in
 from memqos.kubelet.sources.talos_patch import TalosPatchError
-from memqos.placement.site import site_of
 from memqos.reporting.advice import MissingInputError
 
 
@@ -59,6 +61,7 @@ def read_given_config(
     is_talos_machine_config = merged.is_talos and merged.is_pool
     fragment = evolve(
         merged,
+        # A setting that memqos could not read in one file is known if another file states it.
         unread=find_unread(merged.unread, *parts),
         referenced_files=tuple(not_passed),
         fields_by_file=dict(item for part in parts for item in part.fields_by_file.items()),
@@ -101,7 +104,7 @@ def _merge_files(files: Sequence[str], parts: Sequence[ConfigFragment]) -> Confi
 
 
 def _shows_flags(part: ConfigFragment) -> bool:
-    is_file_of_flags = part.fields is None
+    is_file_of_flags = not part.describes_file
     is_configz = part.shows_defaults
     return bool(part.flags) or is_file_of_flags or is_configz
 
@@ -115,7 +118,8 @@ def apply_talos_patch(current: ConfigFragment, proposed: ConfigFragment) -> Conf
     is_patch = proposed.talos_settings is not None and not proposed.is_pool
     if not is_patch:
         return None
-    if current.is_partial:  # The two are revisions of one patch.
+    if current.is_partial:
+        # There is no whole configuration to patch, so compare the two as an old and a new patch.
         return None
     if current.talos_settings is None:  # Generated files do not show which values are defaults.
         raise TalosPatchError("comes without its machine configuration")
@@ -133,40 +137,49 @@ def apply_node_overrides(host: Host, given: ConfigFragment, find: SourceFinder) 
     # A new pool replaces the overrides that were generated from the old one. Only on EKS can some
     # of them come from a second NodeConfig, such as Karpenter's, and so remain.
     node_distribution = read_distribution(host)
-    distribution = site_of(None, given.distribution, node_distribution).distribution
-    regenerates_overrides = given.is_pool and distribution.generates_config
-    if regenerates_overrides and distribution != EKS:
+    distribution = first_recognized(given.distribution, node_distribution)
+    is_new_pool = given.is_pool and distribution.generates_config
+    if is_new_pool and distribution != EKS:
         return given
 
     try:
-        overrides = find_overrides(host, find)
+        found = find_overrides(host, find)
     except MemqosError as error:
-        # The user can make up for the error: by passing flags, or by passing the configuration
-        # that it asks for because several kubelets run.
-        if not given.shows_flags and not isinstance(error, MissingInputError):
-            raise
-        note = f"the node's kubelet flags and drop-ins were not applied: {error}"
-        return evolve(given, notes=(*given.notes, note))
+        return _without_overrides(given, error)
+    if found is not None or node_distribution == TALOS:
+        _reject_lone_talos_patch(given)
 
-    is_talos_patch = given.talos_settings is not None and given.is_partial
-    if is_talos_patch and (overrides is not None or node_distribution == TALOS):
-        # The node keeps its other settings, and its files do not show which values are defaults.
-        raise TalosPatchError("comes without its machine configuration")
-    if overrides is None and node_distribution.flags_file:
-        # An archive from collect.sh has no settings of k3s or RKE2, but their defaults apply.
-        overrides = Overrides(parse_rancher_arguments([]))
+    overrides = found or _default_overrides(node_distribution)
     if overrides is None:
         return given
-    if regenerates_overrides:
-        return overrides.replace_eks_pool(given)
-    return overrides.replace_file(given)
+    return overrides.replace_eks_pool(given) if is_new_pool else overrides.replace_file(given)
+
+
+def _without_overrides(given: ConfigFragment, error: MemqosError) -> ConfigFragment:
+    """Turn an error in reading the node into a note if `given` makes up for it, or raise it."""
+    asks_for_config = isinstance(error, MissingInputError)  # as it does if several kubelets run
+    if not given.shows_flags and not asks_for_config:
+        raise error
+    note = f"the node's kubelet flags and drop-ins were not applied: {error}"
+    return evolve(given, notes=(*given.notes, note))
+
+
+def _reject_lone_talos_patch(given: ConfigFragment) -> None:
+    """Refuse to patch a node's generated files, which do not show which values are defaults."""
+    if given.talos_settings is not None and given.is_partial:
+        raise TalosPatchError("comes without its machine configuration")
+
+
+def _default_overrides(distribution: Distribution) -> Overrides | None:
+    """Return the defaults of k3s or RKE2, whose settings an archive from collect.sh lacks."""
+    return Overrides(parse_rancher_arguments([])) if distribution.flags_file else None
 
 
 def _with_unchecked_next_start(host: Host, configz: ConfigFragment) -> ConfigFragment:
     """Add any edits of kubelet's unit as unchecked, because configz has the running flags."""
     with suppress(MemqosError):
         if start := read_next_start(host):
-            return evolve(configz, next_start=evolve(start, has_full_command=False))
+            return evolve(configz, next_start=evolve(start, checks_file_flags=False))
     return configz
 
 

@@ -69,7 +69,7 @@ def installed_sources(host: Host, launcher: str, service: Service) -> NodeSource
     if launcher == "kubelet":
         return _kubelet_service_sources(host, service)
     if launcher in RANCHER_LAUNCHERS and "kubelet-arg" in service.flags:
-        # The unit itself configures kubelet, which `default_sources` would not see.
+        # The unit itself configures kubelet, so no file at a default location is needed.
         return installed_rancher_sources(host, launcher, service)
     if may_be_leftover(launcher, service):  # Any other installer may have replaced it.
         return default_sources(host)

@@ -34,7 +34,7 @@ def saved_next_sources(host: Host) -> NodeSources | None:
     was_running = sources.overrides.command.running_gates is not None
     if start is None and was_running:
         # memqos 0.7.0 saved the running flags, and recorded the next start only after an edit.
-        start = NextStart(has_full_command=False)
+        start = NextStart(checks_file_flags=False)
     return sources.with_command(next_start=start)
 
 

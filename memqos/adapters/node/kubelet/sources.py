@@ -6,6 +6,15 @@ next start, and audits those of the running kubelet.
 
 k3s and RKE2 take kubelet's flags from their list ``kubelet-arg``. k3s embeds kubelet, so its
 process shows at most that list. RKE2 starts a separate kubelet, which shows ordinary flags.
+
+The files show the *full command* if nothing else, such as a start script, can add flags. The flags
+of the next start come from the first of these that applies:
+
+    The node is a snapshot with saved flags   the snapshot
+    The files that start kubelet are broken   the process
+    No process shows flags                    the files
+    The files show the full command           the files
+    Otherwise                                 the process
 """
 
 from __future__ import annotations
@@ -52,13 +61,14 @@ def next_sources(host: Host) -> NodeSources | None:
 
     process, running = read_process(host)
     installation, start = check_installation(host, process, running)
-    if installation is None:
-        # The files that start kubelet are unusable. Without running flags, that has already raised
-        # an error, unless the process is k3s.
-        sources = _process_sources(host, running) if running else default_sources(host, "k3s")
+    if installation is None and running:  # The files are broken or private.
+        sources: NodeSources | None = _process_sources(host, running)
+    elif installation is None:
+        # Without running flags, `check_installation` tolerates such files only for a running k3s.
+        sources = default_sources(host, "k3s")
     elif process and start and (running or installation.launcher == "k3s"):
         sources = _restart_sources(
-            host, process, running, installation, has_full_command=start.has_full_command
+            host, process, running, installation, has_full_command=start.checks_file_flags
         )
     else:  # kubelet is stopped, or its process tells nothing, as in MicroK8s.
         sources = installed_sources(host, installation.launcher, installation.service)
@@ -81,18 +91,15 @@ def _restart_sources(
     *,
     has_full_command: bool,
 ) -> NodeSources | None:
-    """Return the sources that a running kubelet will have after a restart.
-
-    `has_full_command` says that the files show every flag of that start. Otherwise, a script may
-    add flags, so the running ones are the best estimate.
-    """
+    """Return the sources that a running kubelet will have after a restart."""
     service, next_command = installation.service, installation.command
     if installation.launcher == "k3s":
         sources = _k3s_restart_sources(host, service, running, has_full_command=has_full_command)
     elif not has_full_command:
         sources = _process_sources(host, running, next_command.flags)
     elif installation.launcher == "rke2":
-        # The process shows that no other key of RKE2's files reaches kubelet, so none is unread.
+        # A setting elsewhere than in kubelet-arg normally counts as unread, because it may reach
+        # kubelet unseen. Here it would be among the flags of RKE2's separate kubelet.
         sources = rancher_unit_sources(host, "rke2", service, running).with_command(unread=())
     else:
         # What kubelet already runs with is valid, even if memqos does not know it.
@@ -101,14 +108,19 @@ def _restart_sources(
         sources = command_sources(host, command)
     if sources is None:
         return None
+    return _recheck_removed_flags(host, process, sources.with_running_gates(running), next_command)
 
-    # After an upgrade on disk, the next start can reject an old flag that the process accepted.
+
+def _recheck_removed_flags(
+    host: Host, process: Process, sources: NodeSources, next_command: CommandLine
+) -> NodeSources:
+    """Allow for an upgrade on disk, after which kubelet can reject a flag that it runs with."""
     executable = host.link_target(f"proc/{process.pid}/exe")
     faults = tuple(
         recheck_removed_flag(fault, next_command.flags, executable)
         for fault in sources.overrides.command.flag_faults
     )
-    return sources.with_running_gates(running).with_command(flag_faults=faults)
+    return sources.with_command(flag_faults=faults)
 
 
 def _k3s_restart_sources(
@@ -119,23 +131,25 @@ def _k3s_restart_sources(
         return rancher_unit_sources(host, "k3s", service, running)
     if running:
         arguments = running["kubelet-arg"]
-        return k3s_process_sources(
-            host, service, arguments, accepted=list_flags(arguments) or running
-        )
+        # kubelet has accepted these flags. The value must not be empty even if the list names no
+        # flag, because it also tells `k3s_process_sources` that the command line was seen.
+        accepted = list_flags(arguments) or running
+        return k3s_process_sources(host, service, arguments, accepted=accepted)
     # The process shows no arguments, so only the files tell.
     if service.unit:
         return rancher_unit_sources(host, "k3s", service, {}).with_unread(*unit_settings(service))
+    # The process' own unit is not visible, so search as for a stopped k3s.
     return installed_sources(host, "k3s", find_service(host, "k3s").service)
 
 
 def _process_sources(host: Host, running: Flags, next_flags: Flags | None = None) -> NodeSources:
     """Return the sources that the running flags name. Only RKE2 also uses `next_flags`."""
-    if arguments := running.get("kubelet-arg"):
+    if arguments := running.get("kubelet-arg"):  # k3s
         service = find_service(host, "k3s").service
         in_files = read_rancher_file_arguments(host, rancher_config_path("k3s", service.unit))
         accepted = list_flags(in_files + arguments)
         sources = k3s_process_sources(host, service, arguments, accepted=accepted)
-    elif running.get("config-dir") == [RKE2_CONFIG_DIR]:
+    elif running.get("config-dir") == [RKE2_CONFIG_DIR]:  # RKE2 1.32 or later
         service = find_service(host, "rke2").service
         sources = rke2_process_sources(host, service, running, next_flags or {})
     else:

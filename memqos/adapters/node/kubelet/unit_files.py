@@ -39,8 +39,9 @@ UNIT_DIRECTORIES = (
 )
 #: memqos' own units set ProtectHome=, which hides the files below these directories.
 _HOME_DIRECTORIES = ("home/", "root/", "var/home/")
-#: These directories still exist in that sandbox, but without all of their files.
-_SANDBOXED = ("home", "home/kubernetes", "root")
+#: These directories still exist in that sandbox, but without all of their files. On GKE, the units
+#: see only kubelet's program and configuration in /home/kubernetes.
+_PARTLY_VISIBLE = ("home", "home/kubernetes", "root")
 
 
 class _ServiceFiles(NamedTuple):
@@ -146,9 +147,9 @@ def _list_drop_ins(host: Host, units: Iterable[str]) -> list[str]:
 def _build_service(host: Host, name: str, files: _ServiceFiles, *, is_running: bool) -> Service:
     """Return the service, with `sees_files` set only if nothing unseen can change its command."""
     unit = files.unit
-    service = Service(name, by_display_name(host, files.texts), unit, sees_files=False)
+    incomplete = Service(name, by_display_name(host, files.texts), unit, sees_files=False)
     if unit is None:
-        return service
+        return incomplete
 
     absent = [
         file
@@ -158,36 +159,50 @@ def _build_service(host: Host, name: str, files: _ServiceFiles, *, is_running: b
     absent_required = [file for file in absent if f"/{file}" in unit.required_files]
     for file in absent_required:
         if _is_missing(host, file, is_running=is_running, is_required=True):
-            return service._replace(missing_file=host.display(file))
-    if absent_required or files.unreadable:
-        return service
-    if any(unit.changes_environment(command) for command in pre_start_commands([files.unit_text])):
-        return service
+            return incomplete._replace(missing_file=host.display(file))
+    if absent_required or _may_have_unseen_changes(unit, files):
+        return incomplete
 
     # Only optional files are absent now. If systemd finds one, it can set any variable.
     knows_environment = all(_is_missing(host, file, is_running=is_running) for file in absent)
     uses_variables = any("$" in word for word in unit.words)
     if uses_variables and not knows_environment:
-        return service
+        return incomplete
     if knows_environment and files.environment_files:
+        # A variable that none of the files sets, such as $KUBELET_EXTRA_ARGS, adds no flags.
         unit = unit.with_empty_variables()
-    replacing_file = _find_file_that_loses_config(host, service, unit, files.drop_ins)
-    return service._replace(unit=unit, sees_files=True, replacing_file=replacing_file)
+    replacing_file = _find_file_that_loses_config(host, incomplete, unit, files.drop_ins)
+    return incomplete._replace(unit=unit, sees_files=True, replacing_file=replacing_file)
+
+
+def _may_have_unseen_changes(unit: Unit, files: _ServiceFiles) -> bool:
+    """Return whether a file is unreadable, or an ``ExecStartPre`` may change the environment."""
+    if files.unreadable:
+        return True
+    commands = pre_start_commands([files.unit_text])
+    return any(unit.changes_environment(command) for command in commands)
 
 
 def _is_missing(host: Host, file: str, *, is_running: bool, is_required: bool = False) -> bool:
-    """Return whether systemd will also fail to find an environment file that is absent here."""
+    """Return whether systemd will also fail to find an environment file that is absent here.
+
+    If in doubt, return False. A missing required file is reported as a mistake in the unit, and a
+    missing optional one (``EnvironmentFile=-PATH``) is taken to set nothing.
+    """
     if file.startswith(("run/", "var/run/")) and not is_running:
         return False  # At boot, it may not have been generated yet.
     directory = posixpath.dirname(file)
-    if host.exists(directory):
-        return not _is_pattern(file) and directory not in _SANDBOXED
+    if host.exists(directory):  # memqos sees the place where the file would be.
+        return not _is_pattern(file) and directory not in _PARTLY_VISIBLE
 
     # The whole directory is absent, which proves nothing if only parts of the node are visible.
     sees_whole_node = host.exists("etc/passwd")  # Every node has this file.
     if not sees_whole_node or may_be_hidden(file):
         return False
-    return is_required or (is_running and file.startswith(("etc/", "run/")))
+    if is_required:
+        return True
+    # An optional file is ruled out only in the usual places, and once the service has started.
+    return is_running and file.startswith(("etc/", "run/"))
 
 
 def may_be_hidden(file: str) -> bool:

@@ -239,7 +239,7 @@ def _downgrade_errors_about(file: str, snapshot: Snapshot) -> None:
 
 def _next_start_record(host: Host, start: NextStart) -> bytes:
     record = {
-        "isWhole": start.has_full_command,
+        "isWhole": start.checks_file_flags,
         "mayNeedReload": start.may_need_reload,
         "computesFlags": start.computes_flags,
         "edits": [

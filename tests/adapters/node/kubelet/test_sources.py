@@ -53,7 +53,7 @@ def test_configz_leaves_an_edit_of_the_unit_unchecked(tmp_path: Path) -> None:
 
     start = config.source.next_start if config else None
     assert start is not None
-    assert not start.has_full_command
+    assert not start.checks_file_flags
     assert [edit.flag for edit in start.edits] == ["system-reserved"]
 
 

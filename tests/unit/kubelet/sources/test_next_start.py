@@ -73,7 +73,7 @@ def test_comparison_finds_the_flags_whose_effect_changes(
 ) -> None:
     start = next_start(running, command)
 
-    assert (start.has_full_command, [edit.flag for edit in start.edits]) == (is_full, edits)
+    assert (start.checks_file_flags, [edit.flag for edit in start.edits]) == (is_full, edits)
     assert start.is_uncertain == (bool(edits) and not is_full)
 
 

@@ -201,7 +201,7 @@ def test_running_flag_is_the_undo_of_a_setting_that_no_checkpoint_records(
 ) -> None:
     edit = EditedFlag("cpu-manager-policy-options", values, "unit", None, is_deleted=not values)
     inputs = static_node(CPU_STATIC, **cpu_state("static", shared="1-3"))
-    start = NextStart(has_full_command=True, edits=(edit,))
+    start = NextStart(checks_file_flags=True, edits=(edit,))
 
     advice = first_advice(on_node(inputs, next_start=start))
 
