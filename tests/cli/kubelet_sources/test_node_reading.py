@@ -12,6 +12,7 @@ from memqos.adapters import plan
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node import audit
 from memqos.adapters.node.kubelet import config as kubelet_config
+from memqos.adapters.node.kubelet import config_layers
 from memqos.kubelet.config import KubeletConfig, same_settings
 from memqos.memory_manager.startup import reading
 from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING
@@ -110,7 +111,7 @@ def test_commands_get_the_same_configuration_and_version(
 def test_doctor_reads_the_version_and_each_configuration_once() -> None:
     with (
         patch.object(kubelet_config, "read_kubelet_version", return_value=None) as version,
-        patch.object(kubelet_config, "find_node_config", return_value=None) as config,
+        patch.object(config_layers, "find_node_config", return_value=None) as config,
     ):
         memqos("doctor", NODE)
 
