@@ -17,13 +17,7 @@ from typing import Final
 from memqos.cel import hints
 from memqos.cel.errors import CompileError, UnsupportedError
 from memqos.cel.patterns import check_pattern
-from memqos.cel.signatures import (
-    MACROS,
-    ORDERINGS,
-    RESERVED_WORD,
-    UNSUPPORTED_NAMES,
-    Declarations,
-)
+from memqos.cel.signatures import MACROS, ORDERINGS, RESERVED_WORD, UNSUPPORTED_NAMES, Declarations
 from memqos.cel.syntax import (
     Call,
     Node,

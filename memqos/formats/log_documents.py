@@ -13,15 +13,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import NamedTuple, Union
 
-from memqos.formats.log_envelope import (
-    field_text,
-    has_record_or_object,
-    message_text,
-)
-from memqos.formats.log_fragments import (
-    CUT_STRING,
-    join_split_strings,
-)
+from memqos.formats.log_envelope import field_text, has_record_or_object, message_text
+from memqos.formats.log_fragments import CUT_STRING, join_split_strings
 from memqos.formats.long_logs import keep_only_newlines
 
 

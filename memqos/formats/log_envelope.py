@@ -20,10 +20,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from memqos.base._util import parse_int
-from memqos.formats.log_fragments import (
-    CUT_STRING,
-    split_record,
-)
+from memqos.formats.log_fragments import CUT_STRING, split_record
 from memqos.formats.timestamps import format_timestamp
 
 

@@ -24,11 +24,7 @@ from memqos.formats.api_fields import FieldValidation
 from memqos.formats.client_objects import ManifestInput
 from memqos.formats.documents import Document
 from memqos.manifests.admission import parse_overhead
-from memqos.manifests.amounts import (
-    MEMORY_KEY,
-    ResourcesBlock,
-    find_resources,
-)
+from memqos.manifests.amounts import MEMORY_KEY, ResourcesBlock, find_resources
 from memqos.manifests.clients import as_documents
 from memqos.manifests.custom_resources import split_templates
 from memqos.manifests.definitions import Definitions, LimitRanges

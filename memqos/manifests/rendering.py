@@ -11,13 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from memqos.base._util import StrEnum
 from memqos.base.wording import sentence
-from memqos.errors import (
-    InputError,
-    MemqosError,
-    TemplateError,
-    YAMLKeyError,
-    YAMLSyntaxError,
-)
+from memqos.errors import InputError, MemqosError, TemplateError, YAMLKeyError, YAMLSyntaxError
 from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.reporting.advice import Advice, Command, Step, fix
 from memqos.reporting.findings import Finding, Location

@@ -14,9 +14,7 @@ from memqos.base.wording import counted
 from memqos.errors import FileKind, InputError
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
 from memqos.formats.documents import Document
-from memqos.manifests.amounts import (
-    resembles_resources,
-)
+from memqos.manifests.amounts import resembles_resources
 from memqos.manifests.kinds import creates_no_pods, nearest_kind
 from memqos.manifests.objects import APIObject
 from memqos.reporting.findings import Note

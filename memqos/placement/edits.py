@@ -25,12 +25,7 @@ from memqos.placement.platforms import (
     with_kube_reserved_hint,
 )
 from memqos.placement.site import Site
-from memqos.reporting.advice import (
-    KUBELET_CONFIGURATION,
-    Advice,
-    Step,
-    edited_fields,
-)
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step, edited_fields
 from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
 
 

@@ -14,10 +14,7 @@ from memqos.kubelet.config import FIELDS, KubeletConfig
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import is_drop_in
-from memqos.reporting.advice import (
-    KUBELET_CONFIGURATION,
-    Edit,
-)
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Edit
 
 
 #: The `Edit.target` of flags whose file is unknown, as `KUBELET_CONFIGURATION` is for fields.

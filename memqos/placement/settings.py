@@ -11,19 +11,10 @@ import re
 from attrs import evolve
 
 from memqos.kubelet.sources.flags import flag_name
-from memqos.placement.platforms import (
-    RANCHER_PLACE,
-    is_rancher_file,
-)
-from memqos.placement.precedence import (
-    fields_to_set_as_flags,
-)
+from memqos.placement.platforms import RANCHER_PLACE, is_rancher_file
+from memqos.placement.precedence import fields_to_set_as_flags
 from memqos.placement.site import Site
-from memqos.reporting.advice import (
-    Advice,
-    Command,
-    Step,
-)
+from memqos.reporting.advice import Advice, Command, Step
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.kubelet import DECODING_ERRORS, FLAG_INVALID
 from memqos.reporting.rules.memory_qos import RESET_LEFTOVERS

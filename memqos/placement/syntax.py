@@ -9,11 +9,7 @@ from memqos.base.distributions import BOTTLEROCKET, TALOS
 from memqos.kubelet.sources.field_names import flag_spelling
 from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
 from memqos.placement.precedence import KUBELET_FLAGS
-from memqos.reporting.advice import (
-    KERNEL_COMMAND_LINE,
-    NODE,
-    Edit,
-)
+from memqos.reporting.advice import KERNEL_COMMAND_LINE, NODE, Edit
 
 
 _TALOS_FLAGS: Final = f"{KUBELET_FLAGS} in {TALOS.place}"

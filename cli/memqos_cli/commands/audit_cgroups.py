@@ -14,11 +14,7 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.formats.api_fields import FieldValidation
 from memqos.reporting.rules.kubelet import REJECTED
 from memqos.reporting.rules.memory_qos import AUDIT, PLAN
-from memqos_cli.options.cgroup import (
-    SelectorOptions,
-    recursiveprot_option,
-    selector_options,
-)
+from memqos_cli.options.cgroup import SelectorOptions, recursiveprot_option, selector_options
 from memqos_cli.options.common import (
     cgroup_root_option,
     kubelet_config_option,

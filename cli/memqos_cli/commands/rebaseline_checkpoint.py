@@ -25,15 +25,10 @@ from memqos_cli.installation import (
     standalone_program,
 )
 from memqos_cli.options.common import passed_parameters, textfile_option, verbosity_options
-from memqos_cli.options.kubelet import (
-    CheckpointOptions,
-    checkpoint_options,
-)
+from memqos_cli.options.kubelet import CheckpointOptions, checkpoint_options
 from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.memory_manager.metrics import validation_metrics
-from memqos_cli.output.memory_manager.rebaseline import (
-    rebaseline_screen,
-)
+from memqos_cli.output.memory_manager.rebaseline import rebaseline_screen
 from memqos_cli.output.memory_manager.tolerance import image_hints
 from memqos_cli.output.model import DOCUMENT_FORMATS, Output
 from memqos_cli.output.report import finish

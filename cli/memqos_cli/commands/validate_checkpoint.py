@@ -16,15 +16,9 @@ from memqos.reporting.rules.kubelet import REJECTED
 from memqos.reporting.rules.memory_manager import CHECKPOINT, REBOOT
 from memqos_cli.installation import standalone_program
 from memqos_cli.options.common import verbosity_options
-from memqos_cli.options.kubelet import (
-    CheckpointOptions,
-    checkpoint_options,
-)
+from memqos_cli.options.kubelet import CheckpointOptions, checkpoint_options
 from memqos_cli.options.report import ReportCommand, report_options
-from memqos_cli.output.memory_manager.checkpoint import (
-    contents_screen,
-    validation_screen,
-)
+from memqos_cli.output.memory_manager.checkpoint import contents_screen, validation_screen
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.tolerance import image_hints
 from memqos_cli.output.model import CI_FORMATS, Output, Screen

@@ -20,10 +20,7 @@ from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.fs.roots import open_host
 from memqos.base.duration import parse_duration
 from memqos.base.quantity import parse_exact_quantity
-from memqos.base.versions import (
-    DEFAULT_KUBELET,
-    parse_kubelet_version,
-)
+from memqos.base.versions import DEFAULT_KUBELET, parse_kubelet_version
 from memqos.base.wording import did_you_mean
 from memqos.errors import HostIOError, InputError
 from memqos.formats.api_fields import FieldValidation

@@ -24,12 +24,7 @@ from memqos.reporting.rules.manifests import INVALID_WORKLOAD
 from memqos_cli.output.advice import advice_text, steps_text
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.replicas import group_by
-from memqos_cli.output.screen import (
-    file_location,
-    finding_block,
-    paragraph,
-    sections,
-)
+from memqos_cli.output.screen import file_location, finding_block, paragraph, sections
 from memqos_cli.output.shown_advice import AdviceFilter, AdviceHistory
 from memqos_cli.output.terminal import printable
 

@@ -35,12 +35,7 @@ from memqos_cli.output.advice import (
 )
 from memqos_cli.output.findings import FindingFormatter
 from memqos_cli.output.headline import headline, qualifications, status_label
-from memqos_cli.output.model import (
-    CI_FORMATS,
-    DOCUMENT_FORMATS,
-    Output,
-    Screen,
-)
+from memqos_cli.output.model import CI_FORMATS, DOCUMENT_FORMATS, Output, Screen
 from memqos_cli.output.notes import print_notes
 from memqos_cli.output.replicas import risks_text
 from memqos_cli.output.screen import paragraph, sections, sentence, status_line

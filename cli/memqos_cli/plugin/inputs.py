@@ -12,10 +12,7 @@ from typing import Any, Final
 import click
 
 from memqos.adapters.cluster.kubectl import Kubectl
-from memqos.adapters.cluster.reader_pod import (
-    PodStartTimeoutError,
-    reader_pod,
-)
+from memqos.adapters.cluster.reader_pod import PodStartTimeoutError, reader_pod
 from memqos.adapters.cluster.reader_snapshot import record_node_name, without_pod_cgroups
 from memqos.adapters.fs.roots import open_piped
 from memqos.base.wording import counted

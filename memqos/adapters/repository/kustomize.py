@@ -29,17 +29,8 @@ from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import COPY, Workspace, open_workspace
 from memqos.errors import InputError
 from memqos.formats.documents import Document, iterate_documents
-from memqos.manifests.kustomization import (
-    forward_to,
-    is_empty,
-    replaceable_files,
-)
-from memqos.manifests.rendering import (
-    PIPE_TO_PLAN,
-    Cause,
-    RenderError,
-    build_command,
-)
+from memqos.manifests.kustomization import forward_to, is_empty, replaceable_files
+from memqos.manifests.rendering import PIPE_TO_PLAN, Cause, RenderError, build_command
 from memqos.manifests.workload import pop_origin
 
 

@@ -33,9 +33,7 @@ from memqos.manifests.kustomization import (
     plugin_references,
     references,
 )
-from memqos.manifests.rendering import (
-    is_template_error,
-)
+from memqos.manifests.rendering import is_template_error
 from memqos.reporting.findings import Location
 
 

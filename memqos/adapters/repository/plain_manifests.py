@@ -12,28 +12,15 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from memqos.adapters.fs.files import read_file
-from memqos.adapters.manifests import (
-    cannot_render_pods,
-    found_entries,
-    named_entries,
-)
+from memqos.adapters.manifests import cannot_render_pods, found_entries, named_entries
 from memqos.adapters.repository.boundary import require_inside
 from memqos.adapters.repository.discovery import Inventory
 from memqos.errors import InputError, MemqosError
 from memqos.formats.fields import lookup
-from memqos.manifests.file_roles import (
-    FileRole,
-)
-from memqos.manifests.kustomization import (
-    is_leftover_patch,
-)
+from memqos.manifests.file_roles import FileRole
+from memqos.manifests.kustomization import is_leftover_patch
 from memqos.manifests.reader import Entry, ReadOptions, Role
-from memqos.manifests.scan_record import (
-    Omissions,
-    ScanRecord,
-    SkipReason,
-    file_failure,
-)
+from memqos.manifests.scan_record import Omissions, ScanRecord, SkipReason, file_failure
 
 
 #: The kinds that change the requests and limits of other objects.

@@ -17,10 +17,7 @@ from memqos.adapters.repository.kustomize import render_kustomization
 from memqos.adapters.repository.kustomize_loader import Kustomization
 from memqos.adapters.repository.rendered_manifests import OutputReader
 from memqos.adapters.repository.tools import POLL_SECONDS
-from memqos.manifests.scan_record import (
-    ScanRecord,
-    SkipReason,
-)
+from memqos.manifests.scan_record import ScanRecord, SkipReason
 
 
 _MAX_PARALLEL_TOOLS = 8

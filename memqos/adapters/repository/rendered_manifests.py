@@ -13,9 +13,7 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.adapters.manifests import (
-    syntax_error,
-)
+from memqos.adapters.manifests import syntax_error
 from memqos.adapters.repository.boundary import is_file_inside
 from memqos.adapters.repository.discovery import Inventory, Target, input_files
 from memqos.adapters.repository.helm import Chart
@@ -27,15 +25,8 @@ from memqos.errors import InputError, MemqosError
 from memqos.formats.documents import Document
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
-from memqos.manifests.rendering import (
-    target_kind,
-)
-from memqos.manifests.scan_record import (
-    Failure,
-    RenderTarget,
-    ScanRecord,
-    output_failure,
-)
+from memqos.manifests.rendering import target_kind
+from memqos.manifests.scan_record import Failure, RenderTarget, ScanRecord, output_failure
 
 
 class RenderedManifests(NamedTuple):

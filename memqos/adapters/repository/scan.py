@@ -26,10 +26,7 @@ from memqos.adapters.repository.source_files import review_source_files
 from memqos.formats.documents import Document
 from memqos.manifests.manifest_set import ManifestSet, with_unique_paths
 from memqos.manifests.reader import Entry, ReadOptions, read_manifests
-from memqos.manifests.scan_record import (
-    ScanRecord,
-    scan_report,
-)
+from memqos.manifests.scan_record import ScanRecord, scan_report
 from memqos.reporting.findings import Report
 
 

@@ -33,11 +33,7 @@ from memqos.manifests.file_roles import (
 )
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Role, read_manifests
-from memqos.manifests.scan_record import (
-    Omissions,
-    ScanRecord,
-    SkipReason,
-)
+from memqos.manifests.scan_record import Omissions, ScanRecord, SkipReason
 
 
 class SourceUse(NamedTuple):

@@ -17,12 +17,7 @@ from typing import Final
 
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.kubelet.faults import EditedFlag
-from memqos.kubelet.sources.command_line import (
-    KNOWN_FLAGS,
-    CommandLine,
-    is_valid,
-    kubelet_flags,
-)
+from memqos.kubelet.sources.command_line import KNOWN_FLAGS, CommandLine, is_valid, kubelet_flags
 from memqos.kubelet.sources.flag_locations import locate_flag
 from memqos.kubelet.sources.flags import (
     DEFAULT_ROOT_DIR,

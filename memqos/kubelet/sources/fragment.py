@@ -14,11 +14,7 @@ from typing import Any, Final
 from attrs import Factory, frozen
 
 from memqos.formats.fields import lookup
-from memqos.kubelet.config import (
-    FIELDS,
-    QOS_GATE,
-    SourceFacts,
-)
+from memqos.kubelet.config import FIELDS, QOS_GATE, SourceFacts
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
 from memqos.kubelet.sources.talos_memory import TalosMemory
 from memqos.kubelet.sources.unread import NamedSetting

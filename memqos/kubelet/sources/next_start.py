@@ -15,19 +15,14 @@ from attrs import evolve
 
 from memqos.kubelet.faults import NextStart
 from memqos.kubelet.sources.arguments import group_flags
-from memqos.kubelet.sources.command_line import (
-    READ_FLAGS,
-    CommandLine,
-)
+from memqos.kubelet.sources.command_line import READ_FLAGS, CommandLine
 from memqos.kubelet.sources.flag_edits import (
     find_edits,
     has_any_different_flag,
     has_same_effect,
     is_literal,
 )
-from memqos.kubelet.sources.flags import (
-    Flags,
-)
+from memqos.kubelet.sources.flags import Flags
 from memqos.kubelet.sources.launchers import Service
 from memqos.kubelet.sources.rancher import RKE2_CONFIG_DIR
 from memqos.kubelet.sources.systemd import Unit, last_file_that_sets

@@ -24,9 +24,7 @@ from memqos.memory_manager.log_parsing.patterns import (
     MESSAGE_START,
     STARTUP_MESSAGE,
 )
-from memqos.memory_manager.log_parsing.plain_lines import (
-    plain_lines,
-)
+from memqos.memory_manager.log_parsing.plain_lines import plain_lines
 
 
 # The keys of the values that a pod controls, as in `pod="shop/web"`.

@@ -17,12 +17,7 @@ import re
 from collections.abc import Iterable, Sequence
 
 from memqos.formats.log_envelope import RUNS_KUBELET
-from memqos.formats.long_logs import (
-    JOURNAL_TIME,
-    RUN_LENGTH,
-    blank_runs,
-    spans_without,
-)
+from memqos.formats.long_logs import JOURNAL_TIME, RUN_LENGTH, blank_runs, spans_without
 from memqos.formats.terminal import strip_colors
 from memqos.memory_manager.log_parsing.patterns import STARTUP_MESSAGE
 

@@ -221,9 +221,7 @@ def find_logged_machine(text: str) -> Machine | None:
     Raises:
         InputError: The line is truncated, or the log covers several machines.
     """
-    from memqos.memory_manager.log_parsing.startup_lines import (  # noqa: PLC0415 - slow to import
-        startup_lines,
-    )
+    from memqos.memory_manager.log_parsing.startup_lines import startup_lines  # noqa: PLC0415 - slow to import
 
     lines = [line for _, line in startup_lines(text) if " Topology:[{Id:" in line]
     if not lines:

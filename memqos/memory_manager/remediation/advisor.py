@@ -31,27 +31,16 @@ from memqos.memory_manager.remediation.config_fixes import (
     setting_errors,
     with_fields,
 )
-from memqos.memory_manager.remediation.mismatch import (
-    records_other_reservation,
-)
+from memqos.memory_manager.remediation.mismatch import records_other_reservation
 from memqos.memory_manager.remediation.partial_remedies import (
     memory_remedy,
     other_failure_remedy,
     remaining_remedies,
 )
-from memqos.memory_manager.remediation.rebaseline import (
-    for_repair,
-)
-from memqos.memory_manager.remediation.remedy import (
-    Action,
-    Remedy,
-)
-from memqos.memory_manager.remediation.tolerances import (
-    try_tolerances,
-)
-from memqos.memory_manager.startup.prediction import (
-    require_verdict,
-)
+from memqos.memory_manager.remediation.rebaseline import for_repair
+from memqos.memory_manager.remediation.remedy import Action, Remedy
+from memqos.memory_manager.remediation.tolerances import try_tolerances
+from memqos.memory_manager.startup.prediction import require_verdict
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.memory_manager import CPU_MANAGER_STATE

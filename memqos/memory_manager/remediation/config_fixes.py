@@ -38,14 +38,9 @@ from memqos.memory_manager.policy.config import (
     reservation_uncertainty,
 )
 from memqos.memory_manager.policy.machine import Machine
-from memqos.memory_manager.reasons import (
-    ConfigRejection,
-    Reason,
-)
+from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
-from memqos.memory_manager.remediation.tolerances import (
-    usual_tolerance,
-)
+from memqos.memory_manager.remediation.tolerances import usual_tolerance
 from memqos.memory_manager.startup.validate import (
     ValidationInput,
     evaluate,

@@ -10,41 +10,19 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from memqos.base.quantity import (
-    bytes_quantity,
-    format_bytes,
-    format_change,
-    is_hugepages,
-)
+from memqos.base.quantity import bytes_quantity, format_bytes, format_change, is_hugepages
 from memqos.base.wording import join_words, sentence
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.policy.assignments import AssignmentFailure
-from memqos.memory_manager.policy.config import (
-    POD_LEVEL_GATE,
-    Tolerance,
-    ToleranceSource,
-)
+from memqos.memory_manager.policy.config import POD_LEVEL_GATE, Tolerance, ToleranceSource
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference
-from memqos.memory_manager.reasons import (
-    Reason,
-)
-from memqos.memory_manager.remediation.config_fixes import (
-    repair_config,
-    with_fields,
-)
-from memqos.memory_manager.remediation.rebaseline import (
-    try_rebaseline,
-    unknown_field_refusal,
-)
-from memqos.memory_manager.remediation.remedy import (
-    Action,
-    Remedy,
-)
-from memqos.memory_manager.remediation.resets import (
-    reset_remedy,
-)
+from memqos.memory_manager.reasons import Reason
+from memqos.memory_manager.remediation.config_fixes import repair_config, with_fields
+from memqos.memory_manager.remediation.rebaseline import try_rebaseline, unknown_field_refusal
+from memqos.memory_manager.remediation.remedy import Action, Remedy
+from memqos.memory_manager.remediation.resets import reset_remedy
 from memqos.memory_manager.remediation.tolerances import (
     MAX_TOLERANCE_BYTES,
     evaluate_with_tolerance,

@@ -11,15 +11,9 @@ from collections.abc import Mapping
 from attrs import evolve
 
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.validation.rejections import (
-    CPU_CHECKPOINT,
-    explain_lost_policy,
-)
+from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, explain_lost_policy
 from memqos.memory_manager.checkpoint.loader import LoadFailure
-from memqos.memory_manager.policy.config import (
-    excess_reservation,
-    reservation_uncertainty,
-)
+from memqos.memory_manager.policy.config import excess_reservation, reservation_uncertainty
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.reasons import (
@@ -30,21 +24,10 @@ from memqos.memory_manager.reasons import (
     Reason,
     Verdict,
 )
-from memqos.memory_manager.remediation.config_fixes import (
-    explain_reservation,
-    repair_config,
-)
-from memqos.memory_manager.remediation.mismatch import (
-    mismatch_remedy,
-)
-from memqos.memory_manager.remediation.remedy import (
-    Action,
-    Remedy,
-)
-from memqos.memory_manager.remediation.resets import (
-    reset_needs_drain,
-    reset_remedy,
-)
+from memqos.memory_manager.remediation.config_fixes import explain_reservation, repair_config
+from memqos.memory_manager.remediation.mismatch import mismatch_remedy
+from memqos.memory_manager.remediation.remedy import Action, Remedy
+from memqos.memory_manager.remediation.resets import reset_needs_drain, reset_remedy
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.reporting.advice import AdviceType, edited_fields
 from memqos.reporting.findings import NO_FURTHER_CAUSE, Finding

@@ -11,19 +11,9 @@ from collections.abc import Mapping
 from attrs import Factory, field, frozen
 
 from memqos.base._util import StrEnum
-from memqos.kubelet.validation.rejections import (
-    MEMORY_CHECKPOINT,
-)
-from memqos.memory_manager.reasons import (
-    Reason,
-    Verdict,
-)
-from memqos.reporting.advice import (
-    KUBELET_CONFIGURATION,
-    AdviceType,
-    Edit,
-    Step,
-)
+from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
+from memqos.memory_manager.reasons import Reason, Verdict
+from memqos.reporting.advice import KUBELET_CONFIGURATION, AdviceType, Edit, Step
 
 
 class Action(StrEnum):

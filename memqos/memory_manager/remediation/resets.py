@@ -10,19 +10,9 @@ import re
 
 from attrs import evolve
 
-from memqos.kubelet.validation.rejections import (
-    CPU_CHECKPOINT,
-    MEMORY_CHECKPOINT,
-    UNPINNED,
-)
-from memqos.memory_manager.remediation.config_fixes import (
-    loses_pinning,
-    with_fields,
-)
-from memqos.memory_manager.remediation.remedy import (
-    Action,
-    Remedy,
-)
+from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT, UNPINNED
+from memqos.memory_manager.remediation.config_fixes import loses_pinning, with_fields
+from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.startup.validate import ValidationInput
 
 

@@ -6,15 +6,9 @@ from attrs import evolve
 
 from memqos.base.quantity import bytes_quantity
 from memqos.core.iomem import ImageStatus, KernelImage, omits_kernel
-from memqos.memory_manager.policy.config import (
-    Tolerance,
-    ToleranceSource,
-    resolve_tolerance,
-)
+from memqos.memory_manager.policy.config import Tolerance, ToleranceSource, resolve_tolerance
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
-from memqos.memory_manager.remediation.remedy import (
-    ToleranceOutcome,
-)
+from memqos.memory_manager.remediation.remedy import ToleranceOutcome
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 
 

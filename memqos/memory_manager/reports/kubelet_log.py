@@ -36,9 +36,7 @@ from memqos.memory_manager.policy.result import NodeDrift, ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.remediation.remedy import Action, Remedy
-from memqos.memory_manager.reports.log_advice import (
-    recommend,
-)
+from memqos.memory_manager.reports.log_advice import recommend
 from memqos.memory_manager.reports.log_differences import (
     is_truncated,
     node_drift,

@@ -21,22 +21,13 @@ from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.node_access import OPTION_FIELDS, default_access, flag_check
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.talos_steps import TALOS_GUIDE
-from memqos.memory_manager.reports.failure_findings import (
-    failure_findings,
-    memory_findings,
-)
+from memqos.memory_manager.reports.failure_findings import failure_findings, memory_findings
 from memqos.memory_manager.reports.failures import collect_failures
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.reports.reboot_risk import find_drift_risk, find_threshold_risk
 from memqos.memory_manager.reports.results import CheckpointValidation
-from memqos.memory_manager.startup.prediction import (
-    predict_startup,
-    startup_uncertainty,
-)
-from memqos.memory_manager.startup.validate import (
-    ValidationInput,
-    seen_state_files,
-)
+from memqos.memory_manager.startup.prediction import predict_startup, startup_uncertainty
+from memqos.memory_manager.startup.validate import ValidationInput, seen_state_files
 from memqos.placement.site import Site, site_of
 from memqos.placement.steps import place, place_finding
 from memqos.reporting.advice import Command, MissingInput, Step, fix

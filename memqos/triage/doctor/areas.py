@@ -13,14 +13,7 @@ from attrs import evolve, field, frozen
 
 from memqos.base._util import StrEnum
 from memqos.reporting.advice import MissingInput
-from memqos.reporting.findings import (
-    Finding,
-    Note,
-    Report,
-    Rule,
-    Severity,
-    expand_findings,
-)
+from memqos.reporting.findings import Finding, Note, Report, Rule, Severity, expand_findings
 
 
 if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.

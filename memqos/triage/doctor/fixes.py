@@ -13,10 +13,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve
 
-from memqos.manifests.pod import (
-    Pod,
-    to_bytes,
-)
+from memqos.manifests.pod import Pod, to_bytes
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, expand_findings

@@ -19,11 +19,7 @@ from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.postmortem import EVICTION
 from memqos.reporting.suppressions import ANNOTATIONS, Suppressions, suppress
 from memqos.triage.doctor.areas import Area, AreaName, Omission, as_warning, findings_of
-from memqos.triage.doctor.kill_analysis import (
-    NO_KERNEL_LOG,
-    was_log_read,
-    were_statuses_read,
-)
+from memqos.triage.doctor.kill_analysis import NO_KERNEL_LOG, was_log_read, were_statuses_read
 from memqos.triage.doctor.kill_findings import kill_findings
 from memqos.triage.doctor.kill_times import ReadTime, is_recent
 from memqos.triage.doctor.workloads import Workloads

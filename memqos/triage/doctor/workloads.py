@@ -12,13 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from memqos.base.quantity import parse_exact_quantity
 from memqos.manifests.owners import workload_name
-from memqos.manifests.pod import (
-    Pod,
-    limit_bytes_of,
-    pod_request,
-    workload_of,
-    workloads_by_pod,
-)
+from memqos.manifests.pod import Pod, limit_bytes_of, pod_request, workload_of, workloads_by_pod
 from memqos.memory_qos.plan.pod_edits import memory_field
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.postmortem import EVICTION

@@ -16,11 +16,7 @@ from memqos.manifests.owners import workload_name
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules.postmortem import PROCESS_MEMORY, TMPFS
 from memqos.triage.postmortem.causes.incident import uncertainty_label
-from memqos.triage.postmortem.causes.leaks import (
-    Stage,
-    as_possible_leak,
-    find_rising_limits,
-)
+from memqos.triage.postmortem.causes.leaks import Stage, as_possible_leak, find_rising_limits
 from memqos.triage.postmortem.causes.talos_memory import (
     fired_on_node_pressure,
     suggests_unprotected_runtime,

@@ -27,16 +27,12 @@ from memqos.triage.postmortem.causes.userspace_rules import (
     diagnose_talos_nodes,
     diagnose_userspace_kill,
 )
-from memqos.triage.postmortem.context import (
-    build_incidents,
-)
+from memqos.triage.postmortem.context import build_incidents
 from memqos.triage.postmortem.descriptions import UNLISTED, describe_event
 from memqos.triage.postmortem.events import Killer
 from memqos.triage.postmortem.exits import describe_exit, unchecked_exits
 from memqos.triage.postmortem.explanations import KillExplanation
-from memqos.triage.postmortem.grouping import (
-    group_kills,
-)
+from memqos.triage.postmortem.grouping import group_kills
 from memqos.triage.postmortem.parsing.parser import ParsedLog, parse_log
 from memqos.triage.postmortem.parsing.pod_statuses import (
     PodObjects,
@@ -44,10 +40,7 @@ from memqos.triage.postmortem.parsing.pod_statuses import (
     name_likely_victims,
     nodes_of_log,
 )
-from memqos.triage.postmortem.victim_names import (
-    with_distinct_names,
-    workload_label,
-)
+from memqos.triage.postmortem.victim_names import with_distinct_names, workload_label
 
 
 #: What remains unchecked if a node was low on memory, and kubelet evicted nothing because of that.

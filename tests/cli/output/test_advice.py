@@ -18,12 +18,7 @@ from memqos.reporting.advice import (
     Step,
 )
 from memqos.reporting.rules.skipped import PHRASES, describe_check
-from memqos_cli.output.advice import (
-    HINTS,
-    advice_text,
-    command_line,
-    skipped_text,
-)
+from memqos_cli.output.advice import HINTS, advice_text, command_line, skipped_text
 
 
 @pytest.mark.parametrize("name", ["db$(touch marker)", "a; b", "it's", "`id`", ""])

@@ -26,18 +26,10 @@ from memqos.reporting.findings import Note
 from memqos_cli.output.advice import advice_text, steps_text
 from memqos_cli.output.headline import problem_headlines
 from memqos_cli.output.memory_manager.allocation import allocation_text
-from memqos_cli.output.memory_manager.formatting import (
-    assumption_text,
-    describe_finding,
-)
+from memqos_cli.output.memory_manager.formatting import assumption_text, describe_finding
 from memqos_cli.output.memory_manager.tolerance import tolerance_text
 from memqos_cli.output.model import Output, Screen
-from memqos_cli.output.screen import (
-    labeled,
-    paragraph,
-    sections,
-    sentence,
-)
+from memqos_cli.output.screen import labeled, paragraph, sections, sentence
 from memqos_cli.output.terminal import table
 
 

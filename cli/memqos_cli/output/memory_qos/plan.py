@@ -28,13 +28,9 @@ from memqos.reporting.findings import Finding, Note, Severity, Status
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_RENDERED
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED, THROTTLED_WITHOUT_SWAP
 from memqos_cli.output.advice import HINTS
-from memqos_cli.output.memory_qos.change import (
-    affected_text,
-)
+from memqos_cli.output.memory_qos.change import affected_text
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding
-from memqos_cli.output.memory_qos.plan_tables import (
-    exact_table,
-)
+from memqos_cli.output.memory_qos.plan_tables import exact_table
 from memqos_cli.output.memory_qos.plan_view import has_unknown_high, lists_values, plan_view
 from memqos_cli.output.model import Output, Screen, describe_workload
 from memqos_cli.output.replicas import MAX_ROWS

@@ -25,21 +25,11 @@ from memqos.triage.postmortem.exits import MONTHS
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 from memqos.triage.postmortem.report import PRESSURE_WITHOUT_EVICTION
 from memqos.triage.postmortem.summaries import describe_outcome, victim_name
-from memqos_cli.output.advice import (
-    HINTS,
-    advice_text,
-    without_repeats,
-)
+from memqos_cli.output.advice import HINTS, advice_text, without_repeats
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.oom.labels import class_label
 from memqos_cli.output.replicas import group_by
-from memqos_cli.output.screen import (
-    file_location,
-    finding_block,
-    paragraph,
-    sections,
-    sentence,
-)
+from memqos_cli.output.screen import file_location, finding_block, paragraph, sections, sentence
 from memqos_cli.output.terminal import table
 
 

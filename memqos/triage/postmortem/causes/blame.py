@@ -14,10 +14,7 @@ from attrs import evolve
 from memqos.triage.postmortem.causes.accounting import Consumer
 from memqos.triage.postmortem.causes.estimates import find_suspect, private_bytes
 from memqos.triage.postmortem.causes.incident import Incident, is_certain
-from memqos.triage.postmortem.causes.process_rules import (
-    assign_blame,
-    largest_next_victim,
-)
+from memqos.triage.postmortem.causes.process_rules import assign_blame, largest_next_victim
 from memqos.triage.postmortem.events import KillCause, KilledProcess
 
 

@@ -16,12 +16,7 @@ from attrs import evolve
 from memqos.formats.log_envelope import PROBE_EVENT
 from memqos.formats.log_fragments import is_in_json_string
 from memqos.formats.long_logs import numbered_lines
-from memqos.triage.postmortem.parsing.log_lines import (
-    HOST,
-    SYSLOG_TIME,
-    LogLine,
-    parse_line,
-)
+from memqos.triage.postmortem.parsing.log_lines import HOST, SYSLOG_TIME, LogLine, parse_line
 
 
 # The start of the only multi-line messages in an OOM report.
