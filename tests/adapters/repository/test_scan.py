@@ -16,6 +16,7 @@ from memqos.manifests.manifest_set import with_unique_paths
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.reader import read_argument
 from memqos.memory_qos.plan.targets import plan_targets
+from tests.support.permissions import unreadable
 from tests.support.program import memqos
 from tests.support.repositories import (
     CHART,
@@ -64,6 +65,30 @@ def test_exclude_matches_a_name_or_a_path(pattern: str, is_excluded: bool) -> No
     write_files({"web.yaml": deployment(), "apps/old/db.yaml": deployment("512m", "db")})
 
     assert plan("--exclude", pattern).code == (0 if is_excluded else 1)
+
+
+def test_excluded_kustomization_file_also_excludes_its_inputs() -> None:
+    write_files(
+        {
+            "web.yaml": deployment(),
+            "old/kustomization.yaml": "resources: [db.yaml]",
+            "old/db.yaml": deployment("512m", "db"),
+        }
+    )
+
+    result = plan("--exclude", "old/kustomization.yaml")
+
+    assert (result.code, limits(result)) == (0, {"web": 200})
+
+
+def test_unreadable_directory_is_reported_and_the_others_are_planned() -> None:
+    write_files({"db/db.yaml": deployment(name="db"), "web/web.yaml": deployment()})
+
+    with unreadable(Path("db").absolute()):
+        result = plan()
+
+    assert (result.code, limits(result)) == (3, {"web": 200})
+    assert "permission denied" in unchecked(result)[0].lower()
 
 
 def test_one_run_lists_every_unparsable_file_and_missing_tool() -> None:
@@ -717,3 +742,12 @@ def test_listed_chart_is_the_only_thing_read_in_a_skipped_directory(
 
     assert [file for _, file, _ in errors(result)] == [f"{chart}/values.yaml"] * is_checked
     assert result.code == (1 if is_checked else 0)
+
+
+def test_object_without_an_origin_is_attributed_to_its_kustomization() -> None:
+    write_files({"app/kustomization.yaml": "resources: [web.yaml]", "app/web.yaml": deployment()})
+    kustomization = KustomizationLoader(str(Path.cwd())).load("app")
+
+    (document,) = parse_kustomize_output(kustomization, deployment().encode())
+
+    assert document.template == "app/kustomization.yaml"

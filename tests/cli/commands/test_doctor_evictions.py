@@ -141,6 +141,19 @@ def test_fix_without_sizes_needs_a_higher_request_and_a_limit_that_fits_in_every
     assert severities(SIZED, pods, tmp_path) == {"app": severity}
 
 
+@pytest.mark.parametrize(("requested", "severity"), [("1210Mi", "warning"), ("100Mi", "error")])
+def test_higher_request_can_be_set_at_the_pod_level(
+    tmp_path: Path, requested: str, severity: str
+) -> None:
+    pods = read_pods(SIZED)
+    replica = add_replica(
+        pods, "cache", {"requests": {"memory": "100Mi"}, "limits": {"memory": "1400Mi"}}
+    )
+    replica["spec"]["resources"] = {"requests": {"memory": requested}}
+
+    assert severities(SIZED, pods, tmp_path) == {"app": severity}
+
+
 def test_container_that_the_fix_does_not_name_needs_no_limit(tmp_path: Path) -> None:
     pods = read_pods(SIZED)
     evicted = find_pod(pods, "cache", "Failed")

@@ -355,3 +355,17 @@ def test_first_kill_of_a_storm_is_explained_before_a_more_frequent_bystander() -
 def test_burst_says_whose_figures_it_shows_if_its_records_differ() -> None:
     assert "first of these records" in storm_screen(300, 200)
     assert "first of these records" not in storm_screen(300, 300)
+
+
+def test_only_five_victims_with_the_same_kind_of_cause_are_described() -> None:
+    log = ""
+    for pid in range(1, 8):  # Each pod has its own limit, and therefore its own fix.
+        report = log_text(cgroup_report(name=f"app{pid}", pid=pid))
+        log += report.replace(UID, f"{pid}{UID[1:]}").replace(
+            "524288kB", f"{(512 + 16 * pid) << 10}kB"
+        )
+
+    result = memqos("explain-oom", "-", stdin=log.encode())
+
+    assert result.out.count("Fix:") == 5
+    assert "2 more victims" in result.out

@@ -76,6 +76,22 @@ def test_preview_warns_about_the_proposed_file_only(config: Path) -> None:
     assert (preview(config, fixed), preview(fixed, config)) == (0, 1)
 
 
+@pytest.mark.parametrize(
+    ("is_proposed", "codes"), [(False, {"factor-range"}), (True, {"factor-range", CODE})]
+)
+def test_misspelling_in_a_rejected_file_is_a_finding_only_if_it_is_proposed(
+    is_proposed: bool, codes: set[str], tmp_path: Path
+) -> None:
+    valid, rejected = tmp_path / "valid.yaml", tmp_path / "rejected.yaml"
+    valid.write_text(HEADER)
+    rejected.write_text(HEADER + "memoryThrottlingFactor: 2\nsystemReserve: {memory: 1Gi}\n")
+    current, proposed = (valid, rejected) if is_proposed else (rejected, valid)
+
+    result = memqos("plan-cgroups", "--kubelet-config", current, "--diff", proposed, "-o", "json")
+
+    assert {finding["code"] for finding in result.json["findings"]} == codes
+
+
 @pytest.mark.parametrize("command", ["audit-cgroups", "doctor", "plan-cgroups"])
 def test_node_command_warns_once(command: str, config: Path) -> None:
     root = shutil.copytree(NODE, config.with_name("node"), symlinks=True)

@@ -93,6 +93,7 @@ def test_file_of_the_wrong_kind_is_refused(command: str, option: str) -> None:
         ("plan-cgroups {snapshot}", "with --root"),
         ("plan-cgroups {pods} {policy}", "'memqos check-oom-config {policy}'"),
         ("replay-oom {recording} -f {policy}", "with --config"),
+        ("plan-cgroups {pods} --diff {policy}", "'memqos check-oom-config {policy}'"),
         ("watch-oom --config {kubelet}", "'memqos plan-cgroups --kubelet-config {kubelet}'"),
     ],
 )
@@ -100,6 +101,18 @@ def test_error_names_the_place_of_the_file(command: str, place: str) -> None:
     error = memqos(*command.format(**FILES).split()).err
 
     assert " ".join(error.split()).endswith(place.format(**FILES))
+
+
+def test_eks_node_config_is_not_taken_for_a_manifest(tmp_path: Path) -> None:
+    file = tmp_path / "node.yaml"
+    file.write_text(
+        "apiVersion: node.eks.aws/v1alpha1\nkind: NodeConfig\nspec: {kubelet: {config: {}}}"
+    )
+
+    result = memqos("plan-cgroups", FILES["pods"], file)
+
+    assert result.code == 3
+    assert "--kubelet-config" in result.err
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ from memqos.errors import InputError
 from memqos.oom.action_log import (
     ActionRecord,
     append_record,
+    evaluate_actions,
     parse_action_log,
     parse_actions,
     record_line,
@@ -124,3 +125,16 @@ def test_talosctl_table_is_rejected() -> None:
     table = "NODE NAMESPACE TYPE ID VERSION\n192.0.2.1 runtime OOMAction 3 1\n"
     with pytest.raises(InputError, match="pass the output of 'talosctl get oomactions -o yaml'"):
         parse_actions(table)
+
+
+def test_only_the_logged_waits_add_up_across_missing_records_without_times() -> None:
+    trigger = compile_trigger("time_since_trigger > duration('5s')")
+    three_seconds = json.dumps({"time_since_trigger": 3 * 10**9})
+    actions = [
+        ActionRecord(id=number, time=None, outcome="killed", trigger_context=three_seconds)
+        for number in (0, 10, 20)
+    ]
+
+    cycles = evaluate_actions(trigger, actions)
+
+    assert [cycle.outcome == "fire" for cycle in cycles] == [True, False, True]

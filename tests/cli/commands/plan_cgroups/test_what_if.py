@@ -124,3 +124,13 @@ def test_gate_alone_asks_for_an_unknown_version(
     notes = plan(config, [workload()], *options).json["notes"]
 
     assert any(item["needs"] == "kubelet-version" for item in notes) is asks
+
+
+def test_github_summary_names_the_setting_that_was_tried() -> None:
+    options = ("--kubelet-version=1.36", "--diff-version=1.37", f"{THROTTLE}=0.85")
+
+    result = plan({}, [workload()], *options, output="github")
+
+    (summary,) = (line for line in result.out.splitlines() if "title=memqos summary" in line)
+    headline, _, _ = summary.partition("%0A")
+    assert "0.85" in headline

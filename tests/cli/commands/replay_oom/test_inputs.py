@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from tests.support.program import CommandResult, memqos
+from tests.support.talos_actions import action
 
 
 ROOT = Path(__file__).parents[4]
@@ -246,3 +247,12 @@ def test_advice_for_a_rotated_recording_finds_the_incident(tmp_path: Path) -> No
 
     assert len(joined.json["summary"]["fires"]) == 1
     assert "storm.jsonl.1" not in joined.out
+
+
+def test_action_with_a_score_but_no_processes_chose_an_empty_cgroup() -> None:
+    record = json.loads(action(0, 10))
+    record["spec"]["processes"] = []
+
+    result = memqos("replay-oom", "-", "-o", "wide", stdin=json.dumps(record).encode())
+
+    assert "a cgroup that was already empty" in result.out

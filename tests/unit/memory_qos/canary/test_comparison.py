@@ -8,6 +8,9 @@ from attrs import evolve
 from memqos.memory_qos.audit.events import Window
 from memqos.memory_qos.canary.comparison import compare_measurements
 from memqos.memory_qos.canary.measurement import ContainerSample, Measurement
+from memqos.memory_qos.canary.report import MeasuredEvents
+from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.reporting.findings import Report
 
 
 BASE = ContainerSample(
@@ -98,3 +101,17 @@ def test_other_namespace_is_not_matched() -> None:
     )
 
     assert [item.change for item in comparison.containers] == ["unmatched", "unmatched"]
+
+
+@pytest.mark.parametrize(("workload", "is_conclusive"), [("shop/web", True), ("shop/db", False)])
+def test_comparison_needs_a_container_in_common(workload: str, is_conclusive: bool) -> None:
+    earlier = measurement(evolve(BASE, workload=workload))
+    current = MeasuredEvents(
+        report=Report(),
+        deltas={},
+        measurement=measurement(BASE),
+        names=CgroupNames(identities={}, pods={}, containers={}),
+        interval_seconds=60,
+    )
+
+    assert current.compared_with(earlier).report.is_conclusive is is_conclusive

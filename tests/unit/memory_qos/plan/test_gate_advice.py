@@ -86,3 +86,11 @@ def test_explanation_matches_the_edit_of_the_gates(names: list[str], explanation
 
     assert advice.explanation == f"{explanation} by making the following edit."
     assert [edit.fields for edit in advice.edits] == [QOS_GATE]
+
+
+def test_misspelled_gate_is_reported_on_a_version_whose_memory_qos_is_not_modeled() -> None:
+    config = {"featureGates": {"MemoryQOS": True}}
+
+    (finding,) = plan_cgroups(config, kubelet_version=30).report.findings
+
+    assert finding.code == "gate-invalid"

@@ -445,6 +445,14 @@ def test_daemonsets_add_up_unless_their_node_affinities_conflict(
     assert ("protection-exceeds-allocatable" in codes) is is_reported
 
 
+def test_only_a_daemonset_needs_a_readable_node_affinity() -> None:
+    spec = pod(resources("1Gi"), affinity={"nodeAffinity": "gpu"})["spec"]
+
+    assert parse_pod("Deployment", {"name": "web"}, spec).name == "web"
+    with pytest.raises(InputError, match="nodeAffinity"):
+        parse_pod("DaemonSet", {"name": "agent"}, spec)
+
+
 @pytest.mark.parametrize(
     ("placement", "fails"),
     [

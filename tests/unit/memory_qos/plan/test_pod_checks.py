@@ -143,3 +143,11 @@ def test_oversized_pod_names_its_largest_request_and_has_no_edit(
     finding = findings({}, workload)["request-above-allocatable"]
 
     assert (finding.evidence.get("container"), edits(finding)) == (container, {})
+
+
+def test_lower_request_is_not_advised_if_the_overhead_alone_exceeds_the_node() -> None:
+    workload = pod(resources("1Gi"), overhead={"memory": "17Gi"})
+
+    finding = findings(TIERED, workload)["protection-exceeds-allocatable"]
+
+    assert finding.advice.explanation == "Use a larger node."

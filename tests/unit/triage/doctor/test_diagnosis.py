@@ -177,3 +177,11 @@ def test_summary_names_three_raised_limits_and_counts_the_rest() -> None:
 
     assert area.summary.count("has a higher limit") == 3
     assert "2 more raised limits" in area.summary
+
+
+def test_summary_without_kills_names_both_sources_that_were_read() -> None:
+    analysis = explain_text(log_text(["Linux version 6.12.0"]))
+
+    area = oom_area(analysis, Report(), None, node=None, names=None, now=None, uptime=600)
+
+    assert "the kernel log or the pod list" in area.summary

@@ -143,6 +143,14 @@ CASES = {
         "tmpfs",
         "shared memory of db",
     ),
+    "mapped-shmem-of-a-service": (
+        [
+            *cgroup_report("/db.service", anon=9, file=500, shmem=500)[:-1],
+            killed_line(mib=9).replace("shmem-rss:0kB", "shmem-rss:512000kB"),
+        ],
+        "tmpfs",
+        "or raise the limit",
+    ),
     "partly-mapped-shmem": (
         node_report(5, [("db", 3000)], shmem=7500, active_anon=7600),
         "tmpfs",
@@ -221,6 +229,21 @@ def test_diagnosis_follows_the_evidence(name: str) -> None:
         item.code + ("" if item.evidence["certain"] else "?") for item in diagnoses
     ] == expected.split()
     assert advice in diagnoses[-1].advice.explanation
+
+
+def test_heap_option_in_the_manifest_replaces_the_guess_about_the_heap() -> None:
+    container = Container(
+        name="app",
+        role=ContainerRole.APP,
+        limits=Resources(memory=(512 << 20) * 10**9),
+        max_ram_percentage=100,
+    )
+    pod = Pod(kind="Pod", namespace="a", name="web", uid=UID, containers=(container,))
+
+    (kill,) = explain_text(log_text(cgroup_report(name="java")), [pod]).events
+
+    assert [item.code for item in kill.diagnoses] == ["process-memory"]
+    assert "Lower -XX:MaxRAMPercentage" in kill.diagnoses[0].advice.explanation
 
 
 @pytest.mark.parametrize(

@@ -63,6 +63,17 @@ def test_only_one_workload_at_rising_limits_may_leak(
     assert [item.evidence.get("earlier_limit_bytes", 0) // MIB for item in findings] == earlier_mib
 
 
+def test_pod_with_a_similar_name_does_not_replace_one_that_is_still_listed() -> None:
+    pods = [
+        Pod(kind="Pod", namespace="a", name="web-x2x7k", uid=A),
+        Pod(kind="Pod", namespace="a", name="web-b4b9z", uid=B),
+    ]
+
+    findings = analyze(DOUBLED, pods=pods).report.findings
+
+    assert [item.evidence.get("earlier_limit_bytes") for item in findings] == [None, None]
+
+
 @pytest.mark.parametrize(
     ("kills", "now", "is_ongoing"),
     [

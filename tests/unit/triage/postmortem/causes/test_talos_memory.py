@@ -222,6 +222,15 @@ def test_burst_continues_for_a_minute(seconds: int, bursts: int) -> None:
     assert len(find_bursts(explain_text(action(0, 0) + action(1, seconds)).events)) == bursts
 
 
+def test_records_without_times_form_neither_a_burst_nor_a_storm() -> None:
+    records = action(0, 0) + action(1, 0, qos_memory_current={"1": 1 << 30})
+
+    events = explain_text(records.replace(timestamp(0), "")).events
+
+    assert len(find_bursts(events)) == 2
+    assert [item.is_aftermath for item in events] == [False, False]
+
+
 @pytest.mark.parametrize(
     ("key", "score_mib", "is_blamed"),
     [

@@ -102,6 +102,23 @@ def test_numa_nodes_follow_the_constraint(constraint: str, nodes: str | None) ->
     assert explain(*node_report(constraint=constraint))[0].event.numa_nodes == nodes
 
 
+def test_numa_node_has_no_number_if_the_summary_is_cut_off() -> None:
+    lines = [line.partition(",nodemask")[0] for line in node_report(constraint="CPUSET")]
+
+    (kill,) = explain(*lines)
+
+    assert "A NUMA node ran out of memory." in kill.message
+
+
+@pytest.mark.parametrize("row", ["[9] 0 9 256 256", "[9] 0 9 256 ??? 9 3 0 0 db"])
+def test_damaged_row_of_the_task_table_is_skipped(row: str) -> None:
+    *table, summary, killed = node_report()
+
+    (kill,) = explain(*table, row, summary, killed)
+
+    assert [task.pid for task in kill.event.tasks] == [8]
+
+
 @pytest.mark.parametrize(
     ("first_line", "marker", "by_limit"),
     [(HEADER, "", True), (HEADER, "? ", None), ("INFO: task app:7 blocked", "", None)],
@@ -154,6 +171,12 @@ def test_kill_on_another_date_is_part_of_a_group_kill_only_at_midnight(
     group_kill = killed.format("Mar 01 23:59:59", 7) * 2
 
     assert len(explain_text(group_kill + killed.format(when, 8)).events) == events
+
+
+def test_group_kill_without_timestamps_is_one_event() -> None:
+    (kill,) = explain(*REPORT, group_line(), killed_line(8), prefix="")
+
+    assert pids(kill) == [7, 8]
 
 
 @pytest.mark.parametrize(
