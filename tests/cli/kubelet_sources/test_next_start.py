@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.checkpoint.access import find_unit
 from memqos.adapters.node.kubelet.config import KubeletReader
@@ -292,6 +293,25 @@ def test_snapshot_of_0_7_0_keeps_its_warning(tmp_path: Path) -> None:
     (root / NEXT_START_RECORD).write_text(json.dumps([edit]))
 
     assert verdict(root) == ("OK", ["flag-edited"])
+
+
+def test_snapshot_of_0_7_0_without_an_edit_has_only_the_running_flags(tmp_path: Path) -> None:
+    root = snapshot(write_node(tmp_path / "node", nodes.kubeadm_deb, nodes.HEALTHY))
+    (root / NEXT_START_RECORD).unlink()
+
+    config = KubeletReader(Host(str(root))).config
+
+    start = config.source.next_start if config else None
+    assert start is not None
+    assert not start.checks_file_flags
+
+
+def test_snapshot_with_an_edit_of_an_unknown_flag_gives_no_verdict(tmp_path: Path) -> None:
+    root = snapshot(write_node(tmp_path / "node", nodes.kubeadm_deb, nodes.HEALTHY))
+    edit: Any = {"flag": "unheard", "values": [], "file": f"/{nodes.UNIT}", "line": None}
+    (root / NEXT_START_RECORD).write_text(json.dumps({"edits": [edit]}))
+
+    assert verdict(root) == ("UNKNOWN", [])
 
 
 @pytest.mark.parametrize(("edit", "status"), [(nodes.HEALTHY, "OK"), (nodes.RAISED, "FAIL")])

@@ -5,7 +5,7 @@ import shlex
 import pytest
 
 from memqos.adapters.package_data import check_names
-from memqos.base.distributions import BOTTLEROCKET
+from memqos.base.distributions import BOTTLEROCKET, TALOS
 from memqos.memory_qos.advice import while_drained
 from memqos.placement.syntax import edit_lines
 from memqos.reporting.advice import (
@@ -105,3 +105,16 @@ def test_drain_names_the_lost_data_once() -> None:
 )
 def test_only_settings_that_bottlerocket_has_are_shown_as_toml(field: str, line: str) -> None:
     assert edit_lines(Edit(BOTTLEROCKET.place, {field: {"a.b": "c"}})) == [line]
+
+
+@pytest.mark.parametrize(
+    ("field", "line"),
+    [
+        ("kubeReserved", 'kube-reserved: ""'),
+        ("cpuManagerPolicyOptions", "(remove cpu-manager-policy-options)"),
+    ],
+)
+def test_flag_on_talos_is_removed_if_it_cannot_be_empty(field: str, line: str) -> None:
+    edit = Edit(f"kubelet's flags in {TALOS.place}", {field: None}, as_flags=True)
+
+    assert edit_lines(edit) == [line]

@@ -22,6 +22,7 @@ from memqos.core.expression import compile_ranking
         ('b"ab"', UnsupportedError, "the literal"),
         ("int", UnsupportedError, "a type as a value"),
         ('bool("true")', UnsupportedError, "applied to"),
+        ("[8, 0.5][0] ? 1.0 : 2.0", UnsupportedError, "mixed number types"),
         ("[?optional.of(1)]", UnsupportedError, "this syntax"),
         ("{1: 2}.map(k, k)[0]", UnsupportedError, "the order of a map"),
     ],

@@ -131,6 +131,12 @@ def test_name_of_a_container_does_not_make_it_trusted(name: str) -> None:
         assert_nothing_is_found(json.dumps({"container_name": name, "log": forged}))
 
 
+def test_log_of_a_pod_from_fluent_bit_is_not_trusted() -> None:
+    pod = {"container_name": "app"}
+    for forged in FORGED:
+        assert_nothing_is_found(json.dumps({"kubernetes": pod, "log": forged}))
+
+
 @pytest.mark.parametrize("form", COMPLETE)
 def test_both_readers_use_the_values_of_a_kubelet_record(form: str) -> None:
     failure = COMPLETE[form](record("command failed", err=ERROR))

@@ -62,3 +62,47 @@ def test_given_file_does_not_hide_a_misspelled_flag(tmp_path: Path) -> None:
 
     with pytest.raises(InputError, match="kube-reserverd"):
         KubeletReader(Host(str(root)), [root / nodes.CONFIG]).config_or_gap()
+
+
+@pytest.mark.parametrize(("is_audit", "reserved"), [(False, "2Gi"), (True, "1Gi")])
+def test_edited_unit_of_k3s_applies_only_to_the_next_start(
+    tmp_path: Path, is_audit: bool, reserved: str
+) -> None:
+    command = "/usr/local/bin/k3s server --kubelet-arg=system-reserved=memory="
+    files = {
+        "etc/systemd/system/k3s.service": nodes.service(f"ExecStart={command}2Gi"),
+        "etc/rancher/k3s/config.yaml": nodes.kubelet_arg([nodes.SYSTEM]),
+    }
+    node = nodes.Node(files, f"{command}1Gi".split(), "/system.slice/k3s.service")
+
+    assert system_reserved(tmp_path, node, is_audit=is_audit) == reserved
+
+
+def test_unit_whose_file_is_gone_gives_way_to_k3s(tmp_path: Path) -> None:
+    files = {
+        nodes.UNIT: nodes.service("ExecStart=/usr/bin/kubelet --config=/absent.yaml"),
+        "etc/rancher/k3s/config.yaml": nodes.kubelet_arg([nodes.SYSTEM]),
+    }
+
+    assert system_reserved(tmp_path, nodes.Node(files, [])) == "512Mi"
+
+
+def test_default_location_can_hold_a_file_of_flags(tmp_path: Path) -> None:
+    files = {"etc/kubernetes/kubelet.conf": f'KUBELET_ARGS="{nodes.SYSTEM}"'}
+
+    assert system_reserved(tmp_path, nodes.Node(files, [])) == "512Mi"
+
+
+@pytest.mark.parametrize(("is_running", "rejected"), [(True, []), (False, ["network-plugin"])])
+def test_removed_flag_is_accepted_if_an_unknown_version_runs_with_it(
+    tmp_path: Path, is_running: bool, rejected: list[str]
+) -> None:
+    flags = ["--network-plugin=cni"]
+    edit = nodes.HEALTHY._replace(running=flags, flags=flags)
+    root = nodes.write_node(tmp_path, nodes.kubeadm_deb, edit, is_running=is_running)
+    (root / "memqos/kubelet-release").unlink()
+
+    config = KubeletReader(Host(str(root))).config
+
+    assert config is not None
+    assert [fault.flag for fault in config.source.flag_faults] == rejected

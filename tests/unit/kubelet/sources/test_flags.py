@@ -4,7 +4,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.kubelet.faults import FlagProblem
-from memqos.kubelet.sources.arguments import split_flags
+from memqos.kubelet.sources.arguments import list_flags, split_flags
 from memqos.kubelet.sources.command_line import CommandLine, check_flags
 from memqos.kubelet.sources.flags import format_flag, parse_flags
 from memqos.kubelet.sources.systemd import parse_unit
@@ -53,6 +53,7 @@ def test_config_only_field_used_as_a_flag_raises() -> None:
     [
         "/usr/bin/kubelet\0--kube-reserved=memory=1Gi\0--node-ip\x00192.0.2.1\0",
         "root 812 /usr/bin/kubelet --kube-reserved=memory=1Gi --node-ip 192.0.2.1",
+        "/usr/bin/kubelet --kube-reserved=\\\nmemory=1Gi --node-ip=192.0.2.1",
         "# MicroK8s\n--kube_reserved=memory=1Gi\n--node-ip=192.0.2.1\n",
     ],
 )
@@ -64,6 +65,11 @@ def test_split_flags_includes_kubelet_extra_args() -> None:
     inner = "--kube-reserved=memory=1Gi --node-ip=::1"
     flags = split_flags(f'k0s worker --kubelet-extra-args="{inner}"')
     assert (flags["kube-reserved"], flags["node-ip"]) == (["memory=1Gi"], ["::1"])
+
+
+@pytest.mark.parametrize("arguments", ["max-pods=9", ["max-pods=9"], {"max-pods": 9}])
+def test_arguments_can_be_a_string_a_list_or_a_map(arguments: object) -> None:
+    assert list_flags(arguments) == {"max-pods": ["9"]}
 
 
 def test_empty_command_line_has_no_flags() -> None:

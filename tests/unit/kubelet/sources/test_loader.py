@@ -16,7 +16,7 @@ from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import same_settings, unknown_reservations
 from memqos.kubelet.sources.effective import effective_config
-from memqos.kubelet.sources.loader import parse_fragment, parse_kubelet
+from memqos.kubelet.sources.loader import check_passed_types, parse_fragment, parse_kubelet
 from memqos.kubelet.sources.merging import apply_overlay
 
 
@@ -590,3 +590,13 @@ def test_config_map_beside_a_configuration_is_ignored_with_a_note() -> None:
 def test_json_patch_after_a_talos_configuration_is_refused() -> None:
     with pytest.raises(InputError, match="JSON Patch"):
         parse_fragment(b"[{op: remove, path: /machine/kubelet}]", "f", follows_talos=True)
+
+
+def test_talos_patch_does_not_hide_a_value_of_the_wrong_type() -> None:
+    text = b"machine: {kubelet: {extraConfig: {maxPods: %b}}}"
+    base = check_passed_types(parse_fragment(text % b"many", "base"), "base")
+    patch = parse_fragment(text % b"110", "patch", follows_talos=True)
+
+    (fault,) = apply_overlay(base, patch).faults
+
+    assert (fault.file, fault.field) == ("base", "maxPods")

@@ -400,3 +400,33 @@ def test_excess_is_found_behind_a_misspelled_policy_and_a_rejected_checkpoint() 
     failures = later_failures(inputs, predict_startup(inputs), remedy_for(inputs))
 
     assert [bool(failure.excess) for failure, _ in failures] == [False, True]
+
+
+def test_container_that_only_the_correction_displaces_is_no_later_failure() -> None:
+    state = v3_text(checkpoint(pinned=6 * GIB)).encode()
+    inputs = static_node(
+        {"systemReserved": {"memory": "3996Mi"}}, checkpoint=state, drift_tolerance="auto"
+    )
+    remedy = remedy_for(inputs)
+
+    assert remedy.action is Action.RESET
+    assert list(later_failures(inputs, predict_startup(inputs), remedy)) == []
+
+
+def test_checksum_that_only_1_36_accepts_is_not_called_damage() -> None:
+    state = b'{"policyName":"static","machineState":{},"entries":{},"checksum":366612212}'
+
+    remedy = remedy_for(static_node(checkpoint=state))
+
+    assert remedy.action is Action.RESET
+    assert "1.36" in remedy.explanation
+    assert "damaged" not in remedy.explanation
+
+
+def test_reservation_that_still_differs_without_its_excess_needs_a_reset() -> None:
+    inputs = static_node(LARGER | {"kubeReserved": {"hugepages-2Mi": "20Gi"}}, kubelet_version=38)
+
+    remedy = advise_with_excess(inputs)
+
+    assert (remedy.action, remedy.fields) == (Action.RESET, {"kubeReserved": {}})
+    assert "corrected reservedMemory" in remedy.explanation

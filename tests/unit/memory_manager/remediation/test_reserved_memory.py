@@ -8,9 +8,10 @@ from attrs import evolve
 from memqos.core import parse_iomem
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config, with_source
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, parse_machine_info
-from memqos.memory_manager.remediation.reserved_memory import reserve_memory
+from memqos.memory_manager.remediation.reserved_memory import keep_reservation, reserve_memory
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import ValidationInput
+from tests.support.static_node import static_node
 
 
 MIB = 1024 * 1024
@@ -150,3 +151,12 @@ def test_proposal_is_set_in_the_same_settings_from_another_source() -> None:
 
     assert proposal.is_set_in(with_source(proposal.config, shows_flags=True))
     assert not proposal.is_set_in(before)
+
+
+@pytest.mark.parametrize(("policy", "is_kept"), [("Static", True), ("None", False)])
+def test_only_the_static_policy_has_a_reservation_before_the_first_start(
+    policy: str, *, is_kept: bool
+) -> None:
+    inputs = static_node({"memoryManagerPolicy": policy}, checkpoint=None)
+
+    assert (keep_reservation(inputs) is not None) is is_kept

@@ -13,6 +13,9 @@ from memqos.kubelet.config import with_source
 from memqos.kubelet.faults import EditedFlag, NextStart
 from memqos.memory_manager.remediation.reservation_plan import plan_reservation
 from memqos.memory_manager.startup.validate import with_coverage
+from memqos.placement.site import ConfigFiles, Site
+from memqos.placement.undo import place_undo
+from memqos.reporting.advice import Undo, fix
 from tests.support.static_node import GIB, MIB, machine, reserved_memory, static_node
 
 
@@ -286,3 +289,31 @@ def test_reservation_waits_for_the_fix_of_the_unit(start: NextStart) -> None:
     assert advice is not None
     assert "/etc/broken" in advice.explanation
     assert not advice.steps
+
+
+def test_undo_on_bottlerocket_has_its_hint_and_its_names() -> None:
+    advice = first_advice(on_node(static_node(OTHER_POOL), distribution=BOTTLEROCKET))
+
+    assert "enabled = false" in str(advice.undo)
+    assert "system-reserved" in str(advice.undo)
+    assert "systemReserved" not in str(advice.undo)
+
+
+@pytest.mark.parametrize("file", ["/etc/config.json", "/etc/config.json.d/40-nodeadm.conf"])
+def test_lines_for_a_json_file_are_members_of_an_object(file: str) -> None:
+    fields = {"memoryManagerPolicy": "Static", "reservedMemory": reserved_memory("1Gi")}
+    undo = Undo(introduction="Restore these settings", fields=fields, steps=(), follow_up="")
+    site = Site(static_node().resolved.config, files=ConfigFiles(file, content=None))
+
+    advice = place_undo(evolve(fix(str(undo)), undo=undo), site)
+
+    assert json.loads("{" + "".join(restored(advice)) + "}") == fields
+
+
+def test_malformed_cpu_list_is_corrected_before_any_undo_or_drain() -> None:
+    fields = POLICY_NONE | CPU_STATIC | {"reservedSystemCPUs": "first"}
+
+    advice = first_advice(static_node(fields, **cpu_state("static")))
+
+    assert "reservedSystemCPUs" in advice.explanation
+    assert (advice.undo, advice.steps) == (None, ())

@@ -178,6 +178,14 @@ def test_errors_before_a_successful_start_or_reboot_are_ignored() -> None:
     assert [astuple(drift) for drift in decision.drifts] == [(1, 4096, 8 << 30)]
 
 
+def test_format_fallback_before_a_successful_start_is_harmless() -> None:
+    fallback = f'{HEAD}"V2 checkpoint for memory manager is corrupt, falling back to V1"\n'
+    started = f'{HEAD}"Starting Kubelet Plugin Manager"\n'
+
+    with pytest.raises(InputError, match=r"the last start succeeded.* is harmless"):
+        explain_startup_log(fallback + started, None)
+
+
 def test_reversed_log_is_read_in_chronological_order() -> None:
     lines = [
         f'{HEAD}"Starting Kubelet Plugin Manager"\n',

@@ -3,9 +3,13 @@
 import pytest
 
 from memqos import validate_checkpoint
+from memqos.memory_manager.reports.node_context import NodeContext
+from memqos.memory_manager.reports.validation import report_validation
+from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import with_coverage
-from memqos.reporting.advice import edited_fields
-from tests.support.static_node import MIB, machine, reserved_memory, static_node
+from memqos.reporting.advice import MissingInput, edited_fields
+from memqos.reporting.findings import Note
+from tests.support.static_node import GIB, MIB, machine, reserved_memory, static_node
 
 
 @pytest.mark.parametrize("tolerance", [None, "auto"])
@@ -123,3 +127,26 @@ def test_shared_fix_names_the_settings_that_reserve_cpus() -> None:
 
     assert memory.code == "reserved-memory-invalid"
     assert "reservedSystemCPUs, systemReserved or kubeReserved" in memory.advice.explanation
+
+
+def test_assignment_that_does_not_fit_names_its_pod() -> None:
+    inputs = static_node(machine=machine((-6 * GIB, 0)), drift_tolerance="auto")
+    node = NodeContext(pod_names={"db": "shop/db-0"})
+
+    (finding,) = report_validation(inputs, predict_startup(inputs), node).report.findings
+
+    assert finding.pod == "Pod/shop/db-0"
+
+
+@pytest.mark.parametrize(
+    ("notes", "later_codes"),
+    [((), ["total-differs"]), ((Note("the file is a copy", MissingInput.MATCHING_MACHINE),), [])],
+)
+def test_drift_behind_a_rejected_setting_counts_only_on_the_same_machine(
+    notes: tuple[Note, ...], later_codes: list[str]
+) -> None:
+    inputs = static_node({"memoryManagerPolicy": "static"}, machine=machine((-MIB, MIB)))
+
+    report = report_validation(inputs, predict_startup(inputs), NodeContext(notes=notes)).report
+
+    assert [item.code for item in report.findings] == ["manager-policy-invalid", *later_codes]
