@@ -116,7 +116,7 @@ def scope_of(validation: CheckpointValidation) -> Scope:
 def allocation_of(validation: CheckpointValidation) -> Allocation:
     """Return the assignments and the free memory that the checkpoint records."""
     # The default output does not need this module.
-    from memqos.memory_manager.policy import allocation  # noqa: PLC0415
+    from memqos.memory_manager.policy import allocation  # noqa: PLC0415 - rarely needed
 
     if validation.inputs is None:
         return allocation.Allocation()
