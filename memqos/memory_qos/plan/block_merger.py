@@ -4,7 +4,7 @@ With ``memory: 512m`` in a chart's values, three checks find the same mistake:
 
 - The *source* problem has the line in values.yaml, but knows no pod.
 - The *rendered* problem is in Helm's output. It has the same text, and it names the pod.
-- The *planned* finding comes from the checks of the whole pod. It has no line.
+- The *planned* finding comes from the checks of the whole pod. It lacks the line in values.yaml.
 
 The rendered problem links the other two. The planned finding then takes the source's line and
 `Finding.cause`, by which a report merges findings, and the source problem is not reported again.

@@ -342,7 +342,7 @@ def _requests_on_one_node(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -
     def request_of(pod: Pod) -> int:
         return to_bytes(pod_request(pod, dra=plan.config.dra_memory))
 
-    # `Pod.definition` is set if several files define an object. Only one of them is deployed.
+    # `Pod.definition` is set if several files define an object. Only the largest counts.
     defined_once = [pod for pod in pods if not pod.definition]
     smallest_first = sorted((pod for pod in pods if pod.definition), key=request_of)
     largest_by_object = {object_path(pod.path): pod for pod in smallest_first}  # The last wins.

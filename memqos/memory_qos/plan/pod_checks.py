@@ -97,7 +97,9 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
         rule=rules.REQUEST_ABOVE_ALLOCATABLE, severity=Severity.WARNING, message=message
     )
 
-    unreserved = plan.allocatable.absolute  # This includes the eviction threshold and hugepages.
+    # Unlike in `schedulable`, the eviction threshold and hugepages are not subtracted, unless this
+    # is an estimate from the Node.
+    unreserved = plan.allocatable.absolute
     is_protected = plan.config.protects and plan.node.cgroup_version == 2
     if is_protected and unreserved is not None and not selects_nodes:
         yield too_large(

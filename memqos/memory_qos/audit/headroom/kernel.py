@@ -2,7 +2,7 @@
 
 kubelet's ``memory.available`` can include memory that processes cannot get, such as hugepages and
 the kernel's own. The *gap* is that signal minus the kernel's MemAvailable. With a large gap, the
-OOM killer acts before kubelet evicts a pod.
+OOM killer can act before kubelet evicts a pod.
 """
 
 from __future__ import annotations
