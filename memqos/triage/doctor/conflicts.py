@@ -76,8 +76,8 @@ def _list_candidates(findings: Iterable[Finding]) -> list[_Candidate]:
 def _outgrown_limits(kills: Iterable[Incident]) -> set[tuple[str, int | None]]:
     """Return the workload and the size in bytes of each limit that doubling would not fix.
 
-    A kill has a `peak` if its workload is known to have used more than twice the limit. The fix
-    for a stall at that limit knows nothing of this, and would double it.
+    A kill has a `peak` if its workload, or an unnamed pod with the same program, once used more
+    than twice the limit. The fix for a stall at that limit does not take this into account.
     """
     return {
         (workload_name(f"Pod/{kill.pod_name}"), kill.event.limit_bytes)

@@ -142,7 +142,7 @@ def lower_cured_evictions(area: Area, audit: Audit, pods: Sequence[Pod]) -> Area
     may_evict_again = (
         memory.available_bytes is None
         or findings_of(audit, rules.EVICTION_HEADROOM)
-        or not memory.is_within_shares  # A pod or daemon is far above its request or reservation.
+        or not memory.is_within_shares  # A pod or daemon may be far above its share.
     )
     if may_evict_again or not area.recent_kills:
         return area

@@ -111,6 +111,7 @@ class Incident:
         is_repeated: Whether the input has other Talos records of the same workload.
         is_aftermath: Whether Talos acted after most of the memory was freed; see `mark_aftermath`.
         peak: The workload's usage at an earlier event, if twice its limit would not hold that.
+            If it is not certain, it is the usage of an unnamed pod with the same program.
         replacement: A current pod of the same workload, if the victim's pod has ended.
     """
 

@@ -225,7 +225,7 @@ def as_possible_leak(cause: Finding, kill: Incident, earlier: Stage) -> Finding:
 def _advice_for_leak(cause: Finding, kill: Incident) -> Advice:
     if cause.rule is TMPFS and not shared_memory_user(kill):
         return stop_tmpfs_growth(kill)
-    if kill.peak:  # The workload once used far more, so its advice already warns of a leak.
+    if kill.peak:  # The advice for a peak already warns of a leak.
         return cause.advice
     return only_if(
         "Check whether the memory usage keeps growing. If it does, a higher limit will only "

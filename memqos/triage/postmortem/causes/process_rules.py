@@ -186,7 +186,7 @@ def _other_filled_node(incident: Incident) -> Finding | None:
 def _overcommitted(incident: Incident) -> Finding | None:
     """Detect a node whose memory was exhausted by many processes rather than by one."""
     event = incident.event
-    # If only some NUMA nodes were full, the task table omits the processes on the others.
+    # If only some NUMA nodes were full, the task table omits the processes bound to others.
     may_omit_processes = event.numa_nodes or lacks_tasks(incident) or not event.victim
     if may_omit_processes:
         return None

@@ -52,7 +52,7 @@ from memqos.triage.postmortem.parsing.userspace_log import UserspaceLogParser
 
 # The start of a list or a pod: `{"apiVersion": "v1", "items":` from kubectl, or
 # `{"kind": "PodList", "` from the API server. A process can put a line break into its name, but
-# cannot forge this, because every match is longer than the 15 characters of a name.
+# cannot forge this, because the line break and a match together exceed the 15 bytes of a name.
 _OBJECT_START = re.compile(
     r'(?m)^\{\s*(?:"apiVersion": ?"v1",\s*"items":'
     r'|(?:"apiVersion": ?"v1",\s*)?"kind": ?"(?:\w*List|Pod)",\s*")'
