@@ -57,7 +57,7 @@ def _unknown_command_text(arguments: list[str]) -> str:
     from memqos_cli.options.wrong_files import suggest_command  # noqa: PLC0415 - slow
 
     name = arguments[0]
-    # Only the first matches are suggested, and someone who types "oom" probably needs explain-oom.
+    # Only the first matches are suggested, so this order favors the troubleshooting commands.
     known = list(dict.fromkeys([*COMMAND_GROUPS["Troubleshooting"], *COMMANDS, "status"]))
     is_typo = nearest(name, known, TYPO_SIMILARITY) is not None
     if hint := suggest_command([name] if is_typo else arguments):

@@ -123,9 +123,8 @@ def diagnose_node(
         tree=tree,
         hidden_pods=hidden_pods,
     )
-    if (
-        audit is not None
-    ):  # This area needs the kills, to leave out the counters that they explain.
+    # This area needs the kills, to leave out the counters that they explain.
+    if audit is not None:
         cgroups = cgroups_area(audit, analysis, startup, has_log=was_log_read(gaps))
 
     # Like the log's clock, the monotonic one stops during a suspend.

@@ -30,7 +30,7 @@ from memqos_cli.output.terminal import printable
 
 
 _MAX_PER_CODE = 5
-# A screen that lists edits to files shows more, because each takes only a few lines.
+# The limit on a screen that lists edits to files.
 _MAX_EDITS_PER_CODE = 25
 
 

@@ -17,7 +17,7 @@ CI_FORMATS = ("junit", "sarif", "github")
 DOCUMENT_FORMATS = ("json", "yaml")
 #: The subject of a finding that is about the whole node.
 NODE_SUBJECT = "node"
-# Workloads that have the same name are told apart by their file, which follows the @, as in
+# Workloads with the same name are told apart by their file or target, which follows the @, as in
 # "Deployment/default/orders@repo/staging".
 _WORKLOAD = re.compile(r"(?P<kind>[A-Z]\w*)/(?P<name>[^/]+/[^/@]+)(@.*)?")
 

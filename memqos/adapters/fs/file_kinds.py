@@ -29,7 +29,7 @@ _MAX_SEARCHED = 200
 _NODE_PATHS = ("proc", "sys", "var/lib", "etc/kubernetes", "memory.stat", "memory_manager_state")
 #: These files make their directory a chart or a kustomization.
 _MARKERS = ("Chart.yaml", *KUSTOMIZATIONS)
-# These match keys in YAML and in JSON. Only a pod from a cluster has one like "phase: Running".
+# These match keys in YAML and in JSON. One like "phase: Running" suggests a pod from a cluster.
 _CREATED = re.compile(rb'\b(?:uid|phase|containerStatuses)"?:')
 _KIND = re.compile(rb"""\bkind"?: {0,9}["']?(\w{1,63})""")  # kind: Pod, or "kind": "Pod"
 _TOP_LEVEL_KIND = re.compile(rb"(?m)^" + _KIND.pattern)

@@ -123,8 +123,8 @@ class Chart:
                 parse_error = _PARSE_ERROR.match(error.tool_message)
                 if parse_error is None:
                     raise
-            # No values can repair a parse error. It can be due to a function that only a later
-            # Helm defines, so the message names the version.
+            # A parse error can be due to a function that only a later Helm defines, so the
+            # message names the version.
             version = run_tool([helm, "version", "--short"], workspace.scratch, stop)
             raise self._parse_error(parse_error, version.decode("utf-8", "replace"))
 

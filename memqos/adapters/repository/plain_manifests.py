@@ -67,7 +67,7 @@ class PlainReader:
 
     def handle_error(self, entry: Entry, error: InputError) -> None:
         """Raise the error of an entry from a named file, or record that of any other."""
-        is_named = entry.role is Role.OBJECTS  # Only `named_entries` assigns this role.
+        is_named = entry.role is Role.OBJECTS  # `entries` gives found files other roles.
         if is_named:
             raise error from None
         self._record_failure(entry.source, error)

@@ -196,7 +196,7 @@ def _is_missing(host: Host, file: str, *, is_running: bool, is_required: bool = 
         return not _is_pattern(file) and directory not in _PARTLY_VISIBLE
 
     # The whole directory is absent, which proves nothing if only parts of the node are visible.
-    sees_whole_node = host.exists("etc/passwd")  # Every node has this file.
+    sees_whole_node = host.exists("etc/passwd")  # It is taken as the sign of a whole root.
     if not sees_whole_node or may_be_hidden(file):
         return False
     if is_required:

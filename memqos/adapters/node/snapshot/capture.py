@@ -1,7 +1,7 @@
 """Collect the files that memqos reads from a node into a snapshot.
 
-Kernel files are copied by running the usual readers through a `_CopyingHost`, so the snapshot has
-exactly what they need. Files that can hold secrets are read from the node itself, and only a part
+Some kernel files are copied by running the usual readers through a `_CopyingHost`, so the snapshot
+has what they need. Files that can hold secrets are read from the node itself, and only a part
 of each is saved. A *record* is a file that the node does not have: it states a fact that a copy
 cannot show, such as whether kubelet was running.
 """
