@@ -228,7 +228,7 @@ def _compare_memory(node_id: int, tables: Tables, tolerance_bytes: int) -> Diffe
     allocatable = (recorded.allocatable + current.total - recorded.total) & UINT64
     if allocatable != current.allocatable:
         if recorded.allocatable == current.allocatable:
-            # The reservation and the hugepages also match, so the recorded total is not their sum.
+            # Allocatable, system-reserved and hugepage bytes all match, so the total should too.
             return _compare_field(
                 Reason.MEMORY_TABLE_INCONSISTENT, "total", recorded.total, current.total
             )

@@ -1,6 +1,6 @@
 """A *remedy* says why kubelet does not start, and what must change so that it does.
 
-It has no paths or commands, so it is the same for every distribution. A *state file* is the
+`plan_steps` adds the paths and commands for a particular node. A *state file* is the
 checkpoint of the Memory Manager or of the CPU Manager.
 """
 

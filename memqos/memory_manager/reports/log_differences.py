@@ -114,7 +114,7 @@ def _table_difference(
 
 
 def _has_lost_digits(total_bytes: int | None) -> bool:
-    """Return whether a total was cut off. A whole one comes from MemTotal, which is in KiB."""
+    """Return whether a total was cut off. A complete one is a whole number of KiB."""
     return total_bytes is not None and total_bytes % 1024 != 0
 
 
