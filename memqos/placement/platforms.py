@@ -1,7 +1,7 @@
 """What an edit must respect if a *platform*, such as EKS or OpenShift, writes kubelet's files.
 
 A platform can lack a field, or give it a default of its own. Most have a `Distribution` that says
-so. Rancher and k0s have none, and are recognized by the paths of the files that they write.
+so. Rancher and k0s have none, and are recognized on a node by the paths that they use.
 A *place* is where a change lasts, as a phrase that follows "in".
 """
 
@@ -123,7 +123,7 @@ def describe_unavailable(fields: Mapping[str, object], distribution: Distributio
         f"The change needs {values}, but {distribution.name} does not offer "
         f"{' or '.join(names)} in {distribution.place}."
     )
-    # The hint for such a field names the setting that the platform offers instead.
+    # The hint for such a field names another setting, or the version that offers this one.
     ways_out = hints_for(names, distribution) or [_UNDO_EDIT]
     return [refusal, *ways_out]
 

@@ -49,7 +49,7 @@ def place_undo(advice: Advice, site: Site) -> Advice:
 def _site_for_undo(site: Site) -> Site:
     """Aim at the files that have the change, even where other advice names no file."""
     if site.files and site.files.in_archive:
-        # No program can edit a file in an archive, but its name tells the operator where to look.
+        # The name of a file in an archive tells the operator where to look on the node.
         site = evolve(site, files=site.files.in_archive)
     if site.distribution.rollout_resets_checkpoints:
         # A rollout would drain the node, so treat it as a node without a platform.
@@ -96,7 +96,7 @@ def _with_flag_file(edit: Edit, location: Location | None, distribution: Distrib
 
 def _value_steps(edit: Edit, site: Site) -> Iterator[UndoStep]:
     """Yield the step with the lines to paste, and then the platform's hints for them."""
-    # kubelet adds up repeated --reserved-memory flags, so appending a line is not enough.
+    # A later --reserved-memory does not replace an earlier one, so appending is not enough.
     text = f"In {_describe_place(edit, site)}, add or replace:"
     if site.distribution == TALOS:
         yield from _talos_steps(text, edit)

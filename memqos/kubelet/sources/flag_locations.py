@@ -1,6 +1,6 @@
 """Find the line that sets a flag, so that a finding can point to it.
 
-Flags come from units, environment files and YAML lists, whose parsers keep no positions. This
+Flags come from units, environment files and YAML lists, and `Flags` keeps no positions. This
 module therefore searches the text. `texts` is always the content of each file by its name, in
 order of increasing precedence, so the last match is the one in effect.
 """
