@@ -50,7 +50,7 @@ class KillRecords(NamedTuple):
         log_names: The entries of /var/log/pods and of /var/log/containers.
         has_pod_logs: Whether /var/log/pods could be listed.
         distribution: The node's distribution.
-        is_live: Whether the cgroups are those of the running node, not of a snapshot.
+        is_live: False for a snapshot or a mounted node with a separate log, which can be newer.
     """
 
     log: ParsedLog | None

@@ -34,7 +34,7 @@ class CurrentNode:
         logged_pods: The pod UIDs in /var/log/pods, or None if it was not read.
         container_names: The names in /var/log/containers, by container ID.
         listed_pods: The UIDs of the node's pods in the pod list.
-        is_live: Whether the cgroups are those of the running node, not of a snapshot.
+        is_live: False for a snapshot or a mounted node with a separate log, which can be newer.
     """
 
     def __init__(
