@@ -34,6 +34,8 @@ MESSAGE_FIELDS = (
 USERSPACE = "user"
 #: The names of the programs that are kubelet or embed it.
 RUNS_KUBELET = re.compile(r"kubelet|kubelite|kubenswrapper|hyperkube|k3[sd]|rke2|k0s|microshift")
+#: The programs that the journal names instead of kubelet if they start it, as on Typhoon.
+LAUNCHERS = ("sh", "bash", "docker", "podman", "ctr")
 #: The words that precede a probe's output in an Event, as in `Liveness probe failed: `.
 PROBE_EVENT = re.compile(r"[Pp]robe (?:failed|errored|warning)")
 
@@ -48,8 +50,6 @@ _PROGRAM_FIELDS = (
     *("container_name", "syslog_identifier", "ident", "appname", "program"),
     *("_comm", "_systemd_unit"),
 )
-# The programs that the journal names instead of kubelet if they start it.
-_LAUNCHERS = ("sh", "bash", "docker", "podman", "ctr")
 _KNOWN_FIELDS = frozenset(
     (*MESSAGE_FIELDS, *_TIME_FIELDS, *_NODE_FIELDS, *_PROGRAM_FIELDS, "_transport", "reason")
 )
@@ -213,7 +213,7 @@ def _program(fields: Mapping[str, str]) -> str:
     program = _first_value(fields, _PROGRAM_FIELDS)
     if _MISLEADING_CONTAINER.match(fields.get("container_name", "")):
         return "container"
-    if program in _LAUNCHERS and fields.get("_systemd_unit") == "kubelet.service":
+    if program in LAUNCHERS and fields.get("_systemd_unit") == "kubelet.service":
         return "kubelet"
     # A process chooses its own identifier, but journald sets the transport.
     transport = fields.get("_transport")

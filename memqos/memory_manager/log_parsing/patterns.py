@@ -37,8 +37,6 @@ STARTUP_MESSAGE = re.compile(
     r"|parse kubelet flag))",
     re.IGNORECASE,
 )
-#: The programs that the journal names instead of kubelet if they start it, as on Typhoon.
-LAUNCHERS = ("docker", "podman", "sh", "bash")
 #: The lines that journalctl prints between two boots.
 BOOT_MARKERS = ("-- Boot ", "-- Reboot")
 

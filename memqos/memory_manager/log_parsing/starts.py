@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from memqos.errors import InputError
-from memqos.memory_manager.log_parsing.patterns import LAUNCHERS
+from memqos.formats.log_envelope import LAUNCHERS, RUNS_KUBELET
 from memqos.memory_manager.log_parsing.unrelated_lines import forward_steps
 
 
@@ -25,11 +25,11 @@ _TIME = re.compile(r"(?<=[IWEF])\d{4} \d\d:\d\d:\d\d\.\d+(?= )")
 _PID = re.compile(r"\d\.\d+ +(\d+) \w+\.go:\d+\] ")
 # kubelet logs this as it starts: "Kubelet version" kubeletVersion="v1.34.3"
 _VERSION = re.compile(r'kubeletVersion="?v1\.\d')
-# `w7 kubelet[9]: `, where the group is the node's name.
-# OpenShift's kubelet is started by kubenswrapper or hyperkube; old syslogs have no PID.
+# `kubelet`, `k3s-agent` or `microk8s.daemon-kubelite`
+_KUBELET_PROGRAM = rf"[\w.-]{{0,40}}(?:{RUNS_KUBELET.pattern})[\w.-]{{0,40}}"
+# `w7 kubelet[9]: `, where the group is the node's name. Old syslogs have no PID.
 _JOURNAL_PREFIX = re.compile(
-    r"(?<!\S)(\S+) (?:[\w.-]{0,20}kubel\w+|kubenswrapper|hyperkube|k3s|rke2"
-    rf"|{'|'.join(LAUNCHERS)})"
+    rf"(?<!\S)(\S+) (?:{_KUBELET_PROGRAM}|{'|'.join(LAUNCHERS)})"
     r"(?:\[\d*\]: |: (?=[IWEF]\d{4} ))"
 )
 # The error with which kubelet exits. Each alternative has one group, for the error's text.

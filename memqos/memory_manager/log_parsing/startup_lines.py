@@ -15,12 +15,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from memqos.formats.log_envelope import PROBE_EVENT, RUNS_KUBELET
+from memqos.formats.log_envelope import LAUNCHERS, PROBE_EVENT, RUNS_KUBELET
 from memqos.formats.terminal import strip_colors
 from memqos.memory_manager.log_parsing.patterns import (
     BOOT_MARKERS,
     JOURNAL_PREFIX,
-    LAUNCHERS,
     MESSAGE_START,
     STARTUP_MESSAGE,
 )

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterable, Iterator
 from functools import cache
 
-from memqos.formats.log_envelope import RUNS_KUBELET
+from memqos.formats.log_envelope import LAUNCHERS, RUNS_KUBELET
 from memqos.formats.log_fragments import OPEN_STRING
 from memqos.formats.long_logs import JOURNAL_TIME, RUN_LENGTH, blank_runs, spans_without
 from memqos.formats.terminal import strip_colors
@@ -63,7 +63,7 @@ _KERNEL_PREFIX = (
 # These programs can be kubelet or an OOM handler. The symptoms matter if no line is the kernel's.
 # Examples are `kubelet[900]: `, and any line with `exit code 137`.
 _OTHER_RELATED = (
-    rf"[\w.-]*(?:{RUNS_KUBELET.pattern})|nohang|memqos|(?:docker|podman|sh|bash)\["
+    rf"[\w.-]*(?:{RUNS_KUBELET.pattern})|nohang|memqos|(?:{'|'.join(LAUNCHERS)})\["
     r"|.*xit[ _]?(?:[Cc]ode|status)\W*137"
 )
 # Another program on the same host: `Mar 11 08:00:00 w7 containerd[812]: `.

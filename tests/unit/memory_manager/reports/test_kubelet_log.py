@@ -575,3 +575,16 @@ def test_error_of_an_earlier_start_does_not_explain_a_later_mismatch() -> None:
 
     with pytest.raises(InputError, match="mismatch without details"):
         explain_startup_log(f"{HEAD}{MISMATCH}\n{later}\n")
+
+
+@pytest.mark.parametrize(
+    "program", ["microshift", "k0s", "k3d", "k3s-agent", "snap.microk8s.daemon-kubelite", "ctr"]
+)
+def test_node_is_found_under_each_name_of_kubelet(program: str) -> None:
+    first, second = (
+        failed_start(0, 4 << 30, host=host).replace("kubelet[", f"{program}[") for host in "ab"
+    )
+
+    assert explain_startup_log(first).node == "a"
+    with pytest.raises(InputError, match=r"\(a, b\)"):
+        explain_startup_log(first + second)
