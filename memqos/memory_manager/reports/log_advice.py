@@ -13,6 +13,7 @@ from memqos.base._util import parse_int
 from memqos.base.quantity import format_bytes, format_change
 from memqos.base.versions import Feature, first_kubelet
 from memqos.core.iomem import KernelImage
+from memqos.kubelet.sources.kubeadm import KUBEADM_CONFIG
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import ConfigRejection, Reason
@@ -42,6 +43,8 @@ class Recommendation(NamedTuple):
 
 # configured policy "Static" differs from state checkpoint policy "None"
 _CHANGED_POLICY = r'policy "(\w+)" differs from .* policy "(\w+)"'
+# failed to read kubelet config file "/k", error: open /k: no such file or directory
+_MISSING_CONFIG = r"(?:failed to read kubelet config file .*?)?open (.+): no such file"
 # cannot set feature gate MemoryManager to false, feature is locked to true
 _REJECTED_GATE = r"(?:unrecognized|cannot set) feature gate:? (\w+)"
 # the total amount "1Gi" of type "memory" is not equal to the value "306Mi"
@@ -157,18 +160,9 @@ def _advice_for_message(error: ConfigRejection, node: str) -> Recommendation | N
         if resource == MEMORY:
             return _excess_advice(parse_int(reserved), parse_int(capacity), node)
     if policies := re.search(_CHANGED_POLICY, message):
-        new_policy, old_policy = policies.groups()
-        return Recommendation(
-            f"memoryManagerPolicy was changed from {old_policy} to {new_policy}",
-            "You probably need to restore the old policy, which will keep the pinned memory.",
-        )
-    # kubelet reports a missing file for its drop-ins, or for the --config that kubeadm writes.
-    is_about_drop_ins = "merge kubelet" in message
-    if "no such file or directory" in message and not is_about_drop_ins:
-        return Recommendation(
-            f"there is no kubelet configuration on {node}",
-            "kubelet will keep restarting until 'kubeadm init' or 'kubeadm join' creates it.",
-        )
+        return _changed_policy_advice(new_policy=policies[1], old_policy=policies[2])
+    if missing := re.match(_MISSING_CONFIG, message):
+        return _missing_config_advice(missing[1], node)
     if gate := re.match(_REJECTED_GATE, message):
         return Recommendation(
             "this kubelet version does not accept the setting",
@@ -183,6 +177,31 @@ def _intended_policy(message: str) -> str | None:
         if f'"{policy.lower()}"' in message.lower():
             return policy
     return None
+
+
+def _changed_policy_advice(new_policy: str, old_policy: str) -> Recommendation:
+    change = f"memoryManagerPolicy was changed from {old_policy} to {new_policy}"
+    if old_policy == "None":  # That policy has pinned nothing.
+        return Recommendation(
+            change,
+            "If you meant the change, kubelet needs a new checkpoint. "
+            "Otherwise, restore the old policy.",
+        )
+    return Recommendation(
+        change, "You probably need to restore the old policy, which will keep the pinned memory."
+    )
+
+
+def _missing_config_advice(path: str, node: str) -> Recommendation:
+    if path == KUBEADM_CONFIG:
+        return Recommendation(
+            f"there is no kubelet configuration on {node}",
+            "kubelet will keep restarting until 'kubeadm init' or 'kubeadm join' creates it.",
+        )
+    return Recommendation(
+        f"kubelet's configuration file does not exist on {node}",
+        "You probably need to restore that file, or to correct its path in kubelet's --config.",
+    )
 
 
 def _excess_advice(reserved_bytes: int, capacity_bytes: int, node: str) -> Recommendation:

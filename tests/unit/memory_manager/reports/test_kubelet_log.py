@@ -429,12 +429,20 @@ def test_fatal_error_of_k3s_is_quoted(line: str) -> None:
     assert explain_startup_log(log).decision.detail == error
 
 
-def test_missing_configuration_file_points_to_kubeadm() -> None:
+@pytest.mark.parametrize(
+    ("path", "remedy"),
+    [
+        ("/var/lib/kubelet/config.yaml", "kubeadm join"),
+        ("/var/lib/kubelet/config.yaml.new", "--config"),
+        ("/mnt/var/lib/kubelet/config.yaml", "--config"),
+    ],
+)
+def test_only_the_file_of_kubeadm_points_to_kubeadm(path: str, remedy: str) -> None:
     line = (
         '"command failed" err="failed to load kubelet config file, path: /k, error: failed '
         'to read kubelet config file \\"/k\\", error: open /k: no such file or directory"'
     )
-    assert "kubeadm join" in explain_startup_log(HEAD + line, None).instruction
+    assert remedy in explain_startup_log(HEAD + line.replace("/k", path)).instruction
 
 
 def test_checkpoint_containing_log_phrases_is_not_a_log() -> None:
