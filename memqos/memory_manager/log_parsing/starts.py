@@ -72,14 +72,20 @@ def find_node_name(messages: Sequence[str]) -> str | None:
 
 
 def lines_since_last_success(messages: Sequence[str]) -> Sequence[str]:
-    """Return the lines after the last one that `is_success`, or all lines if there is none."""
+    """Return the lines after the last success, or all lines if there is none."""
     for index in reversed(range(len(messages))):
-        if is_success(messages[index]):
+        if _is_success(messages[index]):
             return messages[index + 1 :]
     return messages
 
 
-def is_success(line: str) -> bool:
+def success_of_last_start(messages: Sequence[str]) -> str | None:
+    """Return the line that shows that the last start succeeded, if there is one."""
+    successes = [line for line in lines_of_last_start(messages) if _is_success(line)]
+    return successes[-1] if successes else None
+
+
+def _is_success(line: str) -> bool:
     """Return whether a line shows that the Memory Manager accepted its checkpoint."""
     return _STARTED in line or DRIFT_TOLERATED in line
 

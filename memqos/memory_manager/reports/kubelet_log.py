@@ -24,6 +24,7 @@ from memqos.memory_manager.log_parsing.starts import (
     lines_of_last_start,
     lines_since_last_success,
     oldest_first,
+    success_of_last_start,
 )
 from memqos.memory_manager.log_parsing.startup_lines import startup_lines
 from memqos.memory_manager.log_parsing.unrelated_lines import skip_unrelated
@@ -95,6 +96,7 @@ class _LoggedFailure(NamedTuple):
     line_number: int | None = None  # of `cause`
     drifts: tuple[NodeDrift, ...] = ()
     earlier_cause: Difference | ConfigRejection | None = None  # of a start before the last one
+    success: str | None = None  # the line that shows that the last start succeeded
 
 
 def explain_startup_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
@@ -122,7 +124,7 @@ def explain_startup_log(text: str, image: KernelImage | None = None) -> LogDiagn
 
     cause = failure.cause
     if cause is None:
-        raise missing_cause_error(text, failure.messages, failure.earlier_cause)
+        raise missing_cause_error(text, failure.messages, failure.earlier_cause, failure.success)
     is_error = isinstance(cause, ConfigRejection) and cause.reason not in _ASSIGNMENT_ERRORS
     decision = ValidationResult(
         verdict=Verdict.ERROR if is_error else Verdict.REJECTED,
@@ -181,7 +183,10 @@ def _find_failure(text: str, order_votes: int) -> _LoggedFailure:
     shows_own_cause = _last_cause(last_start) is not None
     if not shows_own_cause and not reports_mismatch(last_start):
         earlier_cause = _last_cause(failed_starts)
-        return _LoggedFailure(None, node_name, last_start, earlier_cause=earlier_cause)
+        success = success_of_last_start(all_messages)
+        return _LoggedFailure(
+            None, node_name, last_start, earlier_cause=earlier_cause, success=success
+        )
 
     # If the last start only says that the checkpoint differs, an earlier one can say how.
     cause, cause_line, drifts = _scan_failed_starts(failed_starts)

@@ -13,11 +13,9 @@ from memqos.errors import InputError
 from memqos.memory_manager.log_parsing.plain_lines import has_json_fragment
 from memqos.memory_manager.log_parsing.starts import (
     DRIFT_TOLERATED,
-    is_success,
     last_fatal_error,
     last_match,
 )
-from memqos.memory_manager.log_parsing.startup_lines import startup_lines
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import ConfigRejection
 from memqos.reporting.advice import MissingInput, MissingInputError
@@ -50,7 +48,10 @@ NOTICE_WORDS = ("[memorymanager]", "AdmissionError", "AffinityError", "is corrup
 
 
 def missing_cause_error(
-    text: str, messages: Sequence[str], earlier_cause: Difference | ConfigRejection | None
+    text: str,
+    messages: Sequence[str],
+    earlier_cause: Difference | ConfigRejection | None,
+    success: str | None,
 ) -> InputError:
     """Return the error that says what a log shows instead of a cause.
 
@@ -58,14 +59,18 @@ def missing_cause_error(
         text: The whole log.
         messages: The lines of the last start, or starts, that did not succeed.
         earlier_cause: Why a start before those failed, if one did.
+        success: The line that shows that the last start succeeded, if it did.
     """
     description = _describe_exit(messages)
+    if description is None and earlier_cause is not None:
+        # Nothing has succeeded since that failure, so the log must not be called harmless.
+        description = _describe_incomplete_log(text) or "does not show how the last start ended"
     if description is None:
         if rejection := _describe_rejected_pod(text):
             # memqos can explain this, too, once it knows how much memory the pod requests.
             return MissingInputError(MissingInput.POD_SIZE, f"the kubelet log {rejection}")
         description = (
-            _describe_harmless_log(text)
+            _describe_harmless_log(text, success)
             or _describe_incomplete_log(text)
             or "contains no Memory Manager error"
         )
@@ -100,13 +105,12 @@ def _describe_rejected_pod(text: str) -> str | None:
     return None
 
 
-def _describe_harmless_log(text: str) -> str | None:
+def _describe_harmless_log(text: str, success: str | None) -> str | None:
     fallback = FORMAT_FALLBACK.search(text)
-    successes = [line for _, line in startup_lines(text) if is_success(line)]
     migration = "kubelet logs it when it migrates a checkpoint from an older format"
-    if successes:
+    if success:
         outcome = "the last start succeeded"
-        if DRIFT_TOLERATED in successes[-1]:
+        if DRIFT_TOLERATED in success:
             outcome = "the Memory Manager tolerated the drift"
         description = f"shows that {outcome}, so there is no failure to explain"
         if fallback:

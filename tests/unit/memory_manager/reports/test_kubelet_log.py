@@ -596,3 +596,19 @@ def test_node_is_found_under_each_name_of_kubelet(program: str) -> None:
     assert explain_startup_log(first).node == "a"
     with pytest.raises(InputError, match=r"\(a, b\)"):
         explain_startup_log(first + second)
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["oldest-first", "newest-first"])
+@pytest.mark.parametrize("failure", [TOTAL, '"command failed" err="no runtime"', '"Exiting"'])
+def test_success_of_an_earlier_process_is_not_the_last_start(failure: str, order: int) -> None:
+    messages = ('"Starting Kubelet Plugin Manager"', failure, '"Golang settings"')
+    lines = [
+        f"I0311 08:00:0{pid}.000001 {pid} server.go:1] {message}\n"
+        for pid, message in enumerate(messages, start=1)
+    ]
+
+    with pytest.raises(InputError) as raised:
+        explain_startup_log("".join(lines[::order]))
+
+    assert "succeeded" not in raised.value.message
+    assert ("[total-differs]" in raised.value.message) == (failure == TOTAL)
