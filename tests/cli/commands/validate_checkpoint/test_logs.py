@@ -9,7 +9,7 @@ import pytest
 
 from memqos.adapters.fs import file_kinds, files
 from memqos.adapters.node.checkpoint import state_files
-from tests.support.cases import CASES
+from tests.support.cases import CASES, check_step, load_case
 from tests.support.program import memqos
 
 
@@ -142,3 +142,28 @@ def test_refusal_of_a_long_log_says_what_to_pass(
 
     assert result.code == 3
     assert "journalctl --since" in " ".join((result.out + result.err).split())
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "kubelet-has-another-name",
+        "log-advice-ignores-the-values",
+        "unfinished-start-is-called-a-success",
+    ],
+)
+def test_case_holds_among_many_unrelated_lines(
+    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    directory = CASES / "validate-checkpoint" / name
+    for log in directory.glob("*.log"):
+        lines = []
+        for line in log.read_text().splitlines():
+            header, _, _ = line.partition('"')
+            unrelated = [f'{header}"Volume is mounted"'] * 500
+            lines += [*unrelated, line, *unrelated]
+        (tmp_path / log.name).write_text("\n".join(lines) + "\n")
+    monkeypatch.chdir(tmp_path)
+
+    for step in load_case(directory).steps:
+        check_step(step)
