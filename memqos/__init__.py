@@ -16,6 +16,7 @@ from memqos.base._util import load_on_demand
 
 if TYPE_CHECKING:
     from memqos.base.qos import QOSClass, ReservationPolicy
+    from memqos.cgroup.drivers import Driver
     from memqos.cgroup.tree import CgroupFiles, CgroupTree
     from memqos.core import (
         Candidate,
@@ -59,7 +60,6 @@ if TYPE_CHECKING:
     from memqos.memory_qos.audit.result import Audit
     from memqos.memory_qos.hierarchy import CgroupNames
     from memqos.memory_qos.model import Plan, PlannedCgroup
-    from memqos.memory_qos.paths import Driver
     from memqos.memory_qos.plan.pipeline import plan_cgroups
     from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection
     from memqos.memory_qos.sizes import parse_quantity
@@ -195,7 +195,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "memory_qos.audit.result": "Audit",
             "memory_qos.hierarchy": "CgroupNames",
             "memory_qos.model": "Plan PlannedCgroup",
-            "memory_qos.paths": "Driver",
+            "cgroup.drivers": "Driver",
             "memory_qos.plan.pipeline": "plan_cgroups",
             "memory_qos.protection": "CgroupMemory EffectiveProtection",
             "memory_qos.sizes": "parse_quantity",

@@ -10,6 +10,7 @@ from attrs import evolve
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
+from memqos.cgroup.drivers import Driver
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.manifests.node import NodeFacts
@@ -21,7 +22,6 @@ from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_qos.audit.auditor import draft_audit
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import draft_plan
 from memqos.memory_qos.protection import effective_protection
 from memqos.oom.candidates import select_victim_in_tree

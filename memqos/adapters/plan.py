@@ -18,6 +18,7 @@ from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
 from memqos.base.versions import DEFAULT_KUBELET
+from memqos.cgroup.drivers import Driver
 from memqos.errors import HostIOError, InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
@@ -25,7 +26,6 @@ from memqos.kubelet.validation.cpu_manager import infer_reserved_cpu
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.pipeline import filter_plan, finish_plan
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
 from memqos.memory_qos.plan.usage import NodeUsage, unread_usage

@@ -8,11 +8,11 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from memqos.base.qos import QOSClass, ReservationPolicy
+from memqos.cgroup.drivers import Driver
 from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.updates import When
 from memqos.reporting.findings import Report, Severity
 from memqos.reporting.rules import kubelet as kubelet_rules

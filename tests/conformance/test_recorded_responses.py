@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from memqos.base.versions import VERIFIED_KUBELETS
+from memqos.cgroup.drivers import Driver
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import draft_plan
 from tests.conformance import admission_cases, cpu_loader_cases
 from tests.support.conformance import memqos_response

@@ -9,6 +9,7 @@ from functools import reduce
 from typing import Any, TypeAlias
 
 from memqos.base.quantity import parse_exact_quantity
+from memqos.cgroup.drivers import Driver
 from memqos.core.iomem import parse_iomem
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
 from memqos.kubelet.sources.effective import effective_config
@@ -26,7 +27,6 @@ from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_qos.config import resolve_config
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import draft_plan
 from tests.support.vectors import machine_of
 

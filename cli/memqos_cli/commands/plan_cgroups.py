@@ -6,9 +6,9 @@ import click
 from attrs import evolve
 
 from memqos.adapters.plan import read_plan_input
+from memqos.cgroup.drivers import Driver
 from memqos.formats.api_fields import FieldValidation
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.what_if import UnsupportedSettingError, WhatIf
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.rules.kubelet import REJECTED

@@ -18,6 +18,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from attrs import evolve
 
+from memqos.cgroup.drivers import reserved_path
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_size
 from memqos.manifests.pod import Container, ContainerRole, Pod, is_resizing
@@ -36,7 +37,6 @@ from memqos.memory_qos.model import (
     pod_role,
     role_kind,
 )
-from memqos.memory_qos.paths import reserved_path
 from memqos.memory_qos.plan.values import plan_files
 
 

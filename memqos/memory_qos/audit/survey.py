@@ -12,6 +12,7 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.base.wording import counted
+from memqos.cgroup.drivers import Driver
 from memqos.cgroup.tree import CgroupTree, tree_notes
 from memqos.errors import InputError
 from memqos.manifests.node import NodeFacts
@@ -26,7 +27,6 @@ from memqos.memory_qos.hierarchy import (
     starts_at_kubepods,
 )
 from memqos.memory_qos.model import KUBEPODS, Plan
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.checks import validate_and_calculate
 from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.reporting.findings import Finding, Note, Report

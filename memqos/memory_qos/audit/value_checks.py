@@ -8,6 +8,7 @@ from attrs import evolve
 
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
+from memqos.cgroup.drivers import Driver
 from memqos.cgroup.values import parse_size
 from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.advice import list_resets, with_reset
@@ -21,7 +22,6 @@ from memqos.memory_qos.model import (
     KUBEPODS,
     SYSTEM_RESERVED,
 )
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.usage import cgroup_usage
 from memqos.memory_qos.plan.values import page_floor
 from memqos.memory_qos.updates import When, describe_event, update_event

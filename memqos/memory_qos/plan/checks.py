@@ -11,13 +11,13 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
+from memqos.cgroup.drivers import Driver
 from memqos.kubelet.validation.memory_manager import static_policy_uncertainty
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import accepting_annotation
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan, PlannedCgroup
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.node_checks import node_findings, startup_errors
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects

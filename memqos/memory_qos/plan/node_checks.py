@@ -11,6 +11,7 @@ from memqos.base._util import parse_int
 from memqos.base.qos import ALPHA_FACTOR
 from memqos.base.quantity import format_bytes
 from memqos.base.versions import Feature, kubelet_has
+from memqos.cgroup.drivers import Driver, kubepods_path
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.features import DRA_GATE
 from memqos.kubelet.validation.node import (
@@ -26,7 +27,6 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod, node_terms, pod_request, to_bytes
 from memqos.memory_qos.advice import configure, enable_cgroup_v2, while_drained
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
-from memqos.memory_qos.paths import Driver, kubepods_path
 from memqos.memory_qos.plan.pod_checks import fits_node
 from memqos.memory_qos.plan.swap_checks import stall_findings, unused_swap_findings
 from memqos.memory_qos.plan.values import counts_on_node

@@ -8,6 +8,7 @@ from typing import Literal
 from attrs import evolve
 
 from memqos.base.arguments import require_booleans
+from memqos.cgroup.drivers import Driver
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import unchecked_upgrade
@@ -18,7 +19,6 @@ from memqos.manifests.reader import read_manifests
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, as_manifests
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.combination import PLAIN_MANIFESTS
 from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED
 from memqos.memory_qos.plan.summary import summarize_change

@@ -13,6 +13,7 @@ from attrs import evolve
 
 from memqos.base.qos import ALPHA_FACTOR
 from memqos.base.versions import Feature, first_kubelet, unsupported_config
+from memqos.cgroup.drivers import Driver
 from memqos.errors import InputError
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
 from memqos.kubelet.validation import misspellings
@@ -20,7 +21,6 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import known_minor_version, source_notes
 from memqos.memory_qos.model import Plan, with_stall_severity
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.assumed_version import resolve_settings
 from memqos.memory_qos.plan.checks import checked_plan
 from memqos.memory_qos.plan.config_findings import complete_config_finding

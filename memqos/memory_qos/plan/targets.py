@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from attrs import evolve
 
+from memqos.cgroup.drivers import Driver
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.validation import misspellings
 from memqos.manifests.manifest_set import ManifestSet
@@ -20,7 +21,6 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.resolve import Admitted, admit
 from memqos.manifests.workload import replicate
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.amount_checks import check_amounts
 from memqos.memory_qos.plan.assumed_version import soften_uncertain_refusal
 from memqos.memory_qos.plan.combination import PLAIN_MANIFESTS, combine_plans

@@ -16,6 +16,7 @@ from memqos.base._util import parse_int
 from memqos.base.qos import QOSClass, ReservationPolicy
 from memqos.base.quantity import MAX_INT64
 from memqos.base.versions import Feature, kubelet_has
+from memqos.cgroup.drivers import Driver, kubepods_path, pod_path, qos_path, reserved_path
 from memqos.core.calculator import (
     container_max,
     container_memory,
@@ -50,7 +51,6 @@ from memqos.memory_qos.model import (
     container_role,
     pod_role,
 )
-from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, reserved_path
 from memqos.memory_qos.swap import container_swap_max, pod_swap_max
 from memqos.reporting.rules import kubelet as kubelet_rules
 

@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from memqos.base.qos import QOSClass
+from memqos.cgroup.drivers import Driver, kubepods_path, pod_path, qos_path, reserved_path
 from memqos.formats import fields
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.hierarchy import name_cgroups
-from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, reserved_path
 from memqos.memory_qos.plan.values import page_floor, plan_files
 
 

@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
+from memqos.cgroup.drivers import Driver
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests.node import NodeFacts, resolve_node
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.comparison import compare_plans
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.memory_qos.plan.planner import draft_plan

@@ -1,4 +1,4 @@
-"""Build the paths of kubelet's cgroups, relative to the cgroup mount."""
+"""Build the paths that each cgroup driver gives kubelet's cgroups, relative to the mount."""
 
 from __future__ import annotations
 
