@@ -16,7 +16,7 @@ from memqos.core import parse_iomem
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.kubelet.validation.rejections import placeholder_fields
 from memqos.memory_manager.remediation.advisor import advise
-from memqos.memory_manager.remediation.reserved_memory import reserve_memory
+from memqos.memory_manager.remediation.reserved_memory import propose_reservation
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_qos.model import Plan
 from memqos.reporting.advice import KUBELET_CONFIGURATION, NODE
@@ -109,7 +109,7 @@ def memory_manager_advice(rng: Random, minor: int) -> Iterator[Query]:
     config = _edit(config, remedy.fields)
     yield from _startup_queries(config)
     parsed = parse_kubelet_config(config)
-    reservation = reserve_memory(parsed, _MACHINE, minor_version=minor)
+    reservation = propose_reservation(parsed, _MACHINE, minor_version=minor)
     if reservation.refusal is None:
         yield from _startup_queries(_edit(config, reservation.fields))
 

@@ -35,7 +35,7 @@ from memqos.memory_manager.remediation.reserved_memory import (
     Reservation,
     changed_fields,
     keep_reservation,
-    reserve_memory,
+    propose_reservation,
 )
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.undo import with_undo_first
@@ -147,7 +147,7 @@ def plan_reservation(
     reservation, the pod is tested as if the node ran no other pods. The same applies if the
     current reservation is invalid.
 
-    Source: kubelet's Memory Manager; see `reserve_memory` and `admit_container`.
+    Source: kubelet's Memory Manager; see `propose_reservation` and `admit_container`.
 
     Args:
         inputs: The node. Unless its machine is known, the NUMA nodes are those of the checkpoint,
@@ -182,7 +182,7 @@ def plan_reservation(
     if only_tests_pod:
         reservation = keep_reservation(inputs)
     if reservation is None:
-        reservation = reserve_memory(
+        reservation = propose_reservation(
             config,
             inputs.machine,
             reservations=reservations or {},

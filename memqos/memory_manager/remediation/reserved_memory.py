@@ -134,7 +134,7 @@ class Reservation:
         return configured_reservations(current) not in ({}, proposed)
 
 
-def reserve_memory(
+def propose_reservation(
     config: KubeletConfig,
     machine: Machine,
     *,
@@ -175,7 +175,7 @@ def reserve_memory(
     >>> from memqos import Hugepages
     >>> pools = (Hugepages(2048, pages=0), Hugepages(1048576, pages=0))
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=pools)
-    >>> reserve_memory(KubeletConfig(), Machine((node,), 8 << 30)).fields["reservedMemory"]
+    >>> propose_reservation(KubeletConfig(), Machine((node,), 8 << 30)).fields["reservedMemory"]
     [{'numaNode': 0, 'limits': {'memory': '100Mi'}}]
     """
     node_ids = [node.id for node in machine.nodes]

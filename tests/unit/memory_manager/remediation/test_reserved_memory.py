@@ -8,7 +8,7 @@ from attrs import evolve
 from memqos.core import parse_iomem
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config, with_source
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, parse_machine_info
-from memqos.memory_manager.remediation.reserved_memory import keep_reservation, reserve_memory
+from memqos.memory_manager.remediation.reserved_memory import keep_reservation, propose_reservation
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import ValidationInput
 from tests.support.static_node import static_node
@@ -43,7 +43,7 @@ def test_reservation_is_split_evenly() -> None:
     """Reproduce the working configuration in kubernetes/kubernetes#131253."""
     reserved = config(systemReserved="16696Mi", kubeReserved="100Mi", evictionHard="100Mi")
 
-    proposal = reserve_memory(reserved, machine(*[126 * GIB] * 4))
+    proposal = propose_reservation(reserved, machine(*[126 * GIB] * 4))
 
     assert limits(dict(proposal.fields)) == dict.fromkeys(range(4), "4224Mi")
 
@@ -57,8 +57,10 @@ def test_nodes_without_cpus_get_no_reservation_by_default() -> None:
         ]
     }
 
-    proposal = reserve_memory(config(systemReserved="924Mi"), parse_machine_info(machine_info))
-    explicit = reserve_memory(config(), parse_machine_info(machine_info), numa_nodes=[1])
+    proposal = propose_reservation(
+        config(systemReserved="924Mi"), parse_machine_info(machine_info)
+    )
+    explicit = propose_reservation(config(), parse_machine_info(machine_info), numa_nodes=[1])
 
     assert limits(dict(proposal.fields)) == {0: "1Gi"}
     assert limits(dict(explicit.fields)) == {1: "100Mi"}
@@ -80,7 +82,7 @@ def test_proposal_stays_valid_after_the_kernel_moves(
 ) -> None:
     reserved = config(**amounts)
 
-    proposal = reserve_memory(reserved, machine(*sizes))
+    proposal = propose_reservation(reserved, machine(*sizes))
 
     document = {
         "memoryManagerPolicy": "Static",
@@ -104,21 +106,21 @@ def test_proposal_is_independent_of_kernel_placement() -> None:
     reserved = config(systemReserved="1Gi")
     one, other = machine(64 * GIB, 64 * GIB - 40 * MIB), machine(64 * GIB - 40 * MIB, 64 * GIB)
 
-    assert reserve_memory(reserved, one).config == reserve_memory(reserved, other).config
+    assert propose_reservation(reserved, one).config == propose_reservation(reserved, other).config
 
 
 def test_memory_for_pods_excludes_hugepages_and_default_headroom() -> None:
-    proposal = reserve_memory(config(systemReserved="924Mi"), machine(4 * GIB, pages=2))
+    proposal = propose_reservation(config(systemReserved="924Mi"), machine(4 * GIB, pages=2))
 
     assert (proposal.nodes[0].memory_bytes, proposal.nodes[0].pods_bytes) == (2 * GIB, 896 * MIB)
 
 
 def test_memoryless_node_has_no_memory_for_pods() -> None:
-    assert reserve_memory(config(), machine(4 * GIB, 0)).nodes[1].pods_bytes == 0
+    assert propose_reservation(config(), machine(4 * GIB, 0)).nodes[1].pods_bytes == 0
 
 
 def test_memory_for_pods_excludes_the_reservation_and_the_image() -> None:
-    proposal = reserve_memory(
+    proposal = propose_reservation(
         config(systemReserved="924Mi"),
         machine(6 * GIB + 64 * MIB, 4 * GIB + 64 * MIB, 5 * GIB + 64 * MIB),
         image_bytes=64 * MIB,
@@ -138,7 +140,7 @@ def test_memory_for_pods_excludes_the_reservation_and_the_image() -> None:
 def test_impossible_reservation_is_rejected_with_a_reason(
     reserved: KubeletConfig, message: str
 ) -> None:
-    refusal = reserve_memory(reserved, machine(4 * GIB, 4 * GIB)).refusal
+    refusal = propose_reservation(reserved, machine(4 * GIB, 4 * GIB)).refusal
 
     assert refusal is not None
     assert refusal.startswith(message)
@@ -147,7 +149,7 @@ def test_impossible_reservation_is_rejected_with_a_reason(
 def test_proposal_is_set_in_the_same_settings_from_another_source() -> None:
     before = config(systemReserved="924Mi")
 
-    proposal = reserve_memory(before, machine(8 * GIB))
+    proposal = propose_reservation(before, machine(8 * GIB))
 
     assert proposal.is_set_in(with_source(proposal.config, shows_flags=True))
     assert not proposal.is_set_in(before)
