@@ -1,32 +1,18 @@
-"""Parse the configuration and pod arguments of the public functions."""
+"""Parse the ``pods`` argument of the public functions."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import Any, Union
+from collections.abc import Iterable
+from typing import Union
 
 from memqos.formats.client_objects import ManifestInput, is_object
-from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.pod import Pod
 from memqos.manifests.reader import Manifests, read_argument
 
 
-#: A kubelet configuration: parsed, as YAML or JSON text, or as a mapping of fields.
-ConfigInput = Union[KubeletConfig, str, Mapping[str, Any]]
 #: Pods: as manifests, or parsed by `parse_manifests`.
 PodsInput = Union[ManifestInput, Manifests]
-
-
-def as_config(config: object) -> KubeletConfig:
-    """Parse a `ConfigInput` unless it is already parsed."""
-    if isinstance(config, KubeletConfig):
-        return config
-    if not isinstance(config, (str, Mapping)):
-        kind = type(config).__name__
-        raise TypeError(f"config is of type {kind}; expected KubeletConfig, text or a mapping")
-    return parse_kubelet(config)
 
 
 def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:

@@ -31,6 +31,7 @@ from memqos.base.arguments import require_booleans
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import MemqosError
 from memqos.kubelet.config import KubeletConfig, require_settings
+from memqos.kubelet.sources.loader import ConfigInput, as_config
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod, ignore_false_mirrors
@@ -39,7 +40,7 @@ from memqos.memory_qos.audit.auditor import confirm_ineffective_protection, need
 from memqos.memory_qos.audit.result import Audit
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import name_cgroups
-from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
+from memqos.memory_qos.inputs import PodsInput, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS
 from memqos.placement.site import site_of
 from memqos.reporting.advice import MissingInput, MissingInputError

@@ -151,3 +151,11 @@ def find_unread(
     """Return those of the named settings that none of the fragments has."""
     stated = {setting for fragment in fragments for setting in fragment.stated_settings}
     return tuple(place for place in named if place.setting not in stated)
+
+
+def includes_flags(given: ConfigFragment) -> bool:
+    """Return whether an input from the user shows which flags kubelet gets, even if none."""
+    is_file_of_flags = not given.describes_file
+    is_configz = given.shows_defaults
+    is_talos_machine_config = given.is_talos and given.is_pool
+    return bool(given.flags) or is_file_of_flags or is_configz or is_talos_machine_config

@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, Union
 
 from attrs import evolve
 
@@ -29,6 +29,9 @@ from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.kubelet.sources.talosctl_output import unwrap_talosctl
 from memqos.kubelet.sources.unread import settings_in_data
 
+
+#: A kubelet configuration: parsed, as YAML or JSON text, or as a mapping of fields.
+ConfigInput = Union[KubeletConfig, str, Mapping[str, Any]]
 
 _FLAGS_ONLY_NOTE: Final = (
     "this result assumes kubelet's defaults for settings that the flags do not specify"
@@ -67,6 +70,16 @@ def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
     if fragment is None:  # The mapping holds the fields themselves.
         fragment = ConfigFragment(fields=document.data)
     return _parse_checked(_with_unread(fragment, documents), "mapping")
+
+
+def as_config(config: object) -> KubeletConfig:
+    """Parse a `ConfigInput` unless it is already parsed."""
+    if isinstance(config, KubeletConfig):
+        return config
+    if not isinstance(config, (str, Mapping)):
+        kind = type(config).__name__
+        raise TypeError(f"config is of type {kind}; expected KubeletConfig, text or a mapping")
+    return parse_kubelet(config)
 
 
 def _parse_checked(config: ConfigFragment, source: str) -> KubeletConfig:

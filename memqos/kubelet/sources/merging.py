@@ -18,7 +18,7 @@ from memqos.base.distributions import first_recognized
 from memqos.errors import InputError
 from memqos.formats.fields import lookup, mapping
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.kubelet.sources.fragment import ConfigFragment, find_unread
 from memqos.kubelet.sources.talos_patch import TalosPatchError, merge_talos_patch
 
 
@@ -55,6 +55,26 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
         # of the wrong type, so every fault stays.
         return evolve(_apply_drop_in(base, overlay), faults=(*base.faults, *overlay.faults))
     return _apply_talos_patch(base, overlay)
+
+
+def apply_proposed_patch(
+    current: ConfigFragment, proposed: ConfigFragment
+) -> ConfigFragment | None:
+    """Return `current` with the patch `proposed`, or None if `proposed` replaces it instead.
+
+    Raises:
+        TalosPatchError: `proposed` is a patch, but `current` is no machine configuration.
+    """
+    is_patch = proposed.talos_settings is not None and not proposed.is_pool
+    if not is_patch:
+        return None
+    if current.is_partial:
+        # There is no whole configuration to patch, so compare the two as an old and a new patch.
+        return None
+    if current.talos_settings is None:  # Generated files do not show which values are defaults.
+        raise TalosPatchError("comes without its machine configuration")
+    merged = apply_overlay(current, proposed)
+    return evolve(merged, unread=find_unread(merged.unread, current, proposed))
 
 
 def _require_mergeable_thresholds(base: ConfigFragment) -> None:

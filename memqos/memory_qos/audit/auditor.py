@@ -16,6 +16,7 @@ from memqos.base.arguments import require_booleans, require_optional, require_ty
 from memqos.cgroup.tree import CgroupTree
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.sources.loader import ConfigInput, as_config
 from memqos.kubelet.validation import misspellings
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeFacts, merge_node_facts
@@ -35,7 +36,7 @@ from memqos.memory_qos.config import (
     source_notes,
 )
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
-from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
+from memqos.memory_qos.inputs import PodsInput, pods_to_audit
 from memqos.memory_qos.protection import effective_protection
 from memqos.placement.site import site_of, with_distribution
 from memqos.placement.steps import place

@@ -12,12 +12,13 @@ from memqos.cgroup.drivers import Driver
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import unchecked_upgrade
+from memqos.kubelet.sources.loader import ConfigInput, as_config
 from memqos.kubelet.validation.next_start import report_next_start
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeFacts, resolve_node
 from memqos.manifests.reader import read_manifests
 from memqos.memory_qos.config import known_minor_version
-from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, as_manifests
+from memqos.memory_qos.inputs import PodsInput, as_manifests
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.combination import PLAIN_MANIFESTS
 from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED

@@ -17,11 +17,7 @@ from typing import Any, NamedTuple, Union
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cpus import read_hardware
 from memqos.adapters.node.kubelet.config_layers import ConfigLayers
-from memqos.adapters.node.kubelet.given_config import (
-    GivenConfig,
-    apply_talos_patch,
-    read_given_config,
-)
+from memqos.adapters.node.kubelet.given_config import GivenConfig, read_given_config
 from memqos.adapters.node.kubelet.installation import find_malformed_file
 from memqos.adapters.node.kubelet.sources import next_sources, running_sources
 from memqos.adapters.node.kubelet.version import read_kubelet_version
@@ -30,6 +26,7 @@ from memqos.errors import InputError, MemqosError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
 from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.kubelet.sources.merging import apply_proposed_patch
 from memqos.kubelet.sources.removed_flags import faults_for_version
 from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.review import review_config
@@ -214,7 +211,7 @@ class KubeletReader:
         current = self._layers.given.fragment if self._layers.given else no_files
         files = [file]
         proposed = read_given_config(files, self.host, follows_talos=current.is_talos)
-        if patched := apply_talos_patch(current, proposed.fragment):
+        if patched := apply_proposed_patch(current, proposed.fragment):
             files = [*self.files, file]
             proposed = GivenConfig(" and ".join(files), patched)
         reader = KubeletReader(self.host, files, version=version, validate=self.validate)

@@ -28,7 +28,7 @@ from memqos.adapters.node.kubelet.node_config import SourceFinder, find_override
 from memqos.base.distributions import EKS, TALOS, Distribution, first_recognized
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
-from memqos.kubelet.sources.fragment import ConfigFragment, find_unread
+from memqos.kubelet.sources.fragment import ConfigFragment, find_unread, includes_flags
 from memqos.kubelet.sources.merging import apply_overlay
 from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, is_drop_in
 from memqos.kubelet.sources.talos_patch import TalosPatchError
@@ -58,14 +58,13 @@ def read_given_config(
     not_passed = [
         file for file in merged.referenced_files if os.path.basename(file) not in passed_names
     ]
-    is_talos_machine_config = merged.is_talos and merged.is_pool
     fragment = evolve(
         merged,
         # A setting that memqos could not read in one file is known if another file states it.
         unread=find_unread(merged.unread, *parts),
         referenced_files=tuple(not_passed),
         fields_by_file=dict(item for part in parts for item in part.fields_by_file.items()),
-        shows_flags=is_talos_machine_config or any(map(_shows_flags, parts)),
+        shows_flags=any(map(includes_flags, [merged, *parts])),
     )
     return GivenConfig(" and ".join(files), fragment)
 
@@ -101,30 +100,6 @@ def _merge_files(files: Sequence[str], parts: Sequence[ConfigFragment]) -> Confi
         for file, part in zip(files, parts)
     ]
     return reduce(apply_overlay, layers)
-
-
-def _shows_flags(part: ConfigFragment) -> bool:
-    is_file_of_flags = not part.describes_file
-    is_configz = part.shows_defaults
-    return bool(part.flags) or is_file_of_flags or is_configz
-
-
-def apply_talos_patch(current: ConfigFragment, proposed: ConfigFragment) -> ConfigFragment | None:
-    """Return `current` with the patch `proposed`, or None if `proposed` replaces it instead.
-
-    Raises:
-        TalosPatchError: `proposed` is a patch, but `current` is no machine configuration.
-    """
-    is_patch = proposed.talos_settings is not None and not proposed.is_pool
-    if not is_patch:
-        return None
-    if current.is_partial:
-        # There is no whole configuration to patch, so compare the two as an old and a new patch.
-        return None
-    if current.talos_settings is None:  # Generated files do not show which values are defaults.
-        raise TalosPatchError("comes without its machine configuration")
-    merged = apply_overlay(current, proposed)
-    return evolve(merged, unread=find_unread(merged.unread, current, proposed))
 
 
 def apply_node_overrides(host: Host, given: ConfigFragment, find: SourceFinder) -> ConfigFragment:

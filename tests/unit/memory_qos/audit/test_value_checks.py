@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 
 from memqos import audit_cgroups
+from memqos.kubelet.sources.loader import as_config
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.audit.auditor import draft_audit
-from memqos.memory_qos.inputs import as_config
 from memqos.reporting.findings import Finding, expand_findings
 from tests.support.audit_trees import (
     BURSTABLE_CONTAINER,
