@@ -152,8 +152,8 @@ def parse_kubelet_version(text: str) -> int:
     return minor
 
 
-def parse_version_argument(version: object) -> int:
-    """Return the minor number of a ``kubelet_version`` argument, such as ``"1.38"`` or 38.
+def parse_version_argument(version: object, name: str = "kubelet_version") -> int:
+    """Return the minor number in the argument called `name`, such as ``"1.38"`` or 38.
 
     Raises:
         TypeError: The version is not a string or an integer.
@@ -162,13 +162,13 @@ def parse_version_argument(version: object) -> int:
     version = plain_scalar(version)
     if isinstance(version, bool) or not isinstance(version, (str, int)):
         kind = type(version).__name__
-        raise TypeError(f'kubelet_version must be a string such as "1.38", not {kind}')
+        raise TypeError(f'{name} must be a string such as "1.38", not {kind}')
     if isinstance(version, int) and 10 <= version < 1000:
         return version
     try:
         return parse_kubelet_version(str(version))
     except InputError as error:
-        raise error.locate(source="kubelet_version") from None
+        raise error.locate(source=name) from None
 
 
 def first_kubelet(feature: Feature) -> int:

@@ -148,6 +148,8 @@ class ConfigSource(SourceFacts):
             configuration, but that were not supplied.
         lacks_main_file: Whether the input has only flags for a file that was not supplied.
         existing_fields: The Memory QoS fields that the node has already, with the same value.
+        talos_fragment: The `ConfigFragment` from which `parse_kubelet` read a Talos machine
+            configuration or patch. A patch is merged with that, which keeps the defaults apart.
     """
 
     flag_fields: frozenset[str] = frozenset()
@@ -160,6 +162,7 @@ class ConfigSource(SourceFacts):
     missing_files: tuple[str, ...] = ()
     lacks_main_file: bool = False
     existing_fields: frozenset[str] = frozenset()
+    talos_fragment: SourceFacts | None = None
 
     @property
     def is_overlay(self) -> bool:

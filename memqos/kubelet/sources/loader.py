@@ -23,6 +23,7 @@ from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.field_types import Decoding, check_types
 from memqos.kubelet.sources.file_objects import extract_settings
 from memqos.kubelet.sources.fragment import CONFIGZ_HINT, KIND, ConfigFragment
+from memqos.kubelet.sources.merging import apply_proposed_patch
 from memqos.kubelet.sources.refusals import describe_unsupported, message_with_remedy
 from memqos.kubelet.sources.repeated_keys import merge_members, repeated_key_notes
 from memqos.kubelet.sources.talos_patch import TalosPatchError
@@ -60,34 +61,68 @@ def parse_kubelet(config: str | Mapping[str, Any]) -> KubeletConfig:
             setting in a place that memqos does not read.
         TypeError: The argument is neither a string nor a mapping.
     """
-    if isinstance(config, str):
-        return _parse_checked(parse_fragment(config.encode("utf-8", "replace"), "text"), "text")
-    document = wrap_mapping(config, "config")
-    documents = unwrap_talosctl([document])
-    fragment = extract_settings(documents)
-    if fragment is None and "kind" in config:
-        raise InputError(f"{describe_unsupported([document])}. {CONFIGZ_HINT}")
-    if fragment is None:  # The mapping holds the fields themselves.
-        fragment = ConfigFragment(fields=document.data)
-    return _parse_checked(_with_unread(fragment, documents), "mapping")
+    return _parse_checked(*_read_argument(config, "config"))
 
 
 def as_config(config: object) -> KubeletConfig:
     """Parse a `ConfigInput` unless it is already parsed."""
     if isinstance(config, KubeletConfig):
         return config
-    if not isinstance(config, (str, Mapping)):
-        kind = type(config).__name__
-        raise TypeError(f"config is of type {kind}; expected KubeletConfig, text or a mapping")
-    return parse_kubelet(config)
+    return _parse_checked(*_read_argument(config, "config"))
 
 
-def _parse_checked(config: ConfigFragment, source: str) -> KubeletConfig:
+def as_proposed_config(proposed: object, current: KubeletConfig | None) -> KubeletConfig:
+    """Parse a `ConfigInput` that replaces `current`, or that is merged into it as a Talos patch.
+
+    Raises:
+        InputError: The input is malformed, or is a Talos patch that memqos cannot merge.
+    """
+    name = "proposed_config"
+    base = ConfigFragment(is_partial=True) if current is None else _fragment_to_patch(current)
+    if isinstance(proposed, KubeletConfig):
+        patched = apply_proposed_patch(base, _fragment_to_patch(proposed))
+        return effective_config(patched, name) if patched else proposed
+    fragment, _ = _read_argument(proposed, name, follows_talos=base.is_talos)
+    patched = apply_proposed_patch(base, check_passed_types(fragment, name))
+    return effective_config(patched, name) if patched else _parse_checked(fragment, name)
+
+
+def _fragment_to_patch(config: KubeletConfig) -> ConfigFragment:
+    """Return as much of a parsed configuration as `apply_proposed_patch` needs."""
+    source = config.source
+    if isinstance(source.talos_fragment, ConfigFragment):
+        return source.talos_fragment
+    return ConfigFragment(is_partial=source.is_partial, distribution=source.distribution)
+
+
+def _read_argument(
+    config: object, name: str, *, follows_talos: bool = False
+) -> tuple[ConfigFragment, str]:
+    """Return the settings in the argument called `name`, and a word for them in messages."""
+    if isinstance(config, str):
+        data = config.encode("utf-8", "replace")
+        return parse_fragment(data, "text", follows_talos=follows_talos), "text"
+    if not isinstance(config, Mapping):
+        raise TypeError(f"{name} is of type {type(config).__name__}; expected text or a mapping")
+    document = wrap_mapping(config, name)
+    documents = unwrap_talosctl([document])
+    fragment = extract_settings(documents, follows_talos=follows_talos)
+    if fragment is None and "kind" in config:
+        raise InputError(f"{describe_unsupported([document])}. {CONFIGZ_HINT}")
+    if fragment is None:  # The mapping holds the fields themselves.
+        fragment = ConfigFragment(fields=document.data)
+    return _with_unread(fragment, documents), "mapping"
+
+
+def _parse_checked(fragment: ConfigFragment, source: str) -> KubeletConfig:
     """Parse the settings that memqos uses, and record the faults of the others for the checks."""
     # Parsing does not see these faults, so a wrong type in a setting that memqos uses raises.
-    return with_source(
-        effective_config(config, source), faults=check_passed_types(config, source).faults
-    )
+    config = effective_config(fragment, source)
+    checked = check_passed_types(fragment, source)
+    if fragment.talos_settings is not None:
+        # `locate` would keep the whole machine configuration, which has secrets.
+        config = with_source(config, talos_fragment=evolve(checked, locate=None))
+    return with_source(config, faults=checked.faults)
 
 
 def check_passed_types(

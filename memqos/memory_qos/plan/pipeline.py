@@ -8,11 +8,12 @@ from typing import Literal
 from attrs import evolve
 
 from memqos.base.arguments import require_booleans
+from memqos.base.versions import parse_version_argument
 from memqos.cgroup.drivers import Driver
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import unchecked_upgrade
-from memqos.kubelet.sources.loader import ConfigInput, as_config
+from memqos.kubelet.sources.loader import ConfigInput, as_config, as_proposed_config
 from memqos.kubelet.validation.next_start import report_next_start
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeFacts, resolve_node
@@ -23,7 +24,7 @@ from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.combination import PLAIN_MANIFESTS
 from memqos.memory_qos.plan.planner import DEFAULTS_ASSUMED
 from memqos.memory_qos.plan.summary import summarize_change
-from memqos.memory_qos.plan.targets import plan_targets
+from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
 from memqos.placement.site import ConfigFiles, site_of
 from memqos.placement.steps import place_finding
 from memqos.reporting.findings import Finding, Report
@@ -38,6 +39,8 @@ def plan_cgroups(
     pods: PodsInput = (),
     *,
     kubelet_version: str | int | None = None,
+    proposed_config: ConfigInput | None = None,
+    proposed_version: str | int | None = None,
     driver: Driver | Literal["systemd", "cgroupfs"] | None = None,
     colocated: bool = False,
     allow_empty: bool = False,
@@ -57,6 +60,10 @@ def plan_cgroups(
             that `config` states, then to 1.37. If only a newer version accepts `config`, that
             version is assumed, and the result is never OK. Neither is an upgrade of `node` that
             takes feature gates to a version that memqos does not know.
+        proposed_config: A configuration to preview, of the same kinds as `config`. It replaces
+            `config`, so omitted fields return to their defaults. A Talos patch is instead merged
+            into its machine configuration.
+        proposed_version: A kubelet version to preview, such as ``"1.38"``.
         driver: The cgroup driver. Defaults to the configured one, then to systemd.
         colocated: Whether all pods and their replicas run on this node. By default, the check of
             the node's total requests adds up only DaemonSets and pods with ``spec.nodeName``.
@@ -68,11 +75,13 @@ def plan_cgroups(
             `Report.suppressed`. Pass False if the pods' authors must not override the checks.
 
     Returns:
-        The plan. If kubelet rejects the configuration, `Plan.kubelet_starts` is False and the
-        findings explain why.
+        The plan. If kubelet rejects either configuration, `Plan.kubelet_starts` is False and the
+        findings explain why. In a preview, the plan has the values after the change, and
+        ``to_dict()["changes"]`` lists the differences.
 
     Raises:
         InputError: An input is malformed, or the node or kubelet version is not supported.
+            This includes a Talos patch that memqos cannot merge into `config`.
         TypeError: An argument has the wrong type.
 
     Example:
@@ -99,12 +108,24 @@ def plan_cgroups(
         facts,
         {PLAIN_MANIFESTS: manifests} if parsed or allow_empty else {},
         kubelet_version=requested_version,
+        change=_parse_change(kubelet, proposed_config, proposed_version),
         driver=Driver(driver) if driver else None,
         colocated=colocated,
         allow_empty=allow_empty,
     )
     plan = finish_plan(plan, kubelet, Report(notes=notes), installed_version=installed_version)
     return filter_plan(plan, Suppressions(reads_annotations=use_ignores))
+
+
+def _parse_change(
+    current: KubeletConfig | None, config: ConfigInput | None, version: str | int | None
+) -> ProposedChange | None:
+    if config is None and version is None:
+        return None
+    return ProposedChange(
+        None if config is None else as_proposed_config(config, current),
+        None if version is None else parse_version_argument(version, "proposed_version"),
+    )
 
 
 def finish_plan(

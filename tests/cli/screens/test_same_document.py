@@ -1,0 +1,113 @@
+"""On the regression cases, a function's ``to_dict()`` is the JSON that its command prints.
+
+``test_parity.py`` has the checks whose commands read more than a function can take.
+"""
+
+import json
+import re
+from argparse import ArgumentParser, Namespace
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos import NodeFacts, parse_quantity, plan_cgroups
+from memqos.errors import InputError
+from memqos.kubelet.sources.overrides import is_drop_in
+from tests.support.cases import case_directories, load_case
+from tests.support.program import memqos
+
+
+pytestmark = pytest.mark.usefixtures("as_root", "workstation")
+
+#: The options of each command whose facts its function can take.
+OPTIONS = {
+    "plan-cgroups": "-f --kubelet-config --kubelet-version --capacity --diff --diff-version",
+}
+
+
+def parse(arguments: list[str]) -> Namespace | None:
+    """Parse a command line. Return None if it has other options than `OPTIONS`, or repeats one."""
+    names = OPTIONS[arguments[0]].split()
+    parser = ArgumentParser(allow_abbrev=False, add_help=False)
+    parser.add_argument("path", nargs="?")
+    parser.add_argument("-v", action="store_true")
+    parser.add_argument("--fail-on", action="extend", default=[], type=lambda x: x.split(","))
+    for name in (*names, "-o"):
+        parser.add_argument(name)
+    options, others = parser.parse_known_args(arguments[1:])
+    return None if others or any(arguments.count(name) > 1 for name in names) else options
+
+
+def read(name: str | None) -> str | None:
+    return Path(name).read_text(errors="replace") if name else None
+
+
+def preview(options: Namespace) -> Any:
+    return plan_cgroups(
+        read(options.kubelet_config),
+        NodeFacts(capacity_bytes=options.capacity and parse_quantity(options.capacity)),
+        read(options.path or options.f) or (),
+        kubelet_version=options.kubelet_version,
+        proposed_config=read(options.diff),
+        proposed_version=options.diff_version,
+    )
+
+
+FUNCTIONS: dict[str, Callable[[Namespace], Any]] = {
+    "plan-cgroups": preview,
+}
+
+
+def can_take(command: str, options: Namespace, directory: Path) -> bool:
+    """Return whether the inputs are single texts whose file names do not matter."""
+    files = [vars(options).get(name) for name in ("f", "kubelet_config", "diff", "kernel_log")]
+    if command == "plan-cgroups":
+        if not (options.diff or options.diff_version):
+            return False
+        files.append(options.path)
+    return all((directory / name).is_file() and not is_drop_in(name, ()) for name in files if name)
+
+
+def regression_steps() -> Iterator[Any]:
+    for directory in case_directories():
+        if (directory / ".memqos.yaml").exists():
+            continue
+        for index, step in enumerate(load_case(directory).steps):
+            if step.run[0] not in OPTIONS or step.exit == 2 or step.stdin:
+                continue
+            options = parse(step.run)
+            if options and can_take(step.run[0], options, directory):
+                name = f"{step.run[0]}:{directory.name}-{index}"
+                yield pytest.param(directory, step.run, id=name)
+
+
+def comparable(document: dict[str, Any], files: list[str]) -> Any:
+    """Remove the locations, the names of the inputs, and the notes about options."""
+    notes = [note for note in document["notes"] if not note["message"].startswith("--")]
+    names = "|".join(map(re.escape, [*files, "text", "proposed_config"]))
+    text = re.sub(rf"\b(?:{names})(?::\d+)?\b", "INPUT", json.dumps(document | {"notes": notes}))
+    return json.loads(text, object_hook=lambda item: item | {"location": None})
+
+
+def check_same_document(arguments: list[str]) -> None:
+    options = parse(arguments)
+    assert options is not None
+    printed = memqos(*arguments, "-o", "json").json
+    try:
+        returned = FUNCTIONS[arguments[0]](options).to_dict(options.fail_on)
+    except InputError:
+        assert (printed["status"], printed["findings"]) == ("UNKNOWN", [])
+        return
+    files = [name for name in arguments if Path(name).is_file()]
+    assert comparable(returned, files) == comparable(printed, files)
+
+
+@pytest.mark.sweep(keep=20)
+@pytest.mark.parametrize(("directory", "arguments"), list(regression_steps()))
+def test_function_returns_the_document_of_its_command(
+    directory: Path, arguments: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(directory)
+    check_same_document(arguments)
