@@ -66,6 +66,7 @@ MEMBERS = {
     "NUMANode": "id memory_bytes hugepages has_cpus",
     "NodeDrift": "numa_node drift_bytes recorded_bytes current_bytes",
     "RebaselineResult": "checkpoint refusal",
+    "ReservationPlan": "fields report to_dict",
     "Tolerance": "bytes source",
     "ValidationInput": "machine checkpoint kernel_image config feature_gates kubelet_version "
     "drift_tolerance cpu_checkpoint online_cpus has_swap cgroup_version",

@@ -51,7 +51,9 @@ if TYPE_CHECKING:
     from memqos.memory_manager.policy.result import NodeDrift, ValidationResult
     from memqos.memory_manager.reasons import Reason, Verdict
     from memqos.memory_manager.remediation.rebaseline import RebaselineResult, rebaseline
+    from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
     from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, WriteResult
+    from memqos.memory_manager.reports.reservation import reserve_memory
     from memqos.memory_manager.reports.results import CheckpointValidation
     from memqos.memory_manager.reports.validation import validate_checkpoint
     from memqos.memory_manager.startup.validate import ValidationInput
@@ -130,6 +132,7 @@ __all__ = [
     "Reason",
     "RebaselineResult",
     "Report",
+    "ReservationPlan",
     "ReservationPolicy",
     "ScoredCandidate",
     "Segment",
@@ -159,6 +162,7 @@ __all__ = [
     "parse_quantity",
     "plan_cgroups",
     "rebaseline",
+    "reserve_memory",
     "select_victim",
     "validate_checkpoint",
 ]
@@ -186,6 +190,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "memory_manager.reasons": "Reason Verdict",
             "memory_manager.reports.rebaseline": "CheckpointRebaseline WriteResult",
             "memory_manager.remediation.rebaseline": "RebaselineResult rebaseline",
+            "memory_manager.remediation.reservation_plan": "ReservationPlan",
+            "memory_manager.reports.reservation": "reserve_memory",
             "memory_manager.reports.results": "CheckpointValidation",
             "memory_manager.reports.validation": "validate_checkpoint",
             "memory_manager.policy.result": "NodeDrift ValidationResult",

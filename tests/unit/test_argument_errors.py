@@ -99,6 +99,7 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "parse_quantity": {"text": "1Mi"},
     "plan_cgroups": {"config": {}},
     "rebaseline": {"inputs": validation_input(checkpoint=b"{")},
+    "reserve_memory": {"config": {}, "numa_nodes": [0]},
     "select_victim": {"candidates": []},
     "validate_checkpoint": {"inputs": validation_input(checkpoint=b"{")},
 }

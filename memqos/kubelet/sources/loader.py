@@ -22,7 +22,7 @@ from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.sources.effective import effective_config
 from memqos.kubelet.sources.field_types import Decoding, check_types
 from memqos.kubelet.sources.file_objects import extract_settings
-from memqos.kubelet.sources.fragment import CONFIGZ_HINT, KIND, ConfigFragment
+from memqos.kubelet.sources.fragment import CONFIGZ_HINT, KIND, ConfigFragment, includes_flags
 from memqos.kubelet.sources.merging import apply_proposed_patch
 from memqos.kubelet.sources.refusals import describe_unsupported, message_with_remedy
 from memqos.kubelet.sources.repeated_keys import merge_members, repeated_key_notes
@@ -122,7 +122,7 @@ def _parse_checked(fragment: ConfigFragment, source: str) -> KubeletConfig:
     if fragment.talos_settings is not None:
         # `locate` would keep the whole machine configuration, which has secrets.
         config = with_source(config, talos_fragment=evolve(checked, locate=None))
-    return with_source(config, faults=checked.faults)
+    return with_source(config, faults=checked.faults, shows_flags=includes_flags(fragment))
 
 
 def check_passed_types(

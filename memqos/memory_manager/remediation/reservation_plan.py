@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
+from copy import deepcopy
 from typing import Any
 
 from attrs import evolve, frozen
@@ -86,7 +87,7 @@ _STALE = Note("kubelet will fail at its next start; run memqos validate-checkpoi
 
 @frozen(kw_only=True)
 class ReservationPlan:
-    """The result of `plan_reservation`.
+    """The result of `reserve_memory`.
 
     Attributes:
         reservation: The proposed or current reservation.
@@ -105,6 +106,15 @@ class ReservationPlan:
     requests: Mapping[str, int] | None = None
     allocation: Allocation | None = None
     admission: Admission | None = None
+
+    @property
+    def fields(self) -> dict[str, Any]:
+        """All KubeletConfiguration fields to set, by name. Empty if no valid reservation exists.
+
+        Besides ``reservedMemory``, they can include ``evictionHard`` and ``systemReserved``. Each
+        value replaces the whole field.
+        """
+        return {} if self.reservation.refusal else deepcopy(dict(self.reservation.fields))
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ``MemoryReservation`` document. See `Report.failures` for `fail_on`."""

@@ -12,7 +12,9 @@ from typing import Any
 
 import pytest
 
-from memqos import NodeFacts, parse_quantity, plan_cgroups
+from memqos import NodeFacts, parse_quantity, plan_cgroups, reserve_memory
+from memqos.adapters import Host
+from memqos.adapters.node.checkpoint.machine import read_topology
 from memqos.errors import InputError
 from memqos.kubelet.sources.overrides import is_drop_in
 from tests.support.cases import case_directories, load_case
@@ -24,6 +26,7 @@ pytestmark = pytest.mark.usefixtures("as_root", "workstation")
 #: The options of each command whose facts its function can take.
 OPTIONS = {
     "plan-cgroups": "-f --kubelet-config --kubelet-version --capacity --diff --diff-version",
+    "reserve-memory": "--kubelet-config --kubelet-version --machine-info --numa-node",
 }
 
 
@@ -45,9 +48,10 @@ def read(name: str | None) -> str | None:
 
 
 def preview(options: Namespace) -> Any:
+    capacity = options.capacity and parse_quantity(options.capacity.removeprefix("memory="))
     return plan_cgroups(
         read(options.kubelet_config),
-        NodeFacts(capacity_bytes=options.capacity and parse_quantity(options.capacity)),
+        NodeFacts(capacity_bytes=capacity),
         read(options.path or options.f) or (),
         kubelet_version=options.kubelet_version,
         proposed_config=read(options.diff),
@@ -55,8 +59,19 @@ def preview(options: Namespace) -> Any:
     )
 
 
+def reserve(options: Namespace) -> Any:
+    machine = options.machine_info and read_topology(Host(), options.machine_info)[0]
+    return reserve_memory(
+        read(options.kubelet_config),
+        machine,
+        numa_nodes=[int(options.numa_node)] if options.numa_node else [],
+        kubelet_version=options.kubelet_version,
+    )
+
+
 FUNCTIONS: dict[str, Callable[[Namespace], Any]] = {
     "plan-cgroups": preview,
+    "reserve-memory": reserve,
 }
 
 
@@ -67,6 +82,8 @@ def can_take(command: str, options: Namespace, directory: Path) -> bool:
         if not (options.diff or options.diff_version):
             return False
         files.append(options.path)
+    if command == "reserve-memory" and (options.path or not options.kubelet_config):
+        return False
     return all((directory / name).is_file() and not is_drop_in(name, ()) for name in files if name)
 
 
@@ -75,12 +92,15 @@ def regression_steps() -> Iterator[Any]:
         if (directory / ".memqos.yaml").exists():
             continue
         for index, step in enumerate(load_case(directory).steps):
-            if step.run[0] not in OPTIONS or step.exit == 2 or step.stdin:
+            command, *rest = step.run
+            if command == "validate-checkpoint":  # These cases have many more configurations.
+                command, rest = "reserve-memory", [*rest, "--numa-node", "0"]
+            if command not in OPTIONS or step.exit == 2 or step.stdin:
                 continue
-            options = parse(step.run)
-            if options and can_take(step.run[0], options, directory):
-                name = f"{step.run[0]}:{directory.name}-{index}"
-                yield pytest.param(directory, step.run, id=name)
+            options = parse([command, *rest])
+            if options and can_take(command, options, directory):
+                name = f"{command}:{directory.name}-{index}"
+                yield pytest.param(directory, [command, *rest], id=name)
 
 
 def comparable(document: dict[str, Any], files: list[str]) -> Any:
@@ -88,7 +108,13 @@ def comparable(document: dict[str, Any], files: list[str]) -> Any:
     notes = [note for note in document["notes"] if not note["message"].startswith("--")]
     names = "|".join(map(re.escape, [*files, "text", "proposed_config"]))
     text = re.sub(rf"\b(?:{names})(?::\d+)?\b", "INPUT", json.dumps(document | {"notes": notes}))
-    return json.loads(text, object_hook=lambda item: item | {"location": None})
+    return json.loads(text, object_hook=without_location)
+
+
+def without_location(item: dict[str, Any]) -> dict[str, Any]:
+    if item.get("place"):  # The place of an edit is a file name, and its description repeats it.
+        return item | {"place": None, "description": None}
+    return item | {"location": None}
 
 
 def check_same_document(arguments: list[str]) -> None:
