@@ -171,8 +171,13 @@ def _suspected_protection(incident: Incident) -> Finding | None:
 
 def _clean_cache_bytes(incident: Incident) -> int:
     """Return the page cache that is neither dirty nor locked."""
-    locked_bytes = incident.event.cgroup_stats.get("unevictable", 0)
-    return incident.memory.size_of(MemoryKind.CACHE) - locked_bytes
+    stats, memory = incident.event.cgroup_stats, incident.memory
+    cache_bytes = memory.size_of(MemoryKind.CACHE)
+    if "active_file" not in stats or "inactive_file" not in stats:
+        return cache_bytes - stats.get("unevictable", 0)  # All locked memory could be files.
+    # The file lists have no locked pages, but they can have heap that was freed with MADV_FREE.
+    unlocked_bytes = stats["active_file"] + stats["inactive_file"]
+    return min(cache_bytes, unlocked_bytes - memory.size_of(MemoryKind.DIRTY))
 
 
 def _requests_less_than_limit(pod: Pod | None) -> bool:

@@ -43,7 +43,8 @@ STATS_HEADER = re.compile(r"Memory cgroup stats for (?:(/.{0,999}?):(?= |$|anon 
 # kernel 499712
 STAT = re.compile(
     r"(anon|file|shmem|kernel|kernel_stack|pagetables|percpu|slab|sock|file_dirty|file_writeback"
-    rf"|file_mapped|unevictable|total_(?:rss|cache|shmem|dirty|writeback|mapped_file)) {_NUMBER}$"
+    r"|file_mapped|active_file|inactive_file|unevictable"
+    rf"|total_(?:rss|cache|shmem|dirty|writeback|mapped_file)) {_NUMBER}$"
 )
 
 # slab_reclaimable:384 slab_unreclaimable:2199

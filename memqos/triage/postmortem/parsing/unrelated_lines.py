@@ -36,7 +36,7 @@ _STARTS = (
     r"|sysrq:|.{0,16}: (?:page allocation |[0-9]+\*)|\[[ 0-9<p]|[0-9\s]"
     # Its statistics.
     r"|active_|anon |cache |file|free:|kernel|mapped:|pagetables |percpu |sec_|shmem |slab|sock "
-    r"|total_"
+    r"|inactive_file |total_"
     # Talos, kubelet and the other OOM handlers.
     r"|\[talos|CPU: |Linux version|no eligible|[A-Z][A-Z]{3,4}\s+no eligible"
     r'|[IWEF][0-9]{4} |"Event|Marked |memqos: |trigger fired|sending SIG|PID: '

@@ -846,3 +846,36 @@ def test_program_that_filled_the_node_keeps_its_limit(shortage: list[str], name:
     log = log_text([*shortage, *at_limit]).replace(" 984 ", " 0 ").replace("adj:984", "adj:0")
 
     assert "Keep the limit" in explain_text(log).events[1].diagnoses[0].advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("file", "active", "inactive", "is_protected"),
+    [(200, 0, 200, True), (200, 200, 0, True), (200, 0, 0, False), (2, 0, 200, False)],
+    ids=["inactive", "active", "locked-files", "freed-heap"],
+)
+def test_only_locked_files_are_subtracted_from_the_page_cache(
+    file: int, active: int, inactive: int, is_protected: bool
+) -> None:
+    report = cgroup_report(
+        POD,
+        anon=500 - file,
+        file=file,
+        file_dirty=0,
+        active_file=active,
+        inactive_file=inactive,
+        unevictable=290,
+    )
+
+    (kill,) = explain_text(log_text(report), min_equals_max={POD: fix("Lower it.")}).events
+
+    assert ("protected-page-cache" in certain_causes(kill)) is is_protected
+
+
+def test_file_lists_are_read_from_a_long_log() -> None:
+    report = cgroup_report(POD, inactive_file=2, active_file=1)
+    noise = log_text(["eth0: link is up"] * 500)
+
+    (kill,) = explain_text(noise.join(log_text([line]) for line in report)).events
+
+    stats = kill.event.cgroup_stats
+    assert (stats["inactive_file"], stats["active_file"]) == (2 << 20, 1 << 20)
