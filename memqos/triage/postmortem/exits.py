@@ -25,12 +25,6 @@ from memqos.triage.postmortem.parsing.pod_statuses import is_host_of
 _BOOT = re.compile(r"0\.[0-9]+")
 # "1767229000.192"
 _EPOCH = re.compile(r"[0-9]{10}\.[0-9]+")
-# "2026-01-01T00:00:14+0000", whose zone is "+0000"
-_ISO_TIME = re.compile(
-    r"(?P<date>[0-9-]{10})[T ](?P<clock>[0-9:]{8})[.,0-9]*"
-    r"(?:(?P<hours>[+-][0-9]{2}):?(?P<minutes>[0-9]{2}))?"
-)
-_ZONE = re.compile(r"(?:Z|[+-][0-9]{2}:?[0-9]{2})$")
 _MAX_SECONDS_BEHIND_UTC = 12 * 3600
 MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 # The formats of syslog, journalctl and dmesg -T: "Dec 31 12:00:14", which a year can follow.
@@ -84,10 +78,10 @@ def _is_covered(event: OOMEvent, log: ParsedLog) -> bool:
     moment = parse_timestamp(event.when)
     if moment is None:
         return False
-    year = event.when[:4]
+    year = event.when.partition("-")[0][-4:]  # A weekday can precede it.
     first = _wall_time(start, year, moment)
     ends = [
-        last + (0 if _ZONE.search(end) else _MAX_SECONDS_BEHIND_UTC)
+        last + (0 if parse_timestamp(end) else _MAX_SECONDS_BEHIND_UTC)
         for end in log.kubelet_ends.get(host, ())
         if (last := _wall_time(end, year, moment)) is not None
     ]
@@ -102,9 +96,8 @@ def _wall_time(when: str, year: str, near: float) -> float | None:
     """
     if _EPOCH.fullmatch(when):
         return float(when)
-    if iso := _ISO_TIME.search(when):
-        zone = f"{iso['hours']}:{iso['minutes']}" if iso["hours"] else "Z"
-        return parse_timestamp(f"{iso['date']}T{iso['clock']}{zone}")
+    if (seconds := parse_timestamp(when, assume_utc=True)) is not None:
+        return int(seconds)  # The time of an exit has whole seconds.
     syslog = _SYSLOG_TIME.search(when)
     if syslog is None:
         return None
