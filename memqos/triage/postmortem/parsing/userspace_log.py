@@ -265,6 +265,8 @@ class UserspaceLogParser:
             if is_runtime_kill(match["reason"], match["message"]):
                 return [runtime_kill(pod)]
             if match["reason"] == "Evicted":
+                # Each row is an eviction of its own. A StatefulSet reuses the names of its pods.
+                self._evicting_pod = None
                 return [self._start_eviction(pod, match["message"])]
         if (match := _SYNC_ERROR.match(text)) and _is_runtime_error(match["message"]):
             return [runtime_kill(match["pod"])]
