@@ -119,10 +119,12 @@ def is_sandboxed(pod: Pod, identities: Mapping[str, Identity]) -> bool:
     If the RuntimeClass name is not recognized, the pod counts as sandboxed when none of its
     containers has a cgroup.
     """
-    if pod.runtime_class is None or _RUNC.search(pod.runtime_class):
+    if pod.runtime_class is None:
         return False
-    if _SANDBOX.search(pod.runtime_class):
+    if _SANDBOX.search(pod.runtime_class):  # This comes first because of `kata-qemu-nvidia-gpu`.
         return True
+    if _RUNC.search(pod.runtime_class):
+        return False
     ids_in_tree = {item.container_id for item in identities.values() if item.uid == pod.uid}
     ids_in_status = {container_id for _, container_id in pod.container_ids}
     return bool(ids_in_status) and ids_in_status.isdisjoint(ids_in_tree)
