@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from memqos.base.wording import counted
-from memqos.reporting.rules.postmortem import PROTECTED_PAGE_CACHE
+from memqos.reporting.rules.postmortem import LIMIT_BELOW_RUNTIME, PROTECTED_PAGE_CACHE
 from memqos.triage.postmortem.causes.incident import is_certain
 from memqos.triage.postmortem.events import KillCause, Killer, KillOutcome
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
@@ -30,6 +30,8 @@ def summarize(group: KillGroup) -> tuple[str, str | None]:
     killer = f"the {event.killer} OOM {'killer' if event.killer is Killer.KERNEL else 'handler'}"
     if event.was_empty:
         return f"{killer} chose a cgroup that had no processes", None
+    if event.outcome is KillOutcome.NO_VICTIM and kill.is_own_limit:
+        return _summarize_pod_without_victim(kill)
     if event.outcome is KillOutcome.NO_VICTIM:
         return f"{killer} ran{_times(count)} but found nothing to kill", None
     if event.outcome is KillOutcome.UNKNOWN:
@@ -41,6 +43,16 @@ def summarize(group: KillGroup) -> tuple[str, str | None]:
     # A predicate follows the name of one pod, so it must not count the events of other pods.
     own = evolve(group, events=tuple(item for item in group.events if item.pod == kill.pod))
     return summary, f"{describe_outcome(own)} {circumstance}".rstrip()
+
+
+def _summarize_pod_without_victim(kill: KillExplanation) -> tuple[str, str]:
+    """Name the pod that reached its limit, so that the headline does not suggest a full node."""
+    if kill.diagnoses[0].rule is LIMIT_BELOW_RUNTIME:
+        outcome, circumstance = "could not start", "within its memory limit"
+    else:
+        outcome, circumstance = "reached its memory limit", "with nothing to kill"
+    predicate = f"{outcome} {circumstance}"
+    return name_victim(kill, predicate, outcome), predicate
 
 
 def name_victim(kill: KillExplanation, *predicates: str) -> str:
