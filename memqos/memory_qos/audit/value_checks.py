@@ -6,11 +6,12 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
+from memqos.base.qos import QOSClass, ReservationPolicy
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
 from memqos.cgroup.drivers import Driver
 from memqos.cgroup.values import parse_size
-from memqos.manifests.pod import pod_request, to_bytes
+from memqos.manifests.pod import pod_request, qos_class, to_bytes
 from memqos.memory_qos.advice import list_resets, with_reset
 from memqos.memory_qos.audit.audited import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.event_checks import raise_memory_high
@@ -35,6 +36,7 @@ LEFTOVERS = ("kubelet", "rollback")
 
 _OOM_GROUP = "memory.oom.group"
 _RESERVED = (SYSTEM_RESERVED, KUBE_RESERVED)
+_MAX_TOTALS = 10_000  # Each finished pod can double the number of totals to try.
 
 
 def value_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
@@ -53,7 +55,7 @@ def value_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding
         if actual is None:
             if file in cgroup.desired:
                 yield _missing_file(cgroup, file, expected)
-        elif actual == rounded or _counts_finished_pod(cgroup, file, expected, node):
+        elif actual == rounded or _counts_finished_pods(cgroup, file, expected, node):
             continue
         elif rounded == KERNEL_DEFAULTS[file]:
             yield _stale_value(cgroup, file, actual, node)
@@ -65,10 +67,10 @@ def value_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding
         yield _wrong_value(cgroup, _OOM_GROUP, expected_group, actual_group, node)
 
 
-def _counts_finished_pod(
+def _counts_finished_pods(
     cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode
 ) -> bool:
-    """Return whether a total still includes the request of a pod that has ended.
+    """Return whether a total still includes the requests of some pods that have ended.
 
     kubelet updates the totals once a minute. Source: observed after an eviction on kubelet 1.34.3.
     """
@@ -76,10 +78,29 @@ def _counts_finished_pod(
         return False
     if file not in (cgroup.desired or {}) or cgroup.is_leftover(file, node.plan.config):
         return False  # kubelet does not keep a total in this file.
-    requests = (to_bytes(pod_request(pod)) for pod in node.pods.values() if not pod.active)
-    totals = (str(parse_size(expected) + request) for request in requests)
-    page_size = node.plan.node.page_size
-    return any(page_floor(total, page_size) == str(cgroup.sizes[file]) for total in totals)
+    actual = cgroup.sizes[file]
+    rounds_to_actual = range(actual, actual + node.plan.node.page_size)
+    totals = {parse_size(expected)}
+    for request in _finished_requests(cgroup, file, node):
+        with_pod = {total + request for total in totals if total + request < rounds_to_actual.stop}
+        if any(total in rounds_to_actual for total in with_pod):
+            return True
+        if len(totals) < _MAX_TOTALS:
+            totals |= with_pod
+    return False
+
+
+def _finished_requests(cgroup: AuditedCgroup, file: str, node: AuditedNode) -> Iterator[int]:
+    """Yield the bytes that each finished pod added to a total while it ran."""
+    config = node.plan.config
+    is_burstable_tier = config.policy is ReservationPolicy.TIERED and file == "memory.low"
+    has_only_burstable = cgroup.role == BURSTABLE or is_burstable_tier
+    for pod in node.pods.values():
+        if pod.active:
+            continue
+        qos = qos_class(pod, pod_level=config.pod_level_resources)
+        if qos is QOSClass.BURSTABLE or not has_only_burstable:
+            yield to_bytes(pod_request(pod))
 
 
 def oom_group_findings(node: AuditedNode) -> Iterator[Finding]:

@@ -319,3 +319,29 @@ def test_request_of_the_last_finished_pod_is_not_stale_if_kubelet_will_clear_it(
     )
 
     assert bool(found(result, "stale-protection-neutral")) is is_stale
+
+
+@pytest.mark.parametrize(
+    ("mebibytes", "codes"),
+    [(160, []), (180, []), (210, []), (190, ["value-differs"]), (107, ["value-differs"])],
+)
+def test_burstable_total_may_include_each_finished_burstable_pod_once(
+    mebibytes: int, codes: list[str]
+) -> None:
+    requests = {"b": "30Mi", "c": "30Mi", "d": "50Mi"}
+    finished = [listed(name, size, phase="Succeeded") for name, size in requests.items()]
+    guaranteed = listed("e", "7Mi", phase="Succeeded", qosClass="Guaranteed")
+
+    findings = value_findings(
+        BURSTABLE, {"low": mebibytes * MIB}, TIERED, RUNNING, *finished, guaranteed
+    )
+
+    assert [item.code for item in findings] == codes
+
+
+def test_finished_pods_with_too_many_combinations_do_not_hide_a_wrong_total() -> None:
+    finished = [listed(f"b{n}", str(n**4), phase="Failed") for n in range(1, 100)]
+
+    findings = value_findings(BURSTABLE, {"low": 1 << 41}, TIERED, RUNNING, *finished)
+
+    assert [item.code for item in findings] == ["value-differs"]
