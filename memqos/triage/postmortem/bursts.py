@@ -10,14 +10,11 @@ from collections.abc import Iterable
 from memqos.triage.postmortem.explanations import KillExplanation
 
 
-_QUIET_SECONDS = 60
-
-
 def find_bursts(events: Iterable[KillExplanation]) -> list[list[KillExplanation]]:
     """Group the events from Talos action records, oldest first.
 
     A node's burst ends after a quiet minute, when another QoS class or group of services holds
-    the most memory, or when a storm of kills has freed most of the memory.
+    the most memory, or when earlier kills have freed most of the memory.
     """
     bursts: list[list[KillExplanation]] = []
     latest: dict[str, list[KillExplanation]] = {}
@@ -36,7 +33,6 @@ def _is_same_burst(previous: KillExplanation, current: KillExplanation) -> bool:
     if previous.is_aftermath != current.is_aftermath:
         return False
     action, later = previous.event.action, current.event.action
-    if action is None or later is None or action.time is None or later.time is None:
+    if action is None or later is None:
         return False
-    is_soon = later.time - action.time <= _QUIET_SECONDS
-    return is_soon and action.largest_class is later.largest_class
+    return later.continues_series(action) and action.largest_class is later.largest_class

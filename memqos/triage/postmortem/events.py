@@ -18,6 +18,8 @@ from memqos.manifests.pod import Pod, to_bytes
 
 
 CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
+# A longer pause ends a series of Talos' actions.
+_QUIET_SECONDS = 60
 #: The start of runc's process name until it executes a container's program, as in "runc:[2:INIT]".
 RUNC_PREFIX = "runc:["
 
@@ -187,6 +189,12 @@ class TalosAction:
         """The class that held the most memory, if the record shows any."""
         usage = self.usage_bytes
         return max(usage, key=lambda key: usage[key]) if any(usage.values()) else None
+
+    def continues_series(self, previous: TalosAction) -> bool:
+        """Return whether this followed the node's previous action without a quiet minute."""
+        if previous.time is None or self.time is None:
+            return False
+        return 0 <= self.time - previous.time <= _QUIET_SECONDS
 
 
 @frozen(kw_only=True)

@@ -18,8 +18,6 @@ from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.events import KillOutcome, TalosAction
 
 
-#: How long the default trigger waits after a kill, since Talos 1.13.6 and 1.12.10.
-TALOS_WAIT_SECONDS = 5
 # The members of each class, and what to do if they held the most memory.
 _HOLDERS = {
     OOMClass.BESTEFFORT: (
@@ -94,7 +92,7 @@ def locate_memory(incident: Incident) -> tuple[str, Advice] | None:
     if incident.is_aftermath:
         evidence = (
             f"Talos recorded only {format_bytes(action.total_bytes)} including page cache, less "
-            "than half as much as at the first kill of this rapid series. The memory that caused "
+            "than half as much as at the first kill of this series. The memory that caused "
             "the pressure had probably been freed already."
         )
         return evidence, fix("Correct the cause of the first kill of the series.", peaks)
@@ -145,30 +143,24 @@ def _blame_largest_class(
 
 
 def mark_aftermath(incidents: Iterable[Incident]) -> Iterator[Incident]:
-    """Mark each record of a storm that shows less than half of the memory of its first kill.
+    """Mark each record of a series that shows less than half of the memory of its first kill.
 
-    In a storm, Talos acts again before the average pressure can fall. Whatever is largest after
-    the memory was freed did not cause that pressure.
+    The pressure outlasts a kill: its average falls slowly, and the services stall while they read
+    their files back. Whatever is largest after the memory was freed did not cause that pressure.
     """
-    storms: dict[str, list[TalosAction]] = {}  # The current storm of each node.
+    series_by_node: dict[str, list[TalosAction]] = {}
     for incident in incidents:
         event, action = incident.event, incident.event.action
         if action is None:
             yield incident
             continue
-        storm = storms.get(event.node)
-        if storm and _continues_storm(storm[-1], action):
-            storm.append(action)
-            yield evolve(incident, is_aftermath=0 < action.total_bytes < storm[0].total_bytes / 2)
+        series = series_by_node.get(event.node)
+        if series and action.continues_series(series[-1]):
+            series.append(action)
+            yield evolve(incident, is_aftermath=0 < action.total_bytes < series[0].total_bytes / 2)
         else:
-            storms[event.node] = [action] if event.outcome is KillOutcome.KILLED else []
+            series_by_node[event.node] = [action] if event.outcome is KillOutcome.KILLED else []
             yield incident
-
-
-def _continues_storm(previous: TalosAction, action: TalosAction) -> bool:
-    if previous.time is None or action.time is None:
-        return False
-    return 0 <= action.time - previous.time < TALOS_WAIT_SECONDS
 
 
 def suggests_unprotected_runtime(incident: Incident) -> bool:

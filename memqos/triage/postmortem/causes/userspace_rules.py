@@ -40,7 +40,6 @@ from memqos.triage.postmortem.causes.remedies.shortages import (
 )
 from memqos.triage.postmortem.causes.remedies.victim_limit import declared_limit, reached_limit
 from memqos.triage.postmortem.causes.talos_memory import (
-    TALOS_WAIT_SECONDS,
     describe_small_victim,
     describe_trigger,
     locate_memory,
@@ -57,6 +56,8 @@ from memqos.triage.postmortem.events import (
 from memqos.triage.postmortem.parsing.log_times import seconds_between
 
 
+# How long the default trigger waits after a kill, since Talos 1.13.6 and 1.12.10.
+_TALOS_WAIT_SECONDS = 5
 _HANDLER_ADVICE = {
     Killer.MEMQOS: fix(
         "Pass the action log to memqos replay-oom -v to see which condition of the trigger was "
@@ -141,7 +142,7 @@ def diagnose_talos_nodes(
             yield Finding(
                 rule=rules.TALOS_KILL_STORM,
                 message=f"On {node or 'the node'}, {len(early)} of {len(series)} OOM actions came "
-                f"less than {TALOS_WAIT_SECONDS} seconds after the previous one, before the "
+                f"less than {_TALOS_WAIT_SECONDS} seconds after the previous one, before the "
                 "memory pressure could fall. The default OOM trigger waits that long since Talos "
                 "1.12.10 and 1.13.6. Either the node runs an older release and needs an upgrade "
                 f"to {FIXED_1_12} or {FIXED_1_13}, or it has a custom trigger that waits less.",
@@ -153,7 +154,7 @@ def diagnose_talos_nodes(
 def _is_early(kill: OOMEvent, later: OOMEvent) -> bool:
     """Return whether `later` followed `kill` sooner than Talos' default trigger allows."""
     elapsed = seconds_between(kill.when, later.when)
-    return elapsed is not None and 0 <= elapsed < TALOS_WAIT_SECONDS
+    return elapsed is not None and 0 <= elapsed < _TALOS_WAIT_SECONDS
 
 
 def _diagnose_eviction(incident: Incident, eviction: Eviction) -> Finding:

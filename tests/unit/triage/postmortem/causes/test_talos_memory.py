@@ -102,7 +102,7 @@ def test_burst_ends_with_a_pause_or_another_largest_class() -> None:
         action(0, 1, node="other"),
         action(1, 6, program="db"),
         action(2, 600),
-        action(3, 606, qos_memory_current={"3": 1 << 30}),
+        action(3, 606, qos_memory_current={"3": 12 << 30}),
     )
 
     analysis = explain_text("".join(records))
@@ -222,7 +222,7 @@ def test_burst_continues_for_a_minute(seconds: int, bursts: int) -> None:
     assert len(find_bursts(explain_text(action(0, 0) + action(1, seconds)).events)) == bursts
 
 
-def test_records_without_times_form_neither_a_burst_nor_a_storm() -> None:
+def test_records_without_times_form_neither_a_burst_nor_a_series() -> None:
     records = action(0, 0) + action(1, 0, qos_memory_current={"1": 1 << 30})
 
     events = explain_text(records.replace(timestamp(0), "")).events
@@ -326,14 +326,15 @@ def holding(mebibytes: int, seconds: int, node: str = "a") -> str:
     [
         pytest.param([holding(499, 4)], False, id="below-half"),
         pytest.param([holding(500, 4)], True, id="half"),
-        pytest.param([holding(499, 5)], True, id="after-the-wait"),
+        pytest.param([holding(499, 60)], False, id="after-the-wait"),
+        pytest.param([holding(499, 61)], True, id="after-a-quiet-minute"),
         pytest.param([holding(499, 1, node="b")], True, id="other-node"),
-        pytest.param([holding(700, 4), holding(499, 8)], False, id="gradual"),
-        pytest.param([holding(700, 5), holding(499, 8)], True, id="new-storm"),
+        pytest.param([holding(700, 40), holding(499, 80)], False, id="gradual"),
+        pytest.param([holding(700, 61), holding(499, 66)], True, id="new-series"),
         pytest.param([holding(100, 1), holding(900, 2)], True, id="full-again"),
     ],
 )
-def test_largest_class_is_not_blamed_once_a_storm_has_freed_most_memory(
+def test_largest_class_is_not_blamed_once_a_series_has_freed_most_memory(
     later: list[str], *, is_blamed: bool
 ) -> None:
     analysis = explain_text("".join([holding(1000, 0), *later]))
