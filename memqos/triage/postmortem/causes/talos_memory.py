@@ -26,7 +26,11 @@ _HOLDERS = {
     ),
     OOMClass.BURSTABLE: (
         "Burstable pods",
-        "reduce the usage of the largest Burstable pods or raise their requests to match it",
+        # A request alone does not stop the kills, because the handler does not read it.
+        (
+            "reduce the usage of the largest Burstable pods, or give them memory limits that fit "
+            "the node and requests that match their normal usage"
+        ),
     ),
     OOMClass.GUARANTEED: (
         "Guaranteed pods",
@@ -54,6 +58,7 @@ _MAX_GROWTH = 1.1
 _NODE_CLAUSE_PERCENT = 75.0
 _SERVICES_CLAUSE_PERCENT = 5.0
 _RAISE_LIMIT = f"If a pod is waiting for memory at its own limit, raise that limit. {IN_TEMPLATE}"
+_LIMIT_KILLS = "If you set a limit, the kernel will kill the container when it exceeds that limit."
 _UPGRADE_FIRST = (
     f"First upgrade Talos if it is a 1.12 release before {FIXED_1_12} or a 1.13 release before "
     f"{FIXED_1_13}, because those do not protect the memory of the Podruntime services."
@@ -120,13 +125,15 @@ def _blame_largest_class(
     if not incident.is_repeated and (size := describe_small_victim(incident)):
         evidence += f" {size}"
 
+    sets_resources = largest < OOMClass.GUARANTEED
+    cautions = [_LIMIT_KILLS] if sets_resources else []
     may_need_upgrade = suggests_unprotected_runtime(incident)
     if _only_pods_stalled(action):
         evidence += " Talos' own services hardly waited for memory."
         explanation = f"{_RAISE_LIMIT} {_caveat(action)} Otherwise, {remedy}."
         if may_need_upgrade:
             explanation = f"{_UPGRADE_FIRST} {explanation}"
-        return evidence, fix(explanation, find_stalls, compare_peaks)
+        return evidence, fix(explanation, find_stalls, compare_peaks, side_effects=cautions)
 
     is_class_of_pods = largest < OOMClass.PODRUNTIME
     remedy += f". {IN_TEMPLATE}" if is_class_of_pods else "."
@@ -138,8 +145,8 @@ def _blame_largest_class(
         explanation = f"{_UPGRADE_FIRST} If the kills continue, {remedy} {_caveat(action)}"
     else:
         explanation = f"{_caveat(action)} Otherwise, {remedy} You can also add RAM to the node."
-    raises_request = largest < OOMClass.GUARANTEED
-    return evidence, evolve(fix(explanation, compare_peaks), raises_request=raises_request)
+    advice = fix(explanation, compare_peaks, side_effects=cautions)
+    return evidence, evolve(advice, raises_request=sets_resources)
 
 
 def mark_aftermath(incidents: Iterable[Incident]) -> Iterator[Incident]:
@@ -247,12 +254,7 @@ def _fit_victim(incident: Incident, action: TalosAction, compare_peaks: Step) ->
             pod,
             "Reduce the victim's memory usage, or give it a memory limit "
             f"(resources.limits.memory) that fits the node. {_caveat(action)}",
-            side_effects=[
-                (
-                    "If you set a limit, the kernel will kill the container when it exceeds that "
-                    "limit."
-                )
-            ],
+            side_effects=[_LIMIT_KILLS],
         )
         return evolve(advice, steps=(compare_peaks,))
     remedy = "Reduce the load on the control plane, such as large list requests or many objects."
