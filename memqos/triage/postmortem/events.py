@@ -171,6 +171,7 @@ class TalosAction:
         usage_bytes: The memory.current of each class. Older versions log 0 for Guaranteed.
         stall_percent: The full memory pressure of each class, averaged over 10 seconds.
         node_stall_percent: The same for the whole node, or None if it was not logged.
+        node_name: The node's name in the pod list, or None if that does not identify the node.
     """
 
     time: float | None
@@ -178,6 +179,7 @@ class TalosAction:
     usage_bytes: Mapping[OOMClass, int]
     stall_percent: Mapping[OOMClass, float]
     node_stall_percent: float | None = None
+    node_name: str | None = None
 
     @property
     def total_bytes(self) -> int:

@@ -20,6 +20,7 @@ from memqos.triage.postmortem.causes.leaks import Stage, as_possible_leak, find_
 from memqos.triage.postmortem.causes.talos_memory import (
     fired_on_node_pressure,
     suggests_unprotected_runtime,
+    unrecorded_suspects,
 )
 from memqos.triage.postmortem.causes.userspace_rules import find_runaway
 from memqos.triage.postmortem.events import KillCause, Killer
@@ -135,6 +136,7 @@ def _advice_inputs(kill: KillExplanation) -> tuple[Hashable, ...]:
             fired_on_node_pressure(action),
             suggests_unprotected_runtime(kill),
             kill.is_aftermath,
+            unrecorded_suspects(kill),
         )
     return ()
 

@@ -110,6 +110,8 @@ class Incident:
         is_blamed: Whether the advice for another event is to limit the victim's program.
         is_repeated: Whether the input has other Talos records of the same workload.
         is_aftermath: Whether Talos acted after most of the memory was freed; see `mark_aftermath`.
+        guaranteed_pods: For a Talos record, the limit in bytes of each Guaranteed pod of its node,
+            by ``namespace/name``.
         peak: The workload's usage at an earlier event, if twice its limit would not hold that.
             If it is not certain, it is the usage of an unnamed pod with the same program.
         replacement: A current pod of the same workload, if the victim's pod has ended.
@@ -130,6 +132,7 @@ class Incident:
     is_blamed: bool = False
     is_repeated: bool = False
     is_aftermath: bool = False
+    guaranteed_pods: Mapping[str, int] = field(factory=dict)
     peak: Peak | None = None
     replacement: Pod | None = None
 

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from attrs import evolve
 
+from memqos.base.qos import QOSClass
 from memqos.base.quantity import format_bytes
+from memqos.base.wording import format_names
 from memqos.core.expression import OOMClass
 from memqos.core.victim import to_oom_class
 from memqos.formats.talos import talosctl
+from memqos.manifests.pod import Pod, pod_limit, qos_class, to_bytes
 from memqos.memory_qos.plan.pod_edits import IN_TEMPLATE, edit_memory
 from memqos.oom.killable import component_limit, control_plane_limit
 from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
@@ -142,11 +146,63 @@ def _blame_largest_class(
             " The Podruntime services waited for memory more than the node as a whole "
             f"({action.node_stall_percent:g}% of the time)."
         )
+    if suspects := unrecorded_suspects(incident):
+        limits, check = _describe_suspects(incident, suspects)
+        evidence += f" {limits}"
+        # Without the pod that filled a node, kubelet and the runtime are often the largest class.
+        explanation = check if largest is OOMClass.PODRUNTIME else f"{check} Otherwise, {remedy}"
+        if may_need_upgrade:
+            explanation = f"{_UPGRADE_FIRST} {explanation}"
+    elif may_need_upgrade:
         explanation = f"{_UPGRADE_FIRST} If the kills continue, {remedy} {_caveat(action)}"
     else:
         explanation = f"{_caveat(action)} Otherwise, {remedy} You can also add RAM to the node."
     advice = fix(explanation, compare_peaks, side_effects=cautions)
     return evidence, evolve(advice, raises_request=sets_resources)
+
+
+def add_guaranteed_pods(incidents: Iterable[Incident], pods: Iterable[Pod]) -> Iterator[Incident]:
+    """Give each Talos record the limits of the Guaranteed pods that run on its node."""
+    limits_by_node: dict[str, dict[str, int]] = defaultdict(dict)
+    for pod in pods:
+        if pod.node and pod.active and qos_class(pod) is QOSClass.GUARANTEED:
+            limits_by_node[pod.node][f"{pod.namespace}/{pod.name}"] = to_bytes(pod_limit(pod))
+    for incident in incidents:
+        action = incident.event.action
+        if action and action.node_name:
+            yield evolve(incident, guaranteed_pods=limits_by_node[action.node_name])
+        else:
+            yield incident
+
+
+def unrecorded_suspects(incident: Incident) -> tuple[str, ...]:
+    """Name the Guaranteed pods that a record omits, and that can be larger than all it shows.
+
+    There are none if the record itself explains the pressure.
+    """
+    action = incident.event.action
+    if action is None or action.largest_class is None or action.usage_bytes[OOMClass.GUARANTEED]:
+        return ()
+    if incident.is_aftermath or _victim_held_most(incident, action):
+        return ()
+    if _only_pods_stalled(action) or fired_on_node_pressure(action):
+        return ()
+    limits = incident.guaranteed_pods
+    return tuple(name for name, limit in limits.items() if limit > action.total_bytes)
+
+
+def _describe_suspects(incident: Incident, names: tuple[str, ...]) -> tuple[str, str]:
+    """Return the evidence and the advice. A limit is not usage, so the advice has a condition."""
+    limits = [f"{name} (limit {format_bytes(incident.guaranteed_pods[name])})" for name in names]
+    evidence = (
+        "Before 1.14, Talos does not record Guaranteed pods, so a possible cause is one that can "
+        f"use more than the recorded total: {format_names(limits)}."
+    )
+    subject = names[0] if len(names) == 1 else "one of those Guaranteed pods"
+    return evidence, (
+        f"If the peak usage of {subject} shows that it filled the node, reduce its usage, move it "
+        "to a larger node, or add RAM."
+    )
 
 
 def mark_aftermath(incidents: Iterable[Incident]) -> Iterator[Incident]:

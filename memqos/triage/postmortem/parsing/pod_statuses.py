@@ -24,6 +24,8 @@ _ADDRESS = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:]+")
 _SAME_KILL_SECONDS = 2
 #: Pod objects as the API server returns them, by the name of their file.
 PodObjects = Mapping[str, Sequence[Mapping[str, Any]]]
+# Pairs of an IP address and the name of its node.
+_Addresses = Collection[tuple[str, str]]
 
 
 def is_host_of(host: str, node: str) -> bool:
@@ -55,10 +57,13 @@ def add_statuses(
 ) -> ParsedLog:
     """Add the events in the statuses of the pods on `nodes`. A logged event is not added again.
 
-    If there are no `nodes`, a status that has an event makes this a skipped check.
+    If there are no `nodes`, a status that has an event makes this a skipped check. Talos' actions,
+    which usually give only an address, get the name of their node.
     """
     names = _names_by_uid(pods)
-    events, skipped = list(log.events), list(log.skipped)
+    addresses = _node_addresses(objects)
+    events = [_with_node_name(event, nodes, addresses) for event in log.events]
+    skipped = list(log.skipped)
     exits = {(item.pod, item.container, item.when): item for item in log.exits}
     logged = defaultdict(list)
     for index, event in enumerate(events):
@@ -86,28 +91,45 @@ def name_likely_victims(log: ParsedLog, objects: PodObjects) -> ParsedLog:
 
     `log` is the result of `add_statuses`. The exits that an action explains are removed.
     """
-    addresses = {pair for items in objects.values() for pair in nodes_by_address(items)}
+    addresses = _node_addresses(objects)
     kills = _Timeline(
         item for item in log.events if item.action and item.outcome is KillOutcome.KILLED
     )
     ends = _Timeline(item for item in (*log.exits, *log.events) if item.termination)
 
-    def share_node(kill: OOMEvent, end: OOMEvent) -> bool:
-        is_on_node = is_host_of(kill.node, end.node) or (kill.node, end.node) in addresses
-        return is_on_node or not kill.node
-
     named, exits = {}, []
     for end in log.exits:
-        matches = [kill for kill in kills.around(end) if share_node(kill, end)]
+        matches = [kill for kill in kills.around(end) if _is_on_node(kill, end.node, addresses)]
         # Kills of different programs in quick succession cannot be told apart.
         if len({kill.programs for kill in matches}) == 1:
             kill = matches[0]
-            if all(other.pod == end.pod for other in ends.around(kill) if share_node(kill, other)):
+            others = (
+                item for item in ends.around(kill) if _is_on_node(kill, item.node, addresses)
+            )
+            if all(other.pod == end.pod for other in others):
                 named[id(kill)] = evolve(kill, pod=end.pod, qos=end.qos)
                 continue
         exits.append(end)
     events = tuple(named.get(id(event), event) for event in log.events)
     return evolve(log, events=events, exits=tuple(exits))
+
+
+def _node_addresses(objects: PodObjects) -> _Addresses:
+    return {pair for items in objects.values() for pair in nodes_by_address(items)}
+
+
+def _is_on_node(event: OOMEvent, node: str, addresses: _Addresses) -> bool:
+    """Return whether an event gives this node's host name or address, or no node at all."""
+    return is_host_of(event.node, node) or (event.node, node) in addresses or not event.node
+
+
+def _with_node_name(event: OOMEvent, nodes: Collection[str], addresses: _Addresses) -> OOMEvent:
+    if event.action is None:
+        return event
+    matches = [node for node in nodes if _is_on_node(event, node, addresses)]
+    if len(matches) != 1:
+        return event
+    return evolve(event, action=evolve(event.action, node_name=matches[0]))
 
 
 class _Timeline:

@@ -350,3 +350,48 @@ def test_first_and_later_kill_of_one_victim_keep_their_own_figures() -> None:
     assert "300Mi" in later
     assert "1000Mi" not in later
     assert len(find_bursts(analysis.events)) == 2
+
+
+def guaranteed(limit: str, *, host: int = 21, phase: str = "Running") -> dict[str, Any]:
+    """Return the Guaranteed pod shop/model."""
+    model = pod("model", 0, host=host)
+    model["spec"]["containers"][0]["resources"] = {"limits": {"cpu": "1", "memory": limit}}
+    model["status"].update(qosClass="Guaranteed", phase=phase, containerStatuses=[])
+    return model
+
+
+def is_model_suspected(analysis: OOMAnalysis) -> list[bool]:
+    return ["shop/model" in group.findings[0].advice.explanation for group in analysis.groups]
+
+
+@pytest.mark.parametrize(
+    ("model", "variables", "is_suspected"),
+    [
+        pytest.param(guaranteed("1025Mi"), {}, True, id="larger"),
+        pytest.param(guaranteed("1Gi"), {}, False, id="not-larger"),
+        pytest.param(guaranteed("2Gi", host=22), {}, False, id="other-node"),
+        pytest.param(guaranteed("2Gi", phase="Succeeded"), {}, False, id="ended"),
+        pytest.param(guaranteed("2Gi"), {"qos_memory_current": {"2": 1}}, False, id="recorded"),
+        pytest.param(guaranteed("2Gi"), {"score": 1 << 30}, False, id="large-victim"),
+        pytest.param(
+            guaranteed("2Gi"), {"qos_memory_full_avg10": {"1": 9}}, False, id="pod-stall"
+        ),
+    ],
+)
+def test_unrecorded_pod_is_suspected_if_it_can_outweigh_the_record(
+    model: dict[str, Any], variables: dict[str, Any], is_suspected: bool
+) -> None:
+    record = action(0, 10, **({"qos_memory_current": {"0": 1 << 30}} | variables))
+
+    assert is_model_suspected(explain(record, model, pod("a", 50))) == [is_suspected]
+
+
+@pytest.mark.parametrize(
+    "later",
+    [holding(499, 6, "node-21"), holding(1000, 6, "node-22")],
+    ids=["aftermath", "other-node"],
+)
+def test_unrecorded_pod_is_not_suspected_in_an_aftermath_or_on_another_node(later: str) -> None:
+    analysis = explain(holding(1000, 0, "node-21") + later, guaranteed("2Gi"))
+
+    assert is_model_suspected(analysis) == [True, False]
