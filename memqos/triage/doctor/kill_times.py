@@ -34,7 +34,7 @@ class ReadTime(NamedTuple):
         """
         age = self._seconds_since(kill.event.when)
         if age is None:  # The pod's status can date a kill that the log cannot.
-            return self._seconds_since(kill.event.status_time)
+            return self._seconds_since(kill.event.status.when) if kill.event.status else None
         return age
 
     def _seconds_since(self, timestamp: str) -> float | None:

@@ -18,6 +18,7 @@ from memqos.triage.postmortem.causes.accounting import account_memory
 from memqos.triage.postmortem.causes.blame import blamed_programs, victim_program
 from memqos.triage.postmortem.causes.incident import Incident, KnownNode
 from memqos.triage.postmortem.causes.peaks import add_peaks
+from memqos.triage.postmortem.causes.status_rules import add_unlimited_victims
 from memqos.triage.postmortem.causes.talos_memory import add_guaranteed_pods, mark_aftermath
 from memqos.triage.postmortem.events import KillCause, OOMEvent, classify_trigger
 from memqos.triage.postmortem.parsing.log_times import seconds_between
@@ -53,6 +54,7 @@ def build_incidents(
     ]
 
     # First complete the facts about pods and nodes.
+    incidents = list(add_unlimited_victims(incidents))
     if pods is not None:
         incidents = [_mark_unlisted(incident) for incident in incidents]
         incidents = list(add_guaranteed_pods(incidents, pods_by_id.values()))

@@ -218,7 +218,7 @@ class OOMEvent:
         position: The sort key that restores the order of the log.
         line: The line of the log that reports the event, if known.
         source: The pod list that reports the event, if the log does not.
-        status_time: When the event happened according to the pod's status, if the log has it too.
+        status: The same event in the pod's status, if both that and the log have it.
         cgroup: The victim's cgroup.
         pod: The victim's validated ``namespace/name``.
         container: The victim's validated container name.
@@ -264,7 +264,7 @@ class OOMEvent:
     position: int = 0
     line: int | None = field(default=None, eq=False)
     source: str | None = None
-    status_time: str = ""
+    status: OOMEvent | None = None
     cgroup: str = ""
     pod: str | None = None
     container: str | None = None

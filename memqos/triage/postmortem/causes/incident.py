@@ -112,6 +112,8 @@ class Incident:
         is_aftermath: Whether Talos acted after most of the memory was freed; see `mark_aftermath`.
         guaranteed_pods: For a Talos record, the limit in bytes of each Guaranteed pod of its node,
             by ``namespace/name``.
+        unlimited_victim: For a kill in a status, the ``namespace/name`` of a pod in which a
+            container without a limit was OOMKilled with it; see `add_unlimited_victims`.
         peak: The workload's usage at an earlier event, if twice its limit would not hold that.
             If it is not certain, it is the usage of an unnamed pod with the same program.
         replacement: A current pod of the same workload, if the victim's pod has ended.
@@ -133,6 +135,7 @@ class Incident:
     is_repeated: bool = False
     is_aftermath: bool = False
     guaranteed_pods: Mapping[str, int] = field(factory=dict)
+    unlimited_victim: str | None = None
     peak: Peak | None = None
     replacement: Pod | None = None
 
@@ -173,7 +176,9 @@ class Incident:
     def is_own_limit(self) -> bool:
         """Whether the victim's container or pod reached its limit, or its status suggests so."""
         if self.event.termination:
-            is_ruled_out = self.is_killed_from_outside or self.is_limit_above_node
+            is_ruled_out = (
+                self.is_killed_from_outside or self.is_limit_above_node or self.unlimited_victim
+            )
             return bool(self.event.termination.has_limit) and not is_ruled_out
         return self.cause in (KillCause.CONTAINER_LIMIT, KillCause.POD_LIMIT)
 

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+
+from attrs import evolve
+
 from memqos.base.duration import describe_duration
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
+from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.pod import to_bytes
 from memqos.memory_qos.sizing import only_if
 from memqos.reporting.advice import Advice
@@ -15,11 +20,13 @@ from memqos.triage.postmortem.causes.remedies.evidence import collect_log
 from memqos.triage.postmortem.causes.remedies.files import recreate_pod
 from memqos.triage.postmortem.causes.remedies.processes import fit_runtime, resize_victim
 from memqos.triage.postmortem.causes.remedies.shortages import fit_pod_to_node
-from memqos.triage.postmortem.events import Termination
+from memqos.triage.postmortem.events import Killer, Termination
 
 
 # A runtime needs several MiB to start a container, so a limit above this leaves it ample room.
 _AMPLE_RUNTIME_BYTES = 32 << 20
+# Kills on one node that are at most this far apart probably have the same cause.
+_SAME_SHORTAGE_SECONDS = 5
 
 
 def diagnose_termination(incident: Incident) -> Finding | None:
@@ -34,6 +41,12 @@ def diagnose_termination(incident: Incident) -> Finding | None:
     elif incident.is_killed_from_outside and termination.has_limit is not False:
         advice = collect_log(incident)
         return diagnosis(rules.UNDETERMINED, rules.OUTSIDE_POD, advice, certain=False)
+    elif incident.unlimited_victim:
+        rule, advice = rules.OVERCOMMITTED, fit_pod_to_node(incident)
+        evidence = (
+            f"The node ran out of memory. Within {_SAME_SHORTAGE_SECONDS} seconds of this kill, a "
+            f"container of {incident.unlimited_victim} that has no memory limit was OOMKilled too."
+        )
     elif termination.is_during_start:
         rule, advice, evidence = _failed_start(incident)
     elif termination.has_limit:
@@ -56,6 +69,33 @@ def diagnose_termination(incident: Incident) -> Finding | None:
         size = format_bytes(limit) if limit >= 1024 else counted(limit, "byte")
         evidence += f" The current limit is {size}."
     return diagnosis(rule, evidence, advice, certain=False)
+
+
+def add_unlimited_victims(incidents: Sequence[Incident]) -> Iterator[Incident]:
+    """Link each kill of a container with a limit to a simultaneous kill of one without a limit.
+
+    A status says OOMKilled whether a container reached its limit or the node ran out of memory.
+    Only the latter can kill a container that has neither its own limit nor a pod-level limit.
+    """
+    victims = {}  # by node and second
+    for incident in incidents:
+        status = incident.event.status or incident.event
+        is_unlimited = status.termination and status.termination.has_limit is False
+        if (
+            is_unlimited
+            and status.killer is Killer.KERNEL
+            and status.node
+            and (time := parse_timestamp(status.when))
+        ):
+            for offset in range(-_SAME_SHORTAGE_SECONDS, _SAME_SHORTAGE_SECONDS + 1):
+                victims[status.node, int(time) + offset] = status.pod
+    for incident in incidents:
+        event = incident.event
+        is_limited = event.termination and event.termination.has_limit
+        if is_limited and (time := parse_timestamp(event.when)):
+            yield evolve(incident, unlimited_victim=victims.get((event.node, int(time))))
+        else:
+            yield incident
 
 
 def _failed_start(incident: Incident) -> tuple[Rule, Advice | None, str]:

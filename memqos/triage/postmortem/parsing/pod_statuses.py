@@ -152,7 +152,7 @@ def _with_status(logged: OOMEvent, status: OOMEvent) -> OOMEvent:
     """Complete a logged event. kubelet's log can omit the containers above their requests."""
     if status.eviction and logged.eviction == evolve(status.eviction, containers=()):
         logged = evolve(logged, eviction=status.eviction)
-    return evolve(logged, status_time=status.when)
+    return evolve(logged, status=status)
 
 
 def _names_by_uid(pods: Sequence[Pod]) -> Mapping[str | None, str]:
