@@ -156,7 +156,8 @@ RANKING_FAILS = LINT.add(
     fix="Use `.orValue(0u)` for optional values such as `memory_peak`, and handle all five "
     "classes (Besteffort, Burstable, Guaranteed, Podruntime, and System).",
     example="`cgroupRankingExpression: double(memory_peak.value())`",
-    correction="`cgroupRankingExpression: double(memory_peak.orValue(0u))`",
+    correction='`cgroupRankingExpression: "memory_max.hasValue() || class >= Podruntime ? 0.0 : '
+    'double(memory_peak.orValue(0u))"`',
     source="https://github.com/google/cel-spec/blob/master/doc/langdef.md",
 )
 SCORE_INFINITE = LINT.add(
@@ -167,7 +168,8 @@ SCORE_INFINITE = LINT.add(
     fix="Make sure that the ranking expression cannot divide by 0.",
     example="`cgroupRankingExpression: 1.0 / double(memory_peak.orValue(0u) - "
     "memory_current.orValue(0u))`",
-    correction="`cgroupRankingExpression: 1.0 / (double(memory_current.orValue(0u)) + 1.0)`",
+    correction='`cgroupRankingExpression: "memory_max.hasValue() || class >= Podruntime ? 0.0 : '
+    'double(memory_current.orValue(0u)) / (double(memory_peak.orValue(0u)) + 1.0)"`',
     source="https://github.com/google/cel-spec/blob/master/doc/langdef.md",
 )
 KILLS_NOTHING = LINT.add(
@@ -180,7 +182,8 @@ KILLS_NOTHING = LINT.add(
     "`memory_max.hasValue()` instead of a comparison with `null`, and use the `class` variable "
     "instead of `path`.",
     example='`cgroupRankingExpression: "memory_max != null ? 0.0 : 1.0"`',
-    correction='`cgroupRankingExpression: "memory_max.hasValue() ? 0.0 : 1.0"`',
+    correction='`cgroupRankingExpression: "memory_max.hasValue() || class >= Podruntime ? 0.0 : '
+    'double(memory_current.orValue(0u))"`',
     source="https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/oom",
 )
 KILLS_LIMITED = LINT.add(
@@ -216,7 +219,8 @@ PEAK_ONLY = LINT.add(
     "Talos kernel has it, so only the commands that read a node report this.",
     fix="Replace `memory_peak` with `memory_peak.or(memory_current)`.",
     example="`cgroupRankingExpression: double(memory_peak.orValue(0u))`",
-    correction="`cgroupRankingExpression: double(memory_peak.or(memory_current).orValue(0u))`",
+    correction='`cgroupRankingExpression: "memory_max.hasValue() || class >= Podruntime ? 0.0 : '
+    'double(memory_peak.or(memory_current).orValue(0u))"`',
     source="https://docs.kernel.org/admin-guide/cgroup-v2.html",
 )
 INTERVAL_EXTREME = LINT.add(
@@ -262,7 +266,8 @@ PATH_HAS_NO_NAMES = LINT.add(
     fix="Use the `class` or `memory_max` variable instead of `path`. The default ranking exempts "
     "pods that have a memory limit.",
     example="`cgroupRankingExpression: \"path.contains('kube-system') ? 0.0 : 1.0\"`",
-    correction='`cgroupRankingExpression: "memory_max.hasValue() ? 0.0 : 1.0"`',
+    correction='`cgroupRankingExpression: "memory_max.hasValue() || class >= Podruntime ? 0.0 : '
+    'double(memory_current.orValue(0u))"`',
     source="https://github.com/siderolabs/talos/tree/v1.13.2/internal/app/machined/pkg/controllers/runtime",
 )
 KILLS_AT_RANDOM = LINT.add(

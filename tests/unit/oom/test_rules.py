@@ -10,22 +10,26 @@ from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import check_config
 from memqos.oom.killable import check_killable
-from memqos.reporting.findings import Rule
+from memqos.reporting.findings import Finding, Rule, Severity
 from memqos.reporting.rules import oom as rules
 
 
 HEADER = "apiVersion: v1alpha1\nkind: OOMConfig\n"
 
 
-def config_codes(example: str) -> set[str]:
-    """Check the fields that an example quotes, and return the codes of the findings."""
+def config_findings(example: str) -> tuple[Finding, ...]:
+    """Check the fields that an example quotes."""
     patch, _, base = example.partition(" as a patch for ")
     if " in the patch" in example:
         base = '`triggerExpression: "false"`'
     texts = [HEADER + "\n".join(re.findall("`(.*?)`", part)) for part in (base, patch) if part]
     version = re.search(r"on Talos ([\d.]+)", example)
     check = check_config(texts[0], patches=texts[1:], talos=version and version[1])
-    return {finding.code for finding in check.report.findings}
+    return check.report.findings
+
+
+def config_codes(example: str) -> set[str]:
+    return {finding.code for finding in config_findings(example)}
 
 
 def test_peak_example_and_correction() -> None:
@@ -42,6 +46,15 @@ def test_config_example_and_correction(rule: Rule) -> None:
     assert rule.code in config_codes(rule.example)
     unusable = {rules.INVALID_CONFIG.code, rules.UNSUPPORTED_EXPRESSION.code}
     assert config_codes(rule.correction).isdisjoint({rule.code, *unusable})
+
+
+@pytest.mark.parametrize(
+    "rule", [rule for rule in rules.LINT if "cgroupRankingExpression" in rule.correction], ids=repr
+)
+def test_corrected_ranking_gets_no_warning(rule: Rule) -> None:
+    findings = config_findings(rule.correction)
+
+    assert [item.code for item in findings if item.severity is not Severity.INFO] == []
 
 
 @pytest.mark.parametrize("rule", list(rules.KILLABLE), ids=repr)
