@@ -185,6 +185,17 @@ def test_talosctl_refuses_each_protected_field(worker: Path) -> None:
     assert result_of(merged) == ("FAIL", ["config-undecodable"])
 
 
+@pytest.mark.parametrize(
+    "arguments", [["max-pods=9"], [], "max-pods=9", "", None, {"max-pods": "9"}]
+)
+def test_both_tools_require_extra_args_to_be_a_map(worker: Path, arguments: object) -> None:
+    documents = list(yaml.safe_load_all(worker.read_text()))
+    documents[0]["machine"]["kubelet"]["extraArgs"] = arguments
+    worker.write_text(yaml.safe_dump_all(documents))
+
+    assert result_of(worker) == ("OK" if is_valid(worker) else "UNKNOWN", [])
+
+
 MISTAKES = [
     "enforceNodeAllocatable: [pods, kube-reserved]",
     "enforceNodeAllocatable: [pod]",

@@ -485,7 +485,7 @@ def _talos(document: Field, settings: Field, arguments: Field, notes: list[str])
 
     Source: ``NewKubeletConfiguration`` in controllers/k8s/kubelet_spec.go of Talos.
     """
-    _reject_dashes(arguments)
+    _check_extra_args(arguments)
     machine_type = document.get("machine", "type").value
     config = _unchecked_config(
         settings,
@@ -506,13 +506,19 @@ def _talos(document: Field, settings: Field, arguments: Field, notes: list[str])
     return evolve(reserialize(config), distribution=TALOS, is_pool=not config.is_partial)
 
 
-def _reject_dashes(extra_args: Field) -> None:
-    """Raise FlagError if a key of Talos' ``extraArgs`` starts with a dash.
+def _check_extra_args(extra_args: Field) -> None:
+    """Raise FlagError unless Talos' ``extraArgs`` is a map whose keys have no leading dash.
 
     Source: ``Args`` in pkg/argsbuilder of Talos, which puts two dashes before every key.
     """
-    if not isinstance(extra_args.value, dict):
+    if extra_args.value is None:
         return
+    if not isinstance(extra_args.value, dict):
+        raise FlagError(
+            "Talos will reject this value, because it is not a map. Write each flag as "
+            "'NAME: VALUE', without leading dashes",
+            path=extra_args.path,
+        )
     for key in map(str, extra_args.value):
         if key.startswith("-"):
             # A key that is more than a name can hold a secret.
