@@ -294,8 +294,16 @@ def _is_finished_job(item: APIObject) -> bool:
 
 
 def _replicas(kind: str, spec: Mapping[str, object], path: str) -> int:
-    name = "parallelism" if kind == "Job" else "replicas"
-    value = spec.get(name)
-    if value is None or kind in ("DaemonSet", "CronJob", "PodTemplate"):
+    """Return how many pods run at once. For a CronJob, `spec` is that of its Job."""
+
+    def count(name: str, *, default: int) -> int:
+        if spec.get(name) is None:
+            return default
+        return fields.integer(spec[name], f"{path}.{name}", low=0, high=_MAX_INT32)
+
+    if kind in ("DaemonSet", "PodTemplate"):
         return 1
-    return fields.integer(value, f"{path}.{name}", low=0, high=_MAX_INT32)
+    if kind in ("Job", "CronJob"):  # A Job starts no more pods than it has to complete.
+        parallelism = count("parallelism", default=1)
+        return min(parallelism, count("completions", default=parallelism))
+    return count("replicas", default=1)

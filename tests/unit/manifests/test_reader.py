@@ -492,3 +492,22 @@ def test_pod_that_is_listed_again_with_the_same_uid_replaces_the_earlier_one() -
 
     assert manifests.superseded == ("Pod/default/p",)
     assert [item.pod.active for item in manifests.definitions.values()] == [False]
+
+
+@pytest.mark.parametrize(
+    ("counts", "expected"),
+    [
+        ({"parallelism": 4}, 4),
+        ({"parallelism": 4, "completions": 2}, 2),
+        ({"parallelism": 4, "completions": 9}, 4),
+        ({"parallelism": 4, "completions": 0}, 0),
+        ({"completions": 9}, 1),
+    ],
+)
+def test_job_and_cron_job_run_the_same_number_of_pods(counts: Any, expected: int) -> None:
+    job = workload("Job", "batch/v1", **counts)
+    cron_job = {**job, "kind": "CronJob", "spec": {"jobTemplate": {"spec": job["spec"]}}}
+
+    for item in (job, cron_job):
+        (admitted,) = admit(read(item), replicas=True).workloads
+        assert admitted.replicas == expected
