@@ -308,6 +308,11 @@ def resembles_resources(path: str) -> bool:
     return nearest(word, names, 0.8) is not None
 
 
+def is_misplaced_amount(path: str) -> bool:
+    """Return whether a JSON path ends in an amount that is outside ``requests`` and ``limits``."""
+    return path.endswith((".resources.memory", ".resources.cpu"))
+
+
 def _is_schema(value: Mapping[str, object]) -> bool:
     """Return whether a mapping is a JSON Schema or an OpenAPI document."""
     if "properties" in value:

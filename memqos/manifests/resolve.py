@@ -21,7 +21,7 @@ from memqos.errors import (
     RequestAboveLimitError,
 )
 from memqos.manifests.admission import admit_pod, default_requests
-from memqos.manifests.amounts import UNUSABLE_LIMIT_BYTES, resembles_resources
+from memqos.manifests.amounts import UNUSABLE_LIMIT_BYTES, is_misplaced_amount, resembles_resources
 from memqos.manifests.definitions import nearest_to
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
@@ -251,8 +251,10 @@ def _findings(
         yield from (_finding(INVALID_WORKLOAD, workload, error) for error in workload.other_errors)
         for error in workload.unknown_fields:
             finding = _finding(UNKNOWN_RESOURCES_FIELD, workload, error)
+            field = error.path or ""
+            is_typo = resembles_resources(field) or is_misplaced_amount(field)
             # Another name, or one that an API server has stored, can be from a later version.
-            is_mistake = resembles_resources(error.path or "") and not workload.is_stored
+            is_mistake = is_typo and not workload.is_stored
             yield finding if is_mistake else evolve(finding, severity=Severity.WARNING)
 
 

@@ -24,8 +24,9 @@ UNKNOWN_RESOURCES_FIELD = Rule(
     "container does not get the intended requests or limits. A misspelling of `resources`, "
     "`requests` or `limits` is an error in a pod spec, including one that a Helm chart renders. "
     "It is a warning in other Helm values, in custom resources, in running pods, and for a "
-    "kubelet that is newer than the versions that memqos was verified against. Any other unknown "
-    "field in a `resources` block is also a warning.",
+    "kubelet that is newer than the versions that memqos was verified against. In a pod spec, "
+    "`memory` or `cpu` directly under `resources` counts as a misspelling. Any other unknown "
+    "field in a `resources` block is a warning.",
     fix="Correct the field's name or indentation.",
     example="`resources: {limit: {memory: 1Gi}}`",
     correction="`resources: {limits: {memory: 1Gi}}`",
