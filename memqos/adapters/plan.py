@@ -116,15 +116,12 @@ class PlanInput:
             directory: The chart or kustomization that piped manifests were rendered from.
         """
         current = read_config_texts(self.kubelet.files)
-        targets = self.scan.targets.values()
-        return SourceMap(
-            workloads={path: item for each in targets for path, item in each.definitions.items()},
+        return evolve(
+            SourceMap.from_scan(self.scan),
             amounts={item.subject: item for item in plan.amounts},
             config=read_config_texts(self.proposed_files) if self.proposed_files else current,
             current_config=current,
-            patches=self.scan.patches,
             root=directory,
-            documents={file: items for file, items in self.scan.documents.items() if items},
         )
 
 

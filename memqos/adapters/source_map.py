@@ -20,6 +20,7 @@ from memqos.adapters.node.kubelet.setting_lines import find_last_flag, find_last
 from memqos.adapters.repository.boundary import is_file_inside, repository_root
 from memqos.adapters.repository.helm import CHART_FILE
 from memqos.adapters.repository.kustomize_loader import KustomizationLoader, Patch
+from memqos.adapters.repository.scan import Scan
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import Document, parse_documents
 from memqos.formats.fields import lookup, member
@@ -60,6 +61,16 @@ class SourceMap:
     patches: Mapping[str, Sequence[Patch]] = field(factory=dict)
     root: str = "."
     documents: dict[str, list[Document]] = field(factory=dict, repr=False, eq=False)
+
+    @classmethod
+    def from_scan(cls, scan: Scan) -> SourceMap:
+        """Return the lookup for the workloads of all targets."""
+        targets = scan.targets.values()
+        return cls(
+            workloads={path: item for each in targets for path, item in each.definitions.items()},
+            patches=scan.patches,
+            documents={file: items for file, items in scan.documents.items() if items},
+        )
 
     def add_locations(self, report: Report) -> Report:
         """Return the report with the location of each finding filled in."""

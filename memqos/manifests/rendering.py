@@ -20,6 +20,7 @@ from memqos.reporting.rules.manifests import NOT_RENDERED
 
 #: Not a complete command, because without the user's options it would plan another node.
 PIPE_TO_PLAN = "pipe the output to 'memqos plan-cgroups -' with the same options"
+PIPE_TO_KILLABLE = "pipe the output to 'memqos list-killable -' with the same options"
 _MISSING_DEPENDENCY = "missing in charts/ directory"
 _DOWNLOAD_ALL = (
     "Download the dependencies of all charts with examples/ci/build_chart_dependencies.py "

@@ -208,16 +208,18 @@ def _template_failure(file: str, message: str) -> Failure:
     return Failure(RenderError(message, Cause.TEMPLATE), RenderTarget(file, file))
 
 
-def scan_report(record: ScanRecord, *, verbose: bool) -> Report:
+def scan_report(record: ScanRecord, *, verbose: bool, must_render: bool) -> Report:
     """Report what was not rendered, what could not be checked, and what was skipped.
 
     With `verbose`, the notes name all files that were not checked, instead of the first few,
-    and the report quotes the errors of Helm and Kustomize.
+    and the report quotes the errors of Helm and Kustomize. With `must_render`, no failure is only
+    a warning.
     """
     warnings: dict[str, Finding] = {}
     unchecked = []
     for failure in record.failures:
-        if warning := failure.warning(verbose=verbose):
+        warning = failure.warning(verbose=verbose)
+        if warning and not must_render:
             # Each document of a target can fail, but the target gets only one warning: the first
             # for a template, and the last for a chart or kustomization.
             is_chart_or_kustomization = warning.subject in record.targets

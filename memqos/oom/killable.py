@@ -32,7 +32,7 @@ from memqos.oom.config_loader import RANKING_FIELD
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.talos_versions import FIXED_1_13, upgrade_target
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Note, Report, without_kind
+from memqos.reporting.findings import Finding, Note, Report, object_path, without_kind
 from memqos.reporting.rules import oom as rules
 from memqos.reporting.serialize import document, pick
 
@@ -88,8 +88,12 @@ class KillablePod:
         return without_kind(self.pod)
 
     def matches(self, pattern: str) -> bool:
-        """Return whether the pod's ``namespace/name`` matches a glob pattern."""
-        return fnmatchcase(self.name, pattern)
+        """Return whether the pod's ``namespace/name`` matches a glob pattern.
+
+        Each definition of a workload matches, unless the pattern selects one with ``@``.
+        """
+        name = self.name if "@" in pattern else without_kind(object_path(self.pod))
+        return fnmatchcase(name, pattern)
 
     def to_dict(self) -> dict[str, Any]:
         """Convert the result to JSON."""

@@ -7,16 +7,17 @@ from typing import Any
 
 import click
 
-from memqos.adapters.oom.killable import check_manifests
+from memqos.adapters.oom.killable import add_locations, check_scan
+from memqos.adapters.source_map import SourceMap
+from memqos.oom.killable import KillablePods
 from memqos.reporting.rules.oom import KILLABLE, LINT
 from memqos_cli.options.common import (
-    filenames_option,
     pass_source,
     refuse_unread_input,
     require_one_stdin,
     verbosity_options,
 )
-from memqos_cli.options.named_files import config_files
+from memqos_cli.options.manifests import ManifestOptions, manifest_path_options
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source
@@ -35,12 +36,7 @@ def _check_patterns(_ctx: Any, _param: Any, patterns: tuple[str, ...]) -> tuple[
 
 
 @click.command(cls=ReportCommand, kind="KillablePods")
-@click.argument(
-    "paths", nargs=-1, metavar="[PATH]...", type=click.Path(readable=False, allow_dash=True)
-)
-@filenames_option(
-    metavar="FILE|DIR|-", help="Manifests or a PodList; the same as PATH. Repeatable."
-)
+@manifest_path_options
 @policy_options("config", "talos")
 @click.option(
     "--protect",
@@ -53,8 +49,7 @@ def _check_patterns(_ctx: Any, _param: Any, patterns: tuple[str, ...]) -> tuple[
 @verbosity_options
 @pass_source
 def command(
-    paths: tuple[str, ...],
-    filenames: tuple[str, ...],
+    manifests: ManifestOptions,
     policy: Policy,
     protect: tuple[str, ...],
     output: Output,
@@ -64,24 +59,26 @@ def command(
 
     The command shows how to protect each pod, and which groups of pods Talos would kill first.
     It needs only manifests, not a node. PATH is a file, a directory, or - for standard input.
+    Kustomizations and Helm charts in a directory are rendered, as in plan-cgroups. If one cannot
+    be rendered, the check does not pass.
 
     \b
     Examples:
       memqos list-killable deploy/ --protect 'kube-system/*'
       kubectl get pods -A -o json | memqos list-killable - --config oom.yaml
     """
-    filenames = (*paths, *filenames)
-    if not filenames:
+    if not manifests.names:
         refuse_unread_input(policy.config)
         raise click.UsageError("no manifests were given; pass them as PATH or with -f")
-    require_one_stdin(*filenames, policy.config)
+    require_one_stdin(*manifests.names, policy.config)
     check = policy.check()
     talos = talos_label(check.talos)
-    result, sources = check_manifests(
-        filenames, check, protected=protect, in_use=config_files(), locates=source.has_files
-    )
     if check.config is None:
+        result = KillablePods(pods=(), report=check.report)
         finish(result, output, partial(config_screen, check, output.fail_on, talos=talos))
+    scan = manifests.read(lines=source.has_files, output=output, must_render=True)
+    sources = SourceMap.from_scan(scan) if source.has_files else SourceMap()
+    result = add_locations(check_scan(scan, check.config, protected=protect), sources, check)
     assumed = assumed_talos(check.talos) if result.depends_on_version else ""
     finish(
         result,

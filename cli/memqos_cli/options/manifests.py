@@ -1,4 +1,4 @@
-"""Options that select the manifests to plan."""
+"""Options that select the manifests to check."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ class ManifestOptions:
     paths: tuple[str, ...]
     filenames: tuple[str, ...]
     exclude: tuple[str, ...]
-    allow_empty: bool
-    strict: bool
+    allow_empty: bool = False
+    strict: bool = False
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -39,12 +39,13 @@ class ManifestOptions:
     def read(
         self,
         *,
-        validate: FieldValidation,
         lines: bool,
-        has_sources: bool,
         output: Output,
-        baseline: str | None,
-        output_file: str | None,
+        validate: FieldValidation = FieldValidation.WARN,
+        has_sources: bool = False,
+        baseline: str | None = None,
+        output_file: str | None = None,
+        must_render: bool = False,
     ) -> Scan:
         """Read and render the manifests, with a progress bar. See `ReadOptions` and `Scan`."""
         options = ReadOptions(
@@ -55,7 +56,7 @@ class ManifestOptions:
         if settings != CLIDefaults():
             settings_files.append(SETTINGS_FILE)
         inventory = Inventory((*settings.exclude, *self.exclude), settings.charts, output_file)
-        scan = Scan(options, inventory, output.verbose, settings_files)
+        scan = Scan(options, inventory, output.verbose, settings_files, must_render)
         track = partial(progress, label="Reading manifests", waits=False)
         scan.read(self.names, allow_empty=self.allow_empty, track=track)
         require_used(self.names, scan.plain, config_files())
@@ -65,28 +66,33 @@ class ManifestOptions:
         return scan
 
 
+_PATH_OPTIONS = {
+    "paths": click.argument(
+        "paths",
+        nargs=-1,
+        metavar="[PATH]...",
+        type=click.Path(readable=False, allow_dash=True),
+    ),
+    "filenames": filenames_option(
+        metavar="FILE|DIR|-",
+        help="Manifests or a pod list, as an alternative to PATH. Repeatable.",
+    ),
+    "exclude": click.option(
+        "--exclude",
+        multiple=True,
+        metavar="GLOB",
+        help="Skip these files and directories when searching a directory, in addition to "
+        f"those in {SETTINGS_FILE}. Repeatable.",
+    ),
+}
 #: Passes a `ManifestOptions` to the command as ``manifests``.
+manifest_path_options = option_group("manifests", ManifestOptions, _PATH_OPTIONS)
+#: The same, with the options that only a plan has.
 manifest_options = option_group(
     "manifests",
     ManifestOptions,
     {
-        "paths": click.argument(
-            "paths",
-            nargs=-1,
-            metavar="[PATH]...",
-            type=click.Path(readable=False, allow_dash=True),
-        ),
-        "filenames": filenames_option(
-            metavar="FILE|DIR|-",
-            help="Manifests or a pod list, as an alternative to PATH. Repeatable.",
-        ),
-        "exclude": click.option(
-            "--exclude",
-            multiple=True,
-            metavar="GLOB",
-            help="Skip these files and directories when searching a directory, in addition to "
-            f"those in {SETTINGS_FILE}. Repeatable.",
-        ),
+        **_PATH_OPTIONS,
         "allow_empty": click.option(
             "--allow-empty", is_flag=True, help="Accept manifests that define no pods."
         ),

@@ -1,57 +1,81 @@
-"""Find the pods in manifest files that the OOM handler can kill."""
+"""Find the pods in the manifests of a scan that the OOM handler can kill."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Iterator
 
 from attrs import evolve
 
-from memqos.adapters.manifests import load_manifests
+from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
-from memqos.manifests.reader import ReadOptions
-from memqos.manifests.resolve import admit_valid
+from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.rendering import PIPE_TO_KILLABLE, PIPE_TO_PLAN
+from memqos.manifests.resolve import NO_WORKLOADS, Admitted, admit, admit_valid
+from memqos.memory_qos.plan.target_report import unapplied_limit_range_notes
+from memqos.oom.config import OOMConfig
 from memqos.oom.config_check import ConfigCheck
 from memqos.oom.killable import KillablePods, check_killable
+from memqos.reporting.findings import Note, Report
 
 
-def check_manifests(
-    names: Sequence[str],
-    check: ConfigCheck,
-    *,
-    protected: Collection[str] = (),
-    in_use: Sequence[str] = (),
-    locates: bool = True,
-) -> tuple[KillablePods, SourceMap]:
-    """Return the result of `check_killable` for manifest files, and the locations of their pods.
+def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> KillablePods:
+    """Return the result of `check_killable` for the pods of all targets.
 
     Args:
-        names: The files and directories; see `load_manifests`.
-        check: The OOM configuration. If it is invalid, the result has only its report.
+        scan: The manifests, read and rendered with `Scan.must_render`.
+        config: The OOM configuration.
         protected: Glob patterns for the ``namespace/name`` of pods that must not be killed.
-        in_use: The files of the OOM configuration, which may also be among `names`.
-        locates: Whether findings point to the lines that define their pods.
 
     Raises:
-        HostIOError: A file cannot be read.
-        InputError: A manifest is invalid, or there are no pods.
+        InputError: A plain manifest is invalid, or everything was read and there are no pods.
     """
-    if check.config is None:
-        return KillablePods(pods=(), report=check.report), SourceMap()
-    manifests = load_manifests(names, ReadOptions(lines=True), in_use=in_use)
-    admitted = admit_valid(manifests, has_totals=False)
-    workloads, notes = admitted.workloads, admitted.report.notes
+    admitted = {
+        name: admit_valid(target, has_totals=False)
+        if target is scan.plain
+        else _admit_rendered(target)
+        for name, target in scan.targets.items()
+    }
+    inputs = sum((item.report for item in admitted.values()), scan.report)
+    inputs += Report(notes=unapplied_limit_range_notes(scan.targets, admitted))
+    inputs = evolve(
+        inputs, notes=_adapt_notes(inputs.notes), unchecked=_adapt_notes(inputs.unchecked)
+    )
+
+    pods = [workload.pod for item in admitted.values() for workload in item.workloads]
+    if not pods and not inputs.is_conclusive:
+        return KillablePods(pods=(), report=inputs)
     try:
-        result = check_killable(
-            check.config, [item.pod for item in workloads], protected=protected
-        )
-    except InputError as error:  # the notes can explain why there are no pods
-        reason = notes[0].message if notes else "pass pods or workloads"
-        raise InputError(f"{error}: {reason}", source=names[0]) from None
-    sources = SourceMap(workloads={item.pod.path: item for item in workloads} if locates else {})
+        result = check_killable(config, pods, protected=protected)
+    except InputError as error:  # The notes can explain why there are no pods.
+        reason = inputs.notes[0] if inputs.notes else NO_WORKLOADS
+        raise InputError(f"{error}: {reason.message}", source=scan.paths[0]) from None
+    return evolve(result, report=result.report + inputs)
+
+
+def add_locations(result: KillablePods, sources: SourceMap, check: ConfigCheck) -> KillablePods:
+    """Point each finding to the definition of its pod, or to the OOM configuration."""
     findings = (
         evolve(item, location=sources.locate(item)) if item.pod else check.locate(item)
         for item in result.report.findings
     )
-    report = evolve(result.report, findings=findings) + admitted.report
-    return evolve(result, report=report), sources
+    return evolve(result, report=evolve(result.report, findings=findings))
+
+
+def _admit_rendered(target: ManifestSet) -> Admitted:
+    """Admit the valid workloads of a chart or kustomization, and list the rest as unchecked."""
+    errors = admit(target).errors
+    valid = [item.pod for path, item in target.definitions.items() if path not in errors]
+    admitted = admit_valid(target.narrowed_to(valid), has_totals=False)
+    unchecked = (
+        Note(f"{path} is invalid in {target.description}: {error.message}")
+        for path, error in errors.items()
+    )
+    return evolve(admitted, report=admitted.report + Report(unchecked=unchecked))
+
+
+def _adapt_notes(notes: Iterable[Note]) -> Iterator[Note]:
+    """Make the scan's advice name this command. A target without pods needs no note."""
+    for note in notes:
+        if note != NO_WORKLOADS:
+            yield evolve(note, message=note.message.replace(PIPE_TO_PLAN, PIPE_TO_KILLABLE))

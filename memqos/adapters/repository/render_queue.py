@@ -17,6 +17,7 @@ from memqos.adapters.repository.kustomize import render_kustomization
 from memqos.adapters.repository.kustomize_loader import Kustomization
 from memqos.adapters.repository.rendered_manifests import OutputReader
 from memqos.adapters.repository.tools import POLL_SECONDS
+from memqos.manifests.file_roles import is_below
 from memqos.manifests.scan_record import ScanRecord, SkipReason
 
 
@@ -24,12 +25,13 @@ _MAX_PARALLEL_TOOLS = 8
 
 
 def render_in_parallel(
-    inventory: Inventory, record: ScanRecord, reader: OutputReader
+    inventory: Inventory, record: ScanRecord, reader: OutputReader, *, falls_back: bool
 ) -> Iterator[None]:
     """Pass the output of each chart and kustomization to `reader`, in a repeatable order.
 
     This yields after each, so that the caller can show progress. Closing the generator stops the
-    tools. `record` gets the bases and subcharts that needed no rendering of their own.
+    tools. `record` gets the bases and subcharts that needed no rendering of their own. With
+    `falls_back`, those of a target that does not render take its place.
     """
     if not (inventory.charts or inventory.subcharts or inventory.kustomizations):
         return
@@ -50,6 +52,8 @@ def render_in_parallel(
                 has_rendered = reader.read(target, job.result)
                 if has_rendered and isinstance(target, Kustomization):
                     queue.skip_bases_of(target)
+                elif not has_rendered and not falls_back:
+                    queue.drop_parts_of(target)
                 yield
             queue.skip_rendered_subcharts(reader.source_use.rendered)
     finally:
@@ -85,6 +89,19 @@ class _RenderQueue:
         for directory in self._kustomizations.keys() & overlay.inputs.paths:
             base = self._kustomizations.pop(directory)
             self._record.skip(base.directory, SkipReason.INCLUDED)
+
+    def drop_parts_of(self, target: Target) -> None:
+        """Remove the bases or subcharts of a target that did not render."""
+        if isinstance(target, Kustomization):
+            for path in target.inputs.paths:
+                self._kustomizations.pop(path, None)
+        else:
+            parents = {os.path.abspath(target.directory)}
+            self._subcharts = [
+                chart
+                for chart in self._subcharts
+                if not is_below(os.path.abspath(chart.file), parents)
+            ]
 
     def skip_rendered_subcharts(self, rendered_files: Container[str]) -> None:
         """Remove the subcharts whose ``Chart.yaml`` is among the sources of Helm's output."""

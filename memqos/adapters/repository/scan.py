@@ -47,21 +47,25 @@ class Scan:
         verbose: Whether `report` has all details; see `scan_report`.
         settings_files: The files that the caller reads itself, such as a baseline. They are not
             reported as skipped.
+        must_render: Whether any target that does not render makes `report` inconclusive. Its
+            bases and subcharts then do not take its place, because it may change their pods.
         targets: The manifests of each target, by name. The name of the plain manifests is empty.
         patches: The patches of each rendered target.
         documents: The content of each source file that may state a memory request or limit.
         record: What was skipped, and what could not be read or rendered.
+        paths: The files and directories, as the user named them.
     """
 
     options: ReadOptions
     inventory: Inventory = Factory(Inventory)
     verbose: bool = False
     settings_files: Sequence[str] = ()
+    must_render: bool = False
     targets: dict[str, ManifestSet] = Factory(dict)
     patches: dict[str, tuple[Patch, ...]] = Factory(dict)
     documents: dict[str, list[Document]] = Factory(dict)
     record: ScanRecord = Factory(ScanRecord)
-    _paths: Sequence[str] = ()  # as the user named them
+    paths: Sequence[str] = ()
 
     def read(
         self,
@@ -80,7 +84,7 @@ class Scan:
         Raises:
             MemqosError: A named file cannot be read or parsed.
         """
-        self._paths = names
+        self.paths = names
         reader = PlainReader(self.inventory, self.record, self.options)
         entries = track(reader.entries(names, allow_empty=allow_empty))
         plain = read_manifests(entries, self.options, on_error=reader.handle_error)
@@ -99,8 +103,10 @@ class Scan:
         If an overlay does not render, its bases take its place, as they do once it is excluded.
         So does a subchart that no chart has rendered. Closing the generator stops the tools.
         """
-        reader = OutputReader(self.inventory, self.record, self.options, self._paths)
-        yield from render_in_parallel(self.inventory, self.record, reader)
+        reader = OutputReader(self.inventory, self.record, self.options, self.paths)
+        yield from render_in_parallel(
+            self.inventory, self.record, reader, falls_back=not self.must_render
+        )
         for rendered in reader.results:
             self._add_target(rendered)
 
@@ -121,7 +127,7 @@ class Scan:
     @property
     def has_paths(self) -> bool:
         """Whether any file or directory was named."""
-        return bool(self._paths)
+        return bool(self.paths)
 
     @property
     def plain(self) -> ManifestSet:
@@ -138,7 +144,7 @@ class Scan:
     @property
     def report(self) -> Report:
         """What was not rendered, what could not be checked, and what was skipped."""
-        return scan_report(self.record, verbose=self.verbose)
+        return scan_report(self.record, verbose=self.verbose, must_render=self.must_render)
 
     def _remove_from_omissions(self, files: Iterable[str]) -> None:
         # realpath raises ValueError for a name with a NUL, which no file can have.

@@ -20,6 +20,8 @@ from memqos_cli.output.terminal import table
 def killable_screen(result: KillablePods, output: Output, *, talos: str, assumed: str) -> Screen:
     """List the pods in the order in which they would be killed, as far as it is known."""
     status = result.report.status(output.fail_on)
+    if not result.pods:
+        return Screen(headline=_problem_headline(result, status))
     total = _count_killable(result.pods)
     rows = _rows(result, is_complete=output.verbose or output.is_wide)
     omitted = omitted_rows_text(len(result.pods), rows)
