@@ -9,8 +9,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from fnmatch import fnmatchcase
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 
 from attrs import evolve, field, frozen
@@ -19,14 +18,15 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.node.kubelet.setting_lines import find_last_flag, find_last_key
 from memqos.adapters.repository.boundary import is_file_inside, repository_root
 from memqos.adapters.repository.helm import CHART_FILE
-from memqos.adapters.repository.kustomize_loader import KustomizationLoader, Patch
+from memqos.adapters.repository.kustomize_loader import Kustomization, KustomizationLoader
 from memqos.adapters.repository.scan import Scan
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import Document, parse_documents
 from memqos.formats.fields import lookup, member
-from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.amounts import ResourcesBlock, is_misplaced_amount
 from memqos.manifests.chart import is_named_after
 from memqos.manifests.kustomization import iterate_containers
+from memqos.manifests.patches import Patch, PatchTrace
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import MEMORY_REQUEST, Workload
 from memqos.memory_qos.plan.pod_edits import container_to_edit
@@ -50,6 +50,7 @@ class SourceMap:
         config: The text of each kubelet configuration file, in merge order.
         current_config: The same for the current configuration, if `config` is a proposed one.
         patches: The patches of each target that memqos rendered, by `Workload.source`.
+        kustomizations: The file of each of those targets that is a kustomization.
         root: The directory that the paths in other Helm and kustomize output are relative to.
         documents: The content of each source file that has been parsed.
     """
@@ -59,8 +60,10 @@ class SourceMap:
     config: Mapping[str, str] = field(factory=dict)
     current_config: Mapping[str, str] = field(factory=dict)
     patches: Mapping[str, Sequence[Patch]] = field(factory=dict)
+    kustomizations: Mapping[str, str] = field(factory=dict)
     root: str = "."
     documents: dict[str, list[Document]] = field(factory=dict, repr=False, eq=False)
+    _inline_patches: dict[str, list[Document]] = field(factory=dict, init=False, eq=False)
 
     @classmethod
     def from_scan(cls, scan: Scan) -> SourceMap:
@@ -69,6 +72,9 @@ class SourceMap:
         return cls(
             workloads={path: item for each in targets for path, item in each.definitions.items()},
             patches=scan.patches,
+            kustomizations={
+                name: item.file for name, item in scan.record.targets.items() if not item.is_chart
+            },
             documents={file: items for file, items in scan.documents.items() if items},
         )
 
@@ -156,16 +162,17 @@ class SourceMap:
         if os.path.basename(origin) == CHART_FILE:
             return self._locate_dependency(origin, pod, fields[0])
         original = _nearest_name(self._read(origin), pod)
-        names = {pod.name, _name(original) if original else pod.name}
-        patches = self._patches(workload) if container else ()
         old_name = container
-        for patch in patches[::-1]:
-            for document in self._patch_documents(patch):
-                if not _applies(document, patch, pod, names):
-                    continue
-                if line := _patched_line(document, workload, (container, old_name), fields):
-                    return patch.locate(line)
-                old_name = _name_before(document, original, workload, old_name)
+        if container and (kustomization := self._kustomization_file(workload)):
+            patches = [
+                (patch, document)
+                for patch in self._patches(workload)
+                for document in self._patch_documents(patch)
+            ]
+            trace = PatchTrace(workload, container, fields, original, patches)
+            if not trace.is_from_base():
+                return trace.find_patch() or Location(kustomization, 1)
+            old_name = trace.name_in_base
         if original is None:
             return _locate_in_template(origin, pod.kind.partition(".")[0], container)
         return Location(origin, _container_line(original, old_name, key) or original.line)
@@ -189,11 +196,17 @@ class SourceMap:
     def _patches(self, workload: Workload) -> Sequence[Patch]:
         if self._is_rendered_by_memqos(workload.source):
             return self.patches[workload.source]
-        return self._piped_patches
+        return tuple(self._piped_kustomization.inputs.patches.values())
+
+    def _kustomization_file(self, workload: Workload) -> str | None:
+        if self._is_rendered_by_memqos(workload.source):
+            return self.kustomizations.get(workload.source)
+        piped = self._piped_kustomization
+        return piped.file if piped.document else None
 
     @cached_property
-    def _piped_patches(self) -> Sequence[Patch]:
-        return tuple(KustomizationLoader(self._repository).load(self.root).inputs.patches.values())
+    def _piped_kustomization(self) -> Kustomization:
+        return KustomizationLoader(self._repository).load(self.root)
 
     @cached_property
     def _repository(self) -> str:
@@ -202,7 +215,9 @@ class SourceMap:
     def _patch_documents(self, patch: Patch) -> Sequence[Document]:
         if patch.text is None:
             return self._read(patch.location.file)
-        return _parse(patch.text)
+        if patch.text not in self._inline_patches:
+            self._inline_patches[patch.text] = _parse(patch.text)
+        return self._inline_patches[patch.text]
 
     def _read(self, name: str) -> Sequence[Document]:
         if name not in self.documents:
@@ -254,6 +269,8 @@ def _amount_fields(paths: Iterable[str]) -> Sequence[str]:
         if match := _AMOUNT_FIELD.search(path):
             other = "limits" if match[1] == "requests" else "requests"
             return match[0], f"resources.{other}.{match[2]}"
+        if is_misplaced_amount(path):
+            return [path[path.rindex("resources.") :]]
     return _MEMORY_FIELDS
 
 
@@ -282,85 +299,6 @@ def _nearest_name(documents: Sequence[Document], pod: Pod) -> Document | None:
     matches = [item for item in documents if _kind(item) == kind and _name(item) in pod.name]
     # prod-webhook contains both web and webhook, so the longest match wins.
     return max(matches, key=lambda item: len(_name(item)), default=None)
-
-
-def _applies(document: Document, patch: Patch, pod: Pod, names: Collection[str]) -> bool:
-    """Return whether a document of a patch selects a workload under one of its `names`."""
-    kind = pod.kind.partition(".")[0]
-    subject = patch.selector or {"kind": _kind(document), "name": _name(document)}
-    return _selects(subject.get("kind"), [kind]) and _selects(subject.get("name"), names)
-
-
-def _name_before(
-    patch: Document, original: Document | None, workload: Workload, container: str | None
-) -> str | None:
-    """Return the name that a container had before a JSON Patch, which may have replaced it."""
-    operations = patch.data if isinstance(patch.data, list) else ()
-    renamed = {_target_path(item) for item in operations if lookup(item, "value") == container}
-    for path, item in iterate_containers(original.data) if original else ():
-        # An earlier patch can shift the indexes, so this may be another container.
-        if f"{path}.name" in renamed and item.get("name") not in workload.container_names.values():
-            return str(item.get("name"))
-    return container
-
-
-def _target_path(operation: object) -> str:
-    """Convert the pointer in an operation of a JSON Patch to a JSON path."""
-    # "/spec/containers/0/resources" becomes "$.spec.containers[0].resources".
-    return "$" + re.sub("/([0-9]+)", r"[\1]", str(lookup(operation, "path"))).replace("/", ".")
-
-
-def _patched_line(
-    document: Document, workload: Workload, names: Sequence[str | None], fields: Sequence[str]
-) -> int | None:
-    """Return the line on which a patch sets one of a container's `fields`, if it does.
-
-    `names` has the container's name in the output, and its name when the patch applies.
-    """
-    container, old_name = names
-    for name in fields:
-        if isinstance(document.data, list):
-            paths = list(_json_patch_paths(document.data, workload, container, name))
-        else:
-            paths = list(_merge_patch_paths(document.data, old_name, name))
-        if paths:
-            return document.locate(paths[-1])
-    return None
-
-
-def _json_patch_paths(
-    operations: Sequence[object], workload: Workload, container: str | None, field: str
-) -> Iterator[str]:
-    """Yield the JSON path of each value that sets a container's field, or of its removal."""
-    keys = field.split(".")
-    for index, operation in enumerate(operations):
-        path = _target_path(operation)
-        if workload.container_at(path) not in (container, None):
-            continue
-        value = lookup(operation, "value")
-        # An operation can divide the field anywhere between its path and its value. For example,
-        # it can have the path .../resources/limits and the value {memory: 1Gi}.
-        for depth in range(1, len(keys) + 1):
-            keys_in_path, keys_in_value = keys[:depth], keys[depth:]
-            if path.split(".")[-depth:] != keys_in_path:
-                continue
-            is_removal = not value
-            if is_removal or lookup(value, *keys_in_value) is not None:
-                yield ".".join([f"$[{index}].value", *keys_in_value])
-
-
-def _merge_patch_paths(data: object, container: str | None, field: str) -> Iterator[str]:
-    *parents, key = field.split(".")
-    for path, item in iterate_containers(data):
-        amounts = lookup(item, *parents)
-        if item.get("name") == container and isinstance(amounts, dict) and key in amounts:
-            yield f"{path}.{field}"
-
-
-def _selects(pattern: object, names: Collection[str]) -> bool:
-    """Match the usual forms of a selector's regular expression. Running it could hang."""
-    globs = str(pattern or "*").replace(".*", "*").split("|")
-    return any(fnmatchcase(name, glob.strip("^()$")) for glob in globs for name in names)
 
 
 def _container_line(document: Document, container: str | None, key: str) -> int | None:

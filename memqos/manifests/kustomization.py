@@ -37,18 +37,25 @@ class Use(StrEnum):
 
 
 class Reference(NamedTuple):
-    """A path, URL or inline YAML as it is written, and the ``target`` selector of a patch.
+    """A path, URL or inline YAML as it is written.
 
     In an invalid kustomization, the location can be any value.
     """
 
     location: object
     use: Use
-    selector: Mapping[str, Any] = {}
+
+
+class PatchEntry(NamedTuple):
+    """One use of a patch in a kustomization."""
+
+    json_path: str
+    text: str  # the name of a file, or inline YAML
+    selector: Mapping[str, Any]  # its ``target``
 
 
 _PLUGIN_FIELDS = ("generators", "transformers", "validators")
-_PATCH_FIELDS = ("patches", "patchesjson6902", "patchesstrategicmerge")
+_PATCH_FIELDS = ("patchesstrategicmerge", "patches", "patchesjson6902")  # in the order of use
 # Fields with names of files, in a kustomization or a plugin's configuration.
 _FILE_FIELDS = ("configurations", "crds", "env", "envs", "path", "paths", "targetfilepath")
 # Fields with mappings that have such fields.
@@ -172,23 +179,26 @@ def replaceable_files(missing: Collection[tuple[str, Use]]) -> list[str]:
     return sorted(path for path, _ in missing if path not in needed and path.isprintable())
 
 
-def inline_patches(data: object) -> Iterator[tuple[str, str, Mapping[str, Any]]]:
-    """Yield the JSON path, the text and the ``target`` of each patch inside a kustomization."""
-    for key, entries in data.items() if isinstance(data, dict) else ():
-        if str(key).casefold() not in _PATCH_FIELDS or not isinstance(entries, list):
-            continue
-        for index, entry in enumerate(entries):
-            text = entry.get("patch") if isinstance(entry, dict) else entry
-            if isinstance(text, str) and is_inline(text):
-                field = ".patch" if isinstance(entry, dict) else ""
-                yield f"$.{key}[{index}]{field}", text, _selector(entry)
+def patch_entries(data: object) -> Iterator[PatchEntry]:
+    """Yield the patches of a kustomization, in the order in which Kustomize applies them."""
+    keys = {str(key).casefold(): key for key in data} if isinstance(data, dict) else {}
+    for field in _PATCH_FIELDS:
+        key = keys.get(field, field)
+        entries = lookup(data, key)
+        for index, entry in enumerate(entries if isinstance(entries, list) else ()):
+            json_path = f"$.{key}[{index}]"
+            if isinstance(text := lookup(entry, "patch"), str):
+                yield PatchEntry(f"{json_path}.patch", text, _selector(entry))
+            for file in _patch_files(entry):
+                if isinstance(file.location, str):
+                    yield PatchEntry(json_path, file.location, _selector(entry))
 
 
 def _patch_files(entry: object) -> Iterator[Reference]:
     paths = [value for key, value in _flattened_fields(entry) if key == "path"]
     for path in paths if isinstance(entry, dict) else [entry]:
         if path not in (None, ""):
-            yield Reference(path, Use.PATCH, _selector(entry))
+            yield Reference(path, Use.PATCH)
 
 
 def _selector(entry: object) -> Mapping[str, Any]:

@@ -13,6 +13,7 @@ from memqos.formats import fields
 from memqos.formats.documents import Document
 from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.kinds import GROUPS_WITH_TEMPLATES, is_supported
+from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.names import is_object_name
 from memqos.manifests.objects import APIObject
 from memqos.manifests.owners import STATIC_ANNOTATIONS, controller_of
@@ -51,6 +52,8 @@ class Workload:
         container_names: The name of each container by JSON path, if the object was rendered, or
             any field is invalid or unknown.
         amounts: The requests and limits as they are written.
+        rendered_resources: If there is an `origin`, the unparsed ``resources`` of each container,
+            by its name.
     """
 
     pod: Pod
@@ -66,6 +69,7 @@ class Workload:
     unknown_fields: tuple[InputError, ...] = ()
     container_names: Mapping[str, str] = _EMPTY
     amounts: tuple[ResourcesBlock, ...] = field(default=(), eq=False)
+    rendered_resources: Mapping[str, object] = field(default=_EMPTY, eq=False)
 
     @property
     def is_stored(self) -> bool:
@@ -125,6 +129,19 @@ def parse_workload(item: APIObject, source: str, document: Document, *, lines: b
         InputError: The object is not rendered, or its name is invalid. For other invalid fields,
             see `Workload.error`.
     """
+    workload = _parse_valid_or_invalid(item, source, document, lines=lines)
+    if workload.origin is None:
+        return workload
+    resources = {
+        str(container.get("name")): container.get("resources")
+        for _, container in iterate_containers(item.body)
+    }
+    return evolve(workload, rendered_resources=resources)
+
+
+def _parse_valid_or_invalid(
+    item: APIObject, source: str, document: Document, *, lines: bool
+) -> Workload:
     try:
         return _parse_valid(item, source, document, lines=lines)
     except InputError as error:

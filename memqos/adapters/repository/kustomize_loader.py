@@ -12,9 +12,8 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable
 from enum import Enum, auto
-from typing import Any, NamedTuple
 
 from attrs import Factory, define
 
@@ -24,15 +23,17 @@ from memqos.errors import InputError, MemqosError, redact_urls
 from memqos.formats.documents import Document, parse_documents
 from memqos.manifests.kustomization import (
     KUSTOMIZATIONS,
+    PatchEntry,
     Reference,
     Use,
-    inline_patches,
     is_inline,
     is_remote,
     only_lists_resources,
+    patch_entries,
     plugin_references,
     references,
 )
+from memqos.manifests.patches import Patch
 from memqos.manifests.rendering import is_template_error
 from memqos.reporting.findings import Location
 
@@ -53,28 +54,6 @@ class ProblemKind(Enum):
     TEMPLATE = auto()  # Another tool has to fill it in first.
 
 
-class Patch(NamedTuple):
-    """A patch file or an inline patch.
-
-    Attributes:
-        location: The file. For an inline patch, the kustomization and the line of its key.
-        selector: The ``target`` of its entry.
-        text: An inline patch, or None for a file.
-        is_block: Whether `text` is a literal block, whose lines follow `location`.
-    """
-
-    location: Location
-    selector: Mapping[str, Any]
-    text: str | None = None
-    is_block: bool = False
-
-    def locate(self, line: int) -> Location:
-        """Return where a line of the patch is written."""
-        if self.text is not None and not self.is_block:
-            return self.location
-        return Location(self.location.file, (self.location.line or 0) + line)
-
-
 @define
 class Inputs:
     """What a kustomization refers to, directly or through its bases.
@@ -85,7 +64,8 @@ class Inputs:
         files: The real path of each file to copy, including kustomizations, by its opened path.
         missing: The opened paths that do not exist, each with its use.
         linked_bases: The bases that Kustomize reaches through a link, by their opened paths.
-        patches: The patches, in the order in which they are applied.
+        patches: The patches, in the order in which they are applied, by the file and JSON path of
+            their entries. Several entries can name one patch file.
     """
 
     paths: set[str] = Factory(set)
@@ -93,7 +73,7 @@ class Inputs:
     files: dict[str, str] = Factory(dict)
     missing: set[tuple[str, Use]] = Factory(set)
     linked_bases: dict[str, Kustomization] = Factory(dict)
-    patches: dict[Location, Patch] = Factory(dict)
+    patches: dict[tuple[str, str], Patch] = Factory(dict)
 
     def update(self, other: Inputs) -> None:
         """Add the inputs of a base."""
@@ -203,11 +183,19 @@ class KustomizationLoader:
         kustomization.document = kustomization.document or document
         if not only_lists_resources(document.data):
             kustomization.changes_resources = True
-        # Bases are built before patches are applied, wherever the fields are in the file.
-        patches_last = sorted(references(document.data), key=lambda item: item.use is Use.PATCH)
-        self._follow_all(kustomization, patches_last)
-        for patch in _locate_inline_patches(kustomization.file, document):
-            kustomization.inputs.patches[patch.location] = patch
+        self._follow_all(kustomization, references(document.data))
+        self._add_patches(kustomization, document)
+
+    def _add_patches(self, kustomization: Kustomization, document: Document) -> None:
+        """Add the inline patches, and the patch files that `_follow` has accepted."""
+        inputs, file = kustomization.inputs, kustomization.file
+        for entry in patch_entries(document.data):
+            opened = self._opened_path(entry.text)
+            if opened in inputs.files:
+                location = Location(kustomization.shown(opened))
+                inputs.patches[file, entry.json_path] = Patch(location, entry.selector)
+            elif is_inline(entry.text):
+                inputs.patches[file, entry.json_path] = _inline_patch(file, document, entry)
 
     def _follow_all(self, kustomization: Kustomization, found: Iterable[Reference]) -> None:
         """Follow each reference, even after a problem with another."""
@@ -262,11 +250,8 @@ class KustomizationLoader:
             return
 
         inputs.files[opened] = real
-        if use is Use.RESOURCE:
+        if use in (Use.RESOURCE, Use.PATCH):
             inputs.manifests.add(real)
-        elif use is Use.PATCH:
-            inputs.manifests.add(real)
-            inputs.patches[Location(shown)] = Patch(Location(shown), reference.selector)
         elif use is Use.PLUGIN:
             self._follow_plugin_config(kustomization, read_file(real), shown)
 
@@ -319,13 +304,12 @@ def _find_kustomization(directory: str, root: str) -> Kustomization:
     return kustomization
 
 
-def _locate_inline_patches(file: str, document: Document) -> Iterator[Patch]:
-    for json_path, text, selector in inline_patches(document.data):
-        key_line = document.locate(json_path)
-        # An index selects a line of a literal block ("patch: |"). For any other string,
-        # `locate` falls back to the line of the key.
-        is_block = document.locate(f"{json_path}[1]") != key_line
-        yield Patch(Location(file, key_line), selector, text, is_block)
+def _inline_patch(file: str, document: Document, entry: PatchEntry) -> Patch:
+    key_line = document.locate(entry.json_path)
+    # An index selects a line of a literal block ("patch: |"). For any other string,
+    # `locate` falls back to the line of the key.
+    is_block = document.locate(f"{entry.json_path}[1]") != key_line
+    return Patch(Location(file, key_line), entry.selector, entry.text, is_block)
 
 
 def _parse_unambiguous(content: bytes, source: str) -> list[Document]:

@@ -18,12 +18,13 @@ from memqos.adapters.repository.boundary import is_file_inside
 from memqos.adapters.repository.discovery import Inventory, Target, input_files
 from memqos.adapters.repository.helm import Chart
 from memqos.adapters.repository.kustomize import parse_kustomize_output
-from memqos.adapters.repository.kustomize_loader import Kustomization, Patch
+from memqos.adapters.repository.kustomize_loader import Kustomization
 from memqos.adapters.repository.source_files import SourceUse
 from memqos.base.wording import join_words
 from memqos.errors import InputError, MemqosError
 from memqos.formats.documents import Document
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.patches import Patch
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
 from memqos.manifests.rendering import target_kind
 from memqos.manifests.scan_record import Failure, RenderTarget, ScanRecord, output_failure

@@ -18,13 +18,13 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from attrs import Factory, define, evolve
 
 from memqos.adapters.repository.discovery import Inventory
-from memqos.adapters.repository.kustomize_loader import Patch
 from memqos.adapters.repository.plain_manifests import PlainReader
 from memqos.adapters.repository.render_queue import render_in_parallel, top_level_directories
 from memqos.adapters.repository.rendered_manifests import OutputReader, RenderedManifests
 from memqos.adapters.repository.source_files import review_source_files
 from memqos.formats.documents import Document
 from memqos.manifests.manifest_set import ManifestSet, with_unique_paths
+from memqos.manifests.patches import Patch
 from memqos.manifests.reader import Entry, ReadOptions, read_manifests
 from memqos.manifests.scan_record import ScanRecord, scan_report
 from memqos.reporting.findings import Report

@@ -102,3 +102,43 @@ def test_tiny_limit_below_its_request_is_reported_at_the_limit(others: dict[str,
     write_files({"web.yaml": yaml.safe_dump(manifest), **others})
 
     assert error_line() == ("web.yaml", "4Mi")
+
+
+def patch_entry(file: str, **target: str) -> dict[str, object]:
+    return {"path": file, "target": target}
+
+
+SMALL_BY_LABEL = patch_entry("small.yaml", labelSelector="size!=large")
+ADDED_CONTAINER = {"name": "log", "resources": {"requests": {"cpu": 2}, "limits": {"cpu": 1}}}
+
+
+@pytest.mark.parametrize(
+    ("patches", "file"),
+    [
+        ([SMALL_BY_LABEL, patch_entry("large.yaml", annotationSelector="a=b")], "small.yaml"),
+        ([SMALL_BY_LABEL, patch_entry("large.yaml", name="web", namespace="a")], "small.yaml"),
+        ([SMALL_BY_LABEL, patch_entry("small.yaml", labelSelector="a=b")], "small.yaml"),
+        ([{"patch": deployment("100Mi")}, {"path": "small.yaml"}], "small.yaml"),
+        ([patch_entry("add.yaml", name="web")], "add.yaml"),
+        ([{"path": "outdented.yaml"}], "outdented.yaml"),
+        ([SMALL_BY_LABEL, patch_entry("same.yaml", labelSelector="a=b")], "kustomization.yaml"),
+        ([patch_entry("small.yaml", name="w.+")], "kustomization.yaml"),
+    ],
+)
+def test_finding_points_to_the_patch_with_the_value_or_else_to_the_kustomization(
+    patches: object, file: str
+) -> None:
+    addition = {"op": "add", "path": "/spec/template/spec/containers/-", "value": ADDED_CONTAINER}
+    files = {
+        "web.yaml": workload(DEFAULTS),
+        "small.yaml": deployment("100Mi"),
+        "same.yaml": deployment("100Mi"),
+        "large.yaml": workload("{requests: {memory: 200Mi}, limits: {memory: 4Gi}}"),
+        "outdented.yaml": workload("{cpu: 1}"),
+        "add.yaml": yaml.safe_dump([addition]),
+    }
+    kustomization = yaml.safe_dump({"resources": ["web.yaml"], "patches": patches})
+    write_files({name: text for name, text in files.items() if name in kustomization})
+    write_files({"kustomization.yaml": kustomization})
+
+    assert error_line()[0] == file

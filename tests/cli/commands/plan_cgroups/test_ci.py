@@ -218,7 +218,10 @@ def test_kustomize_findings_point_to_the_base_despite_a_prefix(workspace: Path) 
     assert locations(KUSTOMIZE, "overlays/prod") == {("base/web.yaml", "11")}
 
 
-def test_kustomize_findings_point_to_the_patch_that_sets_resources(workspace: Path) -> None:
+@pytest.mark.parametrize("limit", ["1", "'${LIMIT}'"])
+def test_kustomize_findings_point_to_the_patch_that_sets_resources(
+    workspace: Path, limit: str
+) -> None:
     (workspace / "base").mkdir()
     (workspace / "base" / "web.yaml").write_text(DEPLOYMENT)
     overlay = workspace / "overlays" / "prod"
@@ -227,7 +230,10 @@ def test_kustomize_findings_point_to_the_patch_that_sets_resources(workspace: Pa
     (overlay / "kustomization.yaml").write_text(f"resources: [../../base]\n{patches}")
     (overlay / "labels.yaml").write_text("kind: Deployment\nmetadata: {name: web, labels: {a: b}}")
     (overlay / "json.yaml").write_text("- {op: remove, path: /spec/replicas}\n")
-    (overlay / "more.yaml").write_text("# for the sale\n" + DEPLOYMENT)
+    patch = DEPLOYMENT.replace(
+        "1Gi}, limits: {memory: 1028Mi", f"null}}, limits: {{memory: {limit}"
+    )
+    (overlay / "more.yaml").write_text("# for the sale\n" + patch)
 
     assert locations(KUSTOMIZE, "overlays/prod") == {("overlays/prod/more.yaml", "11")}
 

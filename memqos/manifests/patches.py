@@ -1,0 +1,230 @@
+"""Find the Kustomize patch that gave a container its request or limit.
+
+Kustomize records the file that defines an object, its *base*, but not the patches that changed it.
+memqos does not evaluate a patch's label or annotation selector either. It compares values instead:
+a patch whose value differs from the output was for another workload, or was overridden.
+
+A *field* is a path in a container, such as ``resources.limits.memory``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
+from typing import Any, NamedTuple
+
+from memqos.formats.documents import Document
+from memqos.formats.fields import lookup
+from memqos.manifests.kustomization import iterate_containers
+from memqos.manifests.rendering import has_template_syntax
+from memqos.manifests.workload import Workload
+from memqos.reporting.findings import Location
+
+
+class Patch(NamedTuple):
+    """A patch file or an inline patch.
+
+    Attributes:
+        location: The file. For an inline patch, the kustomization and the line of its key.
+        selector: The ``target`` of its entry.
+        text: An inline patch, or None for a file.
+        is_block: Whether `text` is a literal block, whose lines follow `location`.
+    """
+
+    location: Location
+    selector: Mapping[str, Any]
+    text: str | None = None
+    is_block: bool = False
+
+    def locate(self, line: int) -> Location:
+        """Return where a line of the patch is written."""
+        if self.text is not None and not self.is_block:
+            return self.location
+        return Location(self.location.file, (self.location.line or 0) + line)
+
+
+class _Assignment(NamedTuple):
+    """A value that a patch gives to a field."""
+
+    field: str
+    value: object  # None if the patch removes the field
+    location: Location
+
+
+class _Candidate(NamedTuple):
+    """A patch that may apply to the container."""
+
+    assignments: Sequence[_Assignment]
+    is_certain: bool  # whether it is known to select the workload
+
+
+class PatchTrace:
+    """What the base and the patches of a rendered workload say about some fields of a container.
+
+    Attributes:
+        name_in_base: The container's name before any patch has renamed it.
+    """
+
+    def __init__(
+        self,
+        workload: Workload,
+        container: str,
+        fields: Sequence[str],
+        base: Document | None,
+        patches: Sequence[tuple[Patch, Document]],
+    ) -> None:
+        """Read `patches`, which are in the order in which Kustomize applies them."""
+        self.name_in_base = container
+        self._workload = workload
+        self._container = container
+        self._fields = fields
+        self._base = base.data if base else None
+        self._candidates: list[_Candidate] = []  # The last patch comes first.
+        for patch, document in reversed(patches):
+            self._add(patch, document)
+
+    def find_patch(self) -> Location | None:
+        """Return the line of the last patch that has set one of the fields, if that is known."""
+        candidates = self._candidates_in_output()
+        if candidates and candidates[0].is_certain:
+            return candidates[0].assignments[0].location
+        for candidate in candidates:
+            for assignment in candidate.assignments:
+                if self._is_only_source(assignment):
+                    return assignment.location
+        return None
+
+    def is_from_base(self) -> bool:
+        """Return whether the base has the rendered values, and no patch may have set them."""
+        if self._candidates_in_output():
+            return False
+        if not any(iterate_containers(self._base)):
+            return True  # There is nothing to compare, as in a custom resource's nested template.
+        return all(self._is_in_output(name, self._base_value(name)) for name in self._fields)
+
+    def _add(self, patch: Patch, document: Document) -> None:
+        pod = self._workload.pod
+        selector = patch.selector or _implied_selector(document.data)
+        names = {pod.name, str(lookup(self._base, "metadata", "name") or pod.name)}
+        kind = pod.kind.partition(".")[0]
+        if not (_selects(selector.get("kind"), [kind]) and _selects(selector.get("name"), names)):
+            return
+
+        assignments = []
+        for field in self._fields:
+            if isinstance(document.data, list):
+                values = list(self._json_patch_values(document.data, field))
+            else:
+                values = list(_merge_patch_values(document.data, self.name_in_base, field))
+            if values:
+                json_path, value = values[-1]
+                line = document.locate(json_path) or document.line
+                assignments.append(_Assignment(field, value, patch.locate(line)))
+        if assignments:
+            self._candidates.append(_Candidate(assignments, _is_certain(selector, pod.namespace)))
+        if isinstance(document.data, list):
+            self._undo_rename(document.data)
+
+    def _json_patch_values(
+        self, operations: Sequence[object], field: str
+    ) -> Iterator[tuple[str, object]]:
+        """Yield the JSON path and the value wherever a JSON Patch sets or removes a field."""
+        keys = field.split(".")
+        for index, operation in enumerate(operations):
+            if lookup(operation, "op") == "test":
+                continue
+            path, value = _target_path(operation), lookup(operation, "value")
+            is_whole_container = lookup(value, "name") == self.name_in_base
+            if is_whole_container and lookup(value, *keys) is not None:
+                yield f"$[{index}].value.{field}", lookup(value, *keys)
+            if self._workload.container_at(path) not in (self._container, None):
+                continue
+            # An operation can divide the field anywhere between its path and its value. For
+            # example, it can have the path .../resources/limits and the value {memory: 1Gi}.
+            for depth in range(1, len(keys) + 1):
+                keys_in_path, keys_in_value = keys[:depth], keys[depth:]
+                if path.split(".")[-depth:] != keys_in_path:
+                    continue
+                amount = lookup(value, *keys_in_value)
+                is_removal = not value
+                if is_removal or amount is not None:
+                    yield ".".join([f"$[{index}].value", *keys_in_value]), amount
+
+    def _undo_rename(self, operations: Sequence[object]) -> None:
+        """Go back to the name that the container had before a JSON Patch."""
+        renamed = {
+            _target_path(item) for item in operations if lookup(item, "value") == self.name_in_base
+        }
+        for path, item in iterate_containers(self._base):
+            # An earlier patch can shift the indexes, so this may be another container.
+            is_in_output = item.get("name") in self._workload.container_names.values()
+            if f"{path}.name" in renamed and not is_in_output:
+                self.name_in_base = str(item.get("name"))
+                return
+
+    def _candidates_in_output(self) -> list[_Candidate]:
+        return [
+            candidate
+            for candidate in self._candidates
+            if all(self._is_in_output(item.field, item.value) for item in candidate.assignments)
+        ]
+
+    def _is_only_source(self, assignment: _Assignment) -> bool:
+        """Return whether neither the base nor another patch has the same value."""
+        field, value, location = assignment
+        for candidate in self._candidates:
+            for other in candidate.assignments:
+                if (other.field, other.value) == (field, value) and other.location != location:
+                    return False
+        return self._base_value(field) != value
+
+    def _is_in_output(self, field: str, value: object) -> bool:
+        if isinstance(value, str) and has_template_syntax(value.encode("utf-8", "replace")):
+            return True  # A later tool, such as envsubst, can make anything of ${LIMIT}.
+        container = {"resources": self._workload.rendered_resources.get(self._container)}
+        return bool(value == lookup(container, *field.split(".")))
+
+    def _base_value(self, field: str) -> object:
+        for _, item in iterate_containers(self._base):
+            if item.get("name") == self.name_in_base:
+                return lookup(item, *field.split("."))
+        return None
+
+
+def _implied_selector(data: object) -> dict[str, object]:
+    """Return what a patch without a ``target`` selects."""
+    return {
+        "kind": lookup(data, "kind"),
+        "name": lookup(data, "metadata", "name"),
+        "namespace": lookup(data, "metadata", "namespace"),
+    }
+
+
+def _selects(pattern: object, names: Collection[str]) -> bool:
+    """Match the usual forms of a selector's regular expression. Running it could hang."""
+    globs = str(pattern or "*").replace(".*", "*").split("|")
+    return any(fnmatchcase(name, glob.strip("^()$")) for glob in globs for name in names)
+
+
+def _is_certain(selector: Mapping[str, object], namespace: str) -> bool:
+    """Return whether a selector must select a workload whose kind and name it matches."""
+    if selector.get("labelSelector") or selector.get("annotationSelector"):
+        return False
+    # A patch that names no workload may belong to another base, and apply only there.
+    return bool(selector.get("name")) and _selects(selector.get("namespace"), [namespace])
+
+
+def _target_path(operation: object) -> str:
+    """Convert the pointer in an operation of a JSON Patch to a JSON path."""
+    # "/spec/containers/0/resources" becomes "$.spec.containers[0].resources".
+    return "$" + re.sub("/([0-9]+)", r"[\1]", str(lookup(operation, "path"))).replace("/", ".")
+
+
+def _merge_patch_values(data: object, container: str, field: str) -> Iterator[tuple[str, object]]:
+    """Yield the JSON path and the value wherever a strategic merge patch sets a field."""
+    *parents, key = field.split(".")
+    for path, item in iterate_containers(data):
+        amounts = lookup(item, *parents)
+        if item.get("name") == container and isinstance(amounts, dict) and key in amounts:
+            yield f"{path}.{field}", amounts[key]
