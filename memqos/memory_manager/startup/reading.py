@@ -77,6 +77,11 @@ def assess_reservation(inputs: ValidationInput) -> ValidationInput:
     return evolve(inputs, machine=recorded_machine(inputs.resolved.stored_state))
 
 
+def has_numa_sizes(inputs: ValidationInput) -> bool:
+    """Return whether the machine or its checkpoint shows the size of each NUMA node."""
+    return inputs.coverage.machine_known or bool(inputs.resolved.stored_state)
+
+
 def _missing_inputs(reading: NodeReading) -> Iterator[MissingInput]:
     """Yield the inputs that are missing from a snapshot, such as one from collect.sh."""
     if not reading.is_other_root:
