@@ -1,4 +1,9 @@
-"""Plan the manifests of a scan, with configuration files and the usage on a node."""
+"""Read the kubelet configuration and the node for ``plan-cgroups``, and plan with them.
+
+A *plan* has the cgroup values that kubelet would give the pods in some manifests. It can preview
+a change from the *current* configuration or version to a *proposed* one. The rules are in
+`memqos.memory_qos.plan`, and this module supplies only the facts that come from files.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +28,7 @@ from memqos.errors import HostIOError, InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.cpu_manager import infer_reserved_cpu
+from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_qos.model import Plan
@@ -31,23 +37,102 @@ from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
 from memqos.memory_qos.plan.usage import NodeUsage, unread_usage
 from memqos.memory_qos.plan.what_if import WhatIf, mark_existing
 from memqos.reporting.advice import MissingInput, MissingInputError
-from memqos.reporting.findings import Report
+from memqos.reporting.findings import Note, Report
 from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
+
+
+def read_plan_input(
+    scan: Scan,
+    *,
+    node: NodeChoice,
+    config_files: Sequence[str] = (),
+    proposed_file: str | None = None,
+    proposed_version: int | None = None,
+    root: Root | None = None,
+    validate: FieldValidation = FieldValidation.WARN,
+) -> PlanInput:
+    """Read the kubelet configurations and the node that belong to a set of manifests.
+
+    Args:
+        scan: The manifests, after they have been read and rendered.
+        node: Selects a Node object, and overrides its facts.
+        config_files: The current configuration, in merge order. Defaults to that of `root`.
+        proposed_file: A configuration to preview in place of the current one, or a Talos patch.
+        proposed_version: A minor version of kubelet to preview.
+        root: A node's root directory or snapshot, to read the usage and capacity from.
+        validate: How to treat unknown fields of a configuration.
+
+    Raises:
+        HostIOError: A file cannot be read.
+        InputError: A file is malformed, or `root` has no kubelet configuration.
+    """
+    # These files can be among the manifests, where the scan would report them as ignored.
+    scan.mark_in_use([*config_files, proposed_file] if proposed_file else config_files)
+
+    host = detected = usage = None
+    unchecked: tuple[Note, ...] = ()
+    if root is not None:
+        host = open_host(root)
+        detected, usage = read_usage(host, scan.plain.running())
+        unchecked = unread_usage(scan.plain.running_pod_files)
+    kubelet = KubeletReader(host, config_files, validate=validate)
+    if detected is not None and kubelet.version is not None:
+        detected = evolve(detected, kubelet_version=f"v1.{kubelet.version}")
+
+    # What the user states overrides a Node object, which overrides what was detected on the host.
+    facts, notes = node.resolve(scan.plain.nodes, detected=detected, pod_node=scan.plain.pod_node)
+    if kubelet.config is None and host is not None:
+        raise MissingInputError(
+            MissingInput.KUBELET_CONFIG, "the node has no kubelet configuration"
+        )
+
+    change = None
+    proposed_files: tuple[str, ...] = ()
+    if proposed_file is not None:
+        proposed = kubelet.with_proposed(proposed_file, facts.minor_version)
+        change = ProposedChange(proposed.config, proposed_version)
+        proposed_files = proposed.files
+    elif proposed_version is not None:
+        change = ProposedChange(kubelet_version=proposed_version)
+
+    reported_version = _reported_version(node, scan.plain, detected)
+    return PlanInput(
+        scan=scan,
+        kubelet=kubelet.with_version(facts.minor_version),
+        change=change,
+        node=facts,
+        usage=usage,
+        report=scan.report + Report(notes=notes, unchecked=unchecked),
+        proposed_files=proposed_files,
+        installed_version=kubelet.version or reported_version,
+    )
+
+
+def _reported_version(
+    node: NodeChoice, manifests: ManifestSet, detected: NodeFacts | None
+) -> int | None:
+    """Return the node's own minor version, even if the user asks for the plan of another one."""
+    without_version = node._replace(overrides=evolve(node.overrides, kubelet_version=None))
+    facts, _ = without_version.resolve(
+        manifests.nodes, detected=detected, pod_node=manifests.pod_node
+    )
+    return facts.minor_version
 
 
 @frozen(kw_only=True)
 class PlanInput:
-    """Everything that a plan reads from files.
+    """The inputs of a plan. They are read once, because any of them can be a pipe.
 
     Attributes:
         scan: The manifests.
         kubelet: The reader of the current configuration, and of the node if there is one.
         change: The change to preview, if any.
-        node: Facts about the node.
+        node: Facts about the node, with those that the user has overridden.
         usage: What the running containers use, if a node was read.
         report: What could not be read, and what was assumed.
         proposed_files: The proposed file, if any, after the files that it patches.
         installed_version: The minor version that the node or its Node object reports, if any.
+            A plan for a newer version is an upgrade, whose feature gates are checked.
     """
 
     scan: Scan
@@ -72,14 +157,25 @@ class PlanInput:
         hidden_pods: Collection[str] | None = None,
         source_dir: str = ".",
     ) -> Plan:
-        """Run `plan_targets`, `finish_plan` and `filter_plan`.
+        """Calculate and check the cgroup values, in the same steps as `memqos.plan_cgroups`.
 
-        They and `sources` describe the arguments.
+        Args:
+            kubelet_version: The current minor version, if the user states one.
+            what_if: Single settings to try on top of the configuration.
+            driver: The cgroup driver, instead of the configured one.
+            colocated: Whether all pods and their replicas run on this node.
+            allow_empty: Whether to accept manifests without pods.
+            fail_on: The severities and codes that count as failures, besides errors.
+            suppressions: The ignore rules, and the baseline of accepted findings.
+            hidden_pods: Pods that count toward the node's totals, but are not reported.
+            source_dir: The chart or kustomization that piped manifests were rendered from.
         """
+        # If the user named no manifests, check only the configuration, and do not ask for pods.
+        targets = self.scan.targets if self.scan.has_paths else {}
         plan = plan_targets(
             _current_config(self.kubelet),
             self.node,
-            self.scan.targets if self.scan.has_paths else {},
+            targets,
             kubelet_version=kubelet_version,
             change=self.change,
             what_if=what_if,
@@ -88,28 +184,35 @@ class PlanInput:
             colocated=colocated,
             allow_empty=allow_empty,
         )
-        host, files = self.kubelet.host, None
-        if host and not (self.change or plan.kubelet_starts):
-            plan = evolve(plan, report=self._startup_fixes(host, plan))
-            files = self.kubelet.config_files
+
+        # If a node's kubelet rejects its current configuration, give the same fix as the other
+        # commands that read a node. That fix covers the checkpoints, and names the file to edit.
+        files_to_edit = None
+        if self.kubelet.host and self.change is None and not plan.kubelet_starts:
+            plan = self._with_startup_fixes(self.kubelet.host, plan)
+            files_to_edit = self.kubelet.config_files
         plan = finish_plan(
             plan,
             self.kubelet.config,
             self.report,
             installed_version=self.installed_version,
-            files=files,
+            files=files_to_edit,
         )
-        if suppressions.baseline and self.scan.options.lines:  # A baseline can match by file.
+
+        # A baseline can match a finding by its file, so the locations must precede the filter.
+        if suppressions.baseline and self.scan.options.lines:
             plan = evolve(plan, report=self.sources(plan, source_dir).add_locations(plan.report))
         return filter_plan(plan, suppressions, fail_on=fail_on, hidden_pods=hidden_pods)
 
-    def _startup_fixes(self, host: Host, plan: Plan) -> Report:
-        version = None if plan.version_assumed else plan.config.minor_version
+    def _with_startup_fixes(self, host: Host, plan: Plan) -> Plan:
+        """Give each rejected setting the fix that ``validate-checkpoint`` advises for the node."""
+        known_version = None if plan.version_assumed else plan.config.minor_version
+        kubelet = self.kubelet.with_version(known_version)
         distribution = plan.config.kubelet.source.distribution
-        return complete_fixes(host, self.kubelet.with_version(version), distribution, plan.report)
+        return evolve(plan, report=complete_fixes(host, kubelet, distribution, plan.report))
 
     def sources(self, plan: Plan, directory: str = ".") -> SourceMap:
-        """Return the lookup of source lines.
+        """Return the lookup from each finding of a plan to the file and line to edit.
 
         Args:
             plan: The result of `plan`.
@@ -126,70 +229,20 @@ class PlanInput:
 
 
 def _current_config(kubelet: KubeletReader) -> KubeletConfig | None:
-    """Return the configuration, with what the node's ``cpu_manager_state`` says about it."""
+    """Return the current configuration, with what the node shows about it, if one was read."""
     config, host = kubelet.config, kubelet.host
     if config is None or host is None:
         return config
-    policy = None
-    with suppress(HostIOError, InputError):  # only root can read it, and it may be damaged
+    # The fix for a rejected Memory QoS setting is to remove it if the node has it already, but to
+    # make it work if it is new. This configuration is the node's, so none of its settings is new.
+    config = mark_existing(config, current=config)
+    # A node that has run the static CPU policy reserves CPUs, even if memqos cannot see where.
+    return infer_reserved_cpu(config, _recorded_cpu_policy(host, kubelet))
+
+
+def _recorded_cpu_policy(host: Host, kubelet: KubeletReader) -> str | None:
+    """Return the policy in the node's ``cpu_manager_state``, or None if it is unknown."""
+    with suppress(HostIOError, InputError):  # Only root can read the file, and it may be damaged.
         if data := read_cpu_checkpoint(host, find_root_dir(host, kubelet.given_root_dir)):
-            policy = parse_cpu_state(data, kubelet.version or DEFAULT_KUBELET).policy
-    return infer_reserved_cpu(mark_existing(config, config), policy)
-
-
-def read_plan_input(
-    scan: Scan,
-    *,
-    node: NodeChoice,
-    config_files: Sequence[str] = (),
-    proposed_file: str | None = None,
-    proposed_version: int | None = None,
-    root: Root | None = None,
-    validate: FieldValidation = FieldValidation.WARN,
-) -> PlanInput:
-    """Read the kubelet configurations and the node that belong to a set of manifests.
-
-    Args:
-        scan: The manifests, after they have been read and rendered.
-        node: Selects a Node object, and overrides its facts.
-        config_files: The current configuration file. Defaults to the one in `root`.
-        proposed_file: A configuration to preview; see `KubeletReader.with_proposed`.
-        proposed_version: A minor version of kubelet to preview.
-        root: A node's root directory or snapshot, to read the usage and capacity from.
-        validate: How to treat unknown fields of a configuration.
-
-    Raises:
-        HostIOError: A file cannot be read.
-        InputError: A file is malformed, or `root` has no kubelet configuration.
-    """
-    scan.mark_in_use([*config_files, *filter(None, [proposed_file])])
-    host = None if root is None else open_host(root)
-    detected, usage = (None, None) if host is None else read_usage(host, scan.plain.running())
-    kubelet = KubeletReader(host, config_files, validate=validate)
-    if detected is not None and kubelet.version is not None:
-        detected = evolve(detected, kubelet_version=f"v1.{kubelet.version}")
-    facts, notes = node.resolve(scan.plain.nodes, detected=detected, pod_node=scan.plain.pod_node)
-    if kubelet.config is None and host is not None:
-        raise MissingInputError(
-            MissingInput.KUBELET_CONFIG, "the node has no kubelet configuration"
-        )
-    change = proposed = None
-    if proposed_file is not None:
-        proposed = kubelet.with_proposed(proposed_file, facts.minor_version)
-    if proposed is not None or proposed_version is not None:
-        change = ProposedChange(proposed.config if proposed else None, proposed_version)
-    unchecked = () if host is None else unread_usage(scan.plain.running_pod_files)
-    as_reported = node._replace(overrides=evolve(node.overrides, kubelet_version=None))
-    reported, _ = as_reported.resolve(
-        scan.plain.nodes, detected=detected, pod_node=scan.plain.pod_node
-    )
-    return PlanInput(
-        scan=scan,
-        kubelet=kubelet.with_version(facts.minor_version),
-        change=change,
-        node=facts,
-        usage=usage,
-        report=scan.report + Report(notes=notes, unchecked=unchecked),
-        proposed_files=proposed.files if proposed else (),
-        installed_version=kubelet.version or reported.minor_version,
-    )
+            return parse_cpu_state(data, kubelet.version or DEFAULT_KUBELET).policy
+    return None
