@@ -89,6 +89,9 @@ MEMBERS = {
     # The Talos OOM handler
     "OOMConfig": "interval_ns notes",
     "VictimSelection": "report to_dict",
+    # Triage
+    "KillExplanation": "pod container diagnoses",
+    "OOMAnalysis": "kills report to_dict",
     # Errors
     "HostIOError": "path message errno",
     "InputError": "message source document line path",

@@ -4,6 +4,7 @@ Start with `memqos.core`, whose five functions apply the rules to plain data: `p
 `compare_drift`, `container_memory`, `evaluate_trigger` and `select_victim`.
 
 `validate_checkpoint`, `plan_cgroups` and `audit_cgroups` apply the rules to an entire node.
+`reserve_memory` calculates ``reservedMemory``, and `explain_oom` says why a pod was killed.
 Sizes are in bytes. Only `memqos.adapters` performs I/O. Names are imported on first use.
 
 Only the members that ``docs/api.md`` lists are public.
@@ -81,6 +82,9 @@ if TYPE_CHECKING:
     )
     from memqos.reporting.findings import Evidence, Finding, Location, Note, Report, Status
     from memqos.reporting.rules import Severity
+    from memqos.triage.explain import explain_oom
+    from memqos.triage.postmortem.analysis import OOMAnalysis
+    from memqos.triage.postmortem.explanations import KillExplanation
 
 
 __all__ = [
@@ -112,6 +116,7 @@ __all__ = [
     "Hugepages",
     "ImageStatus",
     "KernelImage",
+    "KillExplanation",
     "KubeletConfig",
     "Location",
     "Machine",
@@ -122,6 +127,7 @@ __all__ = [
     "NodeDrift",
     "NodeFacts",
     "Note",
+    "OOMAnalysis",
     "OOMClass",
     "OOMConfig",
     "OOMPolicy",
@@ -155,6 +161,7 @@ __all__ = [
     "compare_drift",
     "container_memory",
     "evaluate_trigger",
+    "explain_oom",
     "parse_iomem",
     "parse_kubelet",
     "parse_manifests",
@@ -211,5 +218,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "KUBELET_CONFIGURATION MissingInput NODE SkippedCheck Step",
             "reporting.findings": "Evidence Finding Location Note Report Status",
             "reporting.rules": "Severity",
+            "triage.explain": "explain_oom",
+            "triage.postmortem.analysis": "OOMAnalysis",
+            "triage.postmortem.explanations": "KillExplanation",
         },
     )

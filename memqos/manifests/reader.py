@@ -25,7 +25,7 @@ from memqos.formats.client_objects import ManifestInput
 from memqos.formats.documents import Document
 from memqos.manifests.admission import parse_overhead
 from memqos.manifests.amounts import MEMORY_KEY, ResourcesBlock, find_resources
-from memqos.manifests.clients import as_documents
+from memqos.manifests.clients import as_documents, as_json_list
 from memqos.manifests.custom_resources import split_templates
 from memqos.manifests.definitions import Definitions, LimitRanges
 from memqos.manifests.kinds import is_supported
@@ -57,11 +57,13 @@ class Manifests:
         nodes: The Node objects.
         notes: Assumptions and skipped input.
         written: The objects as they are written.
+        text: The same as JSON. `written` lacks the statuses and Events that record kills.
     """
 
     nodes: tuple[NodeFacts, ...]
     notes: tuple[str, ...]
     written: ManifestSet = field(repr=False)
+    text: str = field(repr=False)
 
 
 def parse_manifests(manifests: ManifestInput, *, node_name: str | None = None) -> Manifests:
@@ -81,13 +83,15 @@ def parse_manifests(manifests: ManifestInput, *, node_name: str | None = None) -
         InputError: A document is invalid, or the API server would reject a pod's resources.
     """
     require_optional(node_name, str, "node_name")
-    written = read_argument(manifests, "manifests")
+    documents = list(as_documents(manifests, "manifests"))
+    written = read_manifests(Entry(document, "manifests") for document in documents)
     admitted = admit_valid(written, NodeFacts(name=node_name))
     pods = [workload.pod for workload in admitted.workloads]
     return Manifests(
         written=written if node_name is None else written.narrowed_to(pods),
         nodes=written.nodes,
         notes=tuple(note.message for note in admitted.report.notes),
+        text=as_json_list(documents, node_name),
     )
 
 
@@ -170,9 +174,12 @@ def read_manifests(
     return collector.result()
 
 
-def read_argument(manifests: object, name: str) -> ManifestSet:
+def read_argument(
+    manifests: object, name: str, options: ReadOptions = DEFAULT_OPTIONS
+) -> ManifestSet:
     """Read the `ManifestInput` argument called `name`. See `read_manifests`."""
-    return read_manifests(Entry(document, name) for document in as_documents(manifests, name))
+    entries = (Entry(document, name) for document in as_documents(manifests, name))
+    return read_manifests(entries, options)
 
 
 class _Collector:

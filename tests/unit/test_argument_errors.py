@@ -92,6 +92,7 @@ VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
     "compare_drift": {"recorded": {0: 1}, "current": {0: 1}},
     "container_memory": {"qos_class": "Burstable", "request_bytes": 4096},
     "evaluate_trigger": {"variables": {}, "policy": memqos.OOMPolicy(trigger="true")},
+    "explain_oom": {"log": "[    0.000000] Linux version 6.12.0\n"},
     "parse_iomem": {"text": ""},
     "parse_kubelet": {"config": {}},
     "parse_manifests": {"manifests": []},

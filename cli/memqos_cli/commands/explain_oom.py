@@ -9,13 +9,13 @@ from memqos.adapters.fs.files import read_log
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
-from memqos.errors import InputError
+from memqos.errors import FileKind, InputError
 from memqos.placement.site import site_of
 from memqos.reporting.findings import Report
 from memqos.reporting.rules.postmortem import CAUSES
 from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
 from memqos.triage.postmortem.parsing.unrelated_lines import shorten_log
-from memqos.triage.postmortem.report import explain_text
+from memqos.triage.postmortem.report import FAILED_START, explain_text
 from memqos_cli.options.common import (
     explaining_argument,
     filenames_option,
@@ -25,7 +25,7 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.options.pod_names import load_pods
 from memqos_cli.options.report import ReportCommand, report_options
-from memqos_cli.options.wrong_files import failed_start_notes
+from memqos_cli.options.wrong_files import run_hint
 from memqos_cli.output.model import Output
 from memqos_cli.output.oom.postmortem import LOG_HINTS, analysis_screen
 from memqos_cli.output.report import finish
@@ -76,11 +76,19 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
         analysis = explain_text(text, pods, source=log, pod_objects=pod_objects, node=node)
     except InputError as error:
         raise error.locate(source=log) from None
-    if not analysis.events:
-        output = evolve(output, added=output.added + Report(notes=failed_start_notes(text, log)))
+    analysis = evolve(analysis, report=_with_startup_hint(analysis.report, log))
     finish(
         analysis,
         output,
         lambda: analysis_screen(analysis, log, output, subject=subject),
         hints=LOG_HINTS,
     )
+
+
+def _with_startup_hint(report: Report, log: str) -> Report:
+    """If the log shows that kubelet failed to start, name the command that explains why."""
+    if FAILED_START not in report.notes:
+        return report
+    message = f"{FAILED_START.message}; {run_hint(FileKind.STARTUP_LOG, log)}"
+    others = [item for item in report.notes if item != FAILED_START]
+    return evolve(report, notes=[*others, evolve(FAILED_START, message=message)])

@@ -23,7 +23,6 @@ from memqos.errors import (
     UnexpectedManifestsError,
     WrongFileError,
 )
-from memqos.reporting.findings import Note
 from memqos_cli.options.common import passed_parameters
 from memqos_cli.options.defaults import SettingsCommand
 from memqos_cli.options.named_files import has_name, help_names, is_output, string_values
@@ -136,17 +135,8 @@ def suggest_command(arguments: Iterable[str]) -> str:
     """Name the command that reads the first recognized file among the arguments, or return ""."""
     for name in arguments:
         if kinds := _recognize(name):
-            return f"{name} is {kinds[0].value}; {_run_hint(kinds[0], name)}"
+            return f"{name} is {kinds[0].value}; {run_hint(kinds[0], name)}"
     return ""
-
-
-def failed_start_notes(text: str, name: str) -> list[Note]:
-    """Name the command that explains a log, if the log shows that kubelet failed to start."""
-    from memqos.memory_manager.reports.kubelet_log import shows_failed_start  # noqa: PLC0415 - slow
-
-    kind = FileKind.STARTUP_LOG
-    note = Note(f"this is {kind.value}; {_run_hint(kind, name)}", is_essential=True)
-    return [note] if shows_failed_start(text) else []
 
 
 def _recognize(name: str) -> tuple[FileKind, ...]:
@@ -196,7 +186,7 @@ def _place_hint(ctx: click.Context, kind: FileKind, name: str | None) -> str:
     """Say how to pass a file to the current command, or else which command reads it."""
     param = _parameter_to_suggest(ctx, kind)
     if param is None:
-        return _run_hint(kind, name)
+        return run_hint(kind, name)
     if not isinstance(param, click.Option):
         return "pass it as the argument, without an option"
     hint = f"pass it with {param.opts[0]}"
@@ -206,7 +196,8 @@ def _place_hint(ctx: click.Context, kind: FileKind, name: str | None) -> str:
     return hint
 
 
-def _run_hint(kind: FileKind, name: str | None) -> str:
+def run_hint(kind: FileKind, name: str | None) -> str:
+    """Say which command reads a file of this kind."""
     return f"to check it, run '{_command_line(kind, name)}'"
 
 

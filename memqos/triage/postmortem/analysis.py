@@ -28,14 +28,14 @@ _KINDS = ("OOM kill", "eviction", "rejected pod", "OOM event")
 
 @frozen(kw_only=True)
 class OOMAnalysis:
-    """The analysis of a log.
+    """The result of `explain_oom`.
 
     Attributes:
         events: Every event, oldest first, including those that found no victim.
         groups: The events by workload and cause, most frequent first.
         node_findings: The problems of a node or its OOM handler that no single event shows.
         exits: The containers that exited with code 137 without an OOM event, as information.
-        report: `node_findings`, `exits` and the causes of each group. The main cause is an error,
+        report: The causes by workload, and the problems of the nodes. A main cause is an error,
             so the status is OK only for a log without events.
     """
 
@@ -44,6 +44,13 @@ class OOMAnalysis:
     node_findings: tuple[Finding, ...] = ()
     exits: tuple[Finding, ...] = ()
     report: Report
+
+    @property
+    def kills(self) -> tuple[KillExplanation, ...]:
+        """Each kill and eviction, oldest first, as in ``to_dict()["kills"]``."""
+        return tuple(
+            item for item in self.events if item.event.outcome is not KillOutcome.NO_VICTIM
+        )
 
     def count_events(self) -> str:
         """Count the events by kind, as in ``2 OOM kills, 1 eviction, and 5 rejected pods``.
@@ -68,11 +75,13 @@ class OOMAnalysis:
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ``OOMKills`` document. See `Report.failures` for `fail_on`."""
-        events = [_event_fields(item) for item in self.events]
+        without_victim = [
+            item for item in self.events if item.event.outcome is KillOutcome.NO_VICTIM
+        ]
         fields = {
             "groups": [_group_fields(group) for group in self.groups],
-            "kills": [item for item in events if item["outcome"] != KillOutcome.NO_VICTIM],
-            "withoutVictim": [item for item in events if item["outcome"] == KillOutcome.NO_VICTIM],
+            "kills": [_event_fields(item) for item in self.kills],
+            "withoutVictim": [_event_fields(item) for item in without_victim],
         }
         return document("OOMKills", self.report.to_dict(fail_on), fields)
 

@@ -13,6 +13,9 @@ class KillExplanation(Incident):
     """An OOM event with its context and its diagnosis.
 
     Attributes:
+        pod: The victim's ``namespace/name``, or its UID if no input has the name. None if the
+            victim is not known to be in a pod.
+        container: The container's name, or else its short ID, if either is known.
         workload: The ``namespace/name`` of the pod's workload. If that is unknown, the victim's
             process name, the start of the pod's UID, or the cgroup.
         message: What happened, in complete sentences.

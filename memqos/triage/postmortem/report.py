@@ -13,6 +13,7 @@ from attrs import asdict, evolve
 
 from memqos.base.distributions import Distribution
 from memqos.base.wording import counted
+from memqos.errors import FileKind
 from memqos.manifests.pod import Pod
 from memqos.placement.logs import previous_boot
 from memqos.placement.site import Site, site_of
@@ -47,6 +48,8 @@ from memqos.triage.postmortem.victim_names import with_distinct_names, workload_
 PRESSURE_WITHOUT_EVICTION = Note(
     "kubelet reported memory pressure, but the input does not show an eviction that followed it"
 )
+#: The note for a log that has no kills, but shows that the Memory Manager stopped kubelet.
+FAILED_START = Note(f"this is {FileKind.STARTUP_LOG.value}", is_essential=True)
 
 
 def explain_text(
@@ -95,9 +98,12 @@ def explain_text(
         min_equals_max=min_equals_max,
         node=node,
     )
-    if analysis.report.failures():
-        return analysis
-    return evolve(analysis, report=analysis.report + _caveats_without_kills(log, node))
+    report = analysis.report
+    if not report.failures():
+        report += _caveats_without_kills(log, node)
+    if not analysis.events and _shows_failed_start(text):
+        report += Report(notes=[FAILED_START])
+    return evolve(analysis, report=report)
 
 
 def explain_log(
@@ -175,6 +181,12 @@ def _caveats_without_kills(log: ParsedLog, node: KnownNode) -> Report:
     if log.starts_at_boot:  # The kill may have preceded a reboot.
         return Report(notes=previous_boot(site))
     return Report()
+
+
+def _shows_failed_start(text: str) -> bool:
+    from memqos.memory_manager.reports.kubelet_log import shows_failed_start  # noqa: PLC0415 - slow
+
+    return shows_failed_start(text)
 
 
 def _signs_of_missed_events(log: ParsedLog) -> Iterator[Note]:

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from memqos import NodeFacts, parse_quantity, plan_cgroups, reserve_memory
+from memqos import NodeFacts, explain_oom, parse_quantity, plan_cgroups, reserve_memory
 from memqos.adapters import Host
 from memqos.adapters.node.checkpoint.machine import read_topology
 from memqos.errors import InputError
@@ -25,6 +25,7 @@ pytestmark = pytest.mark.usefixtures("as_root", "workstation")
 
 #: The options of each command whose facts its function can take.
 OPTIONS = {
+    "explain-oom": "-f",
     "plan-cgroups": "-f --kubelet-config --kubelet-version --capacity --diff --diff-version",
     "reserve-memory": "--kubelet-config --kubelet-version --machine-info --numa-node",
 }
@@ -45,6 +46,10 @@ def parse(arguments: list[str]) -> Namespace | None:
 
 def read(name: str | None) -> str | None:
     return Path(name).read_text(errors="replace") if name else None
+
+
+def explain(options: Namespace) -> Any:
+    return explain_oom(read(options.path), read(options.f) or ())
 
 
 def preview(options: Namespace) -> Any:
@@ -70,6 +75,7 @@ def reserve(options: Namespace) -> Any:
 
 
 FUNCTIONS: dict[str, Callable[[Namespace], Any]] = {
+    "explain-oom": explain,
     "plan-cgroups": preview,
     "reserve-memory": reserve,
 }
@@ -80,6 +86,10 @@ def can_take(command: str, options: Namespace, directory: Path) -> bool:
     files = [vars(options).get(name) for name in ("f", "kubelet_config", "diff", "kernel_log")]
     if command == "plan-cgroups":
         if not (options.diff or options.diff_version):
+            return False
+        files.append(options.path)
+    if command == "explain-oom":
+        if not options.path:
             return False
         files.append(options.path)
     if command == "reserve-memory" and (options.path or not options.kubelet_config):
@@ -104,10 +114,11 @@ def regression_steps() -> Iterator[Any]:
 
 
 def comparable(document: dict[str, Any], files: list[str]) -> Any:
-    """Remove the locations, the names of the inputs, and the notes about options."""
+    """Remove the locations, the names of the inputs, and the hints about the command line."""
     notes = [note for note in document["notes"] if not note["message"].startswith("--")]
-    names = "|".join(map(re.escape, [*files, "text", "proposed_config"]))
+    names = "|".join(map(re.escape, [*files, "text", "proposed_config", "log", "pods"]))
     text = re.sub(rf"\b(?:{names})(?::\d+)?\b", "INPUT", json.dumps(document | {"notes": notes}))
+    text = re.sub(r"; to check it, run '[^']*'", "", text)
     return json.loads(text, object_hook=without_location)
 
 

@@ -1,0 +1,105 @@
+"""Tests of the public `explain_oom`."""
+
+import json
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+import yaml
+
+from memqos import Status, explain_oom, parse_manifests
+from memqos.errors import InputError
+from tests.support.program import memqos
+
+
+QUIET_LOG = "[    0.000000] Linux version 6.12.0\n"
+KILL = "Out of memory: Killed process 7 (app) total-vm:8kB, anon-rss:4kB, file-rss:0kB"
+#: Each converts a PodList into another kind of ``pods`` argument.
+FORMS: dict[str, Callable[[Any], Any]] = {
+    "json": json.dumps,
+    "yaml": yaml.safe_dump,
+    "mapping": dict,
+    "iterator": lambda pods: iter(pods["items"]),
+    "parsed": parse_manifests,
+}
+
+
+def replica(number: int, *, node: str = "worker", reason: str = "OOMKilled") -> dict[str, Any]:
+    owner = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "controller": True}
+    ended = {"reason": reason, "finishedAt": f"2025-01-01T00:00:0{number}Z"}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": f"db-{number}",
+            "namespace": "shop",
+            "uid": f"00000000-0000-0000-0000-00000000000{number}",
+            "ownerReferences": [owner],
+        },
+        "spec": {
+            "nodeName": node,
+            "containers": [{"name": "app", "resources": {"limits": {"memory": "1Gi"}}}],
+        },
+        "status": {"containerStatuses": [{"name": "app", "lastState": {"terminated": ended}}]},
+    }
+
+
+def pod_list(*pods: dict[str, Any]) -> dict[str, Any]:
+    return {"apiVersion": "v1", "kind": "List", "items": list(pods)}
+
+
+@pytest.mark.parametrize("log", [None, QUIET_LOG])
+@pytest.mark.parametrize("form", FORMS)
+def test_kills_name_each_victim_of_a_workload(form: str, log: str | None) -> None:
+    analysis = explain_oom(log, FORMS[form](pod_list(replica(0), replica(1))))
+
+    (finding,) = analysis.report.failures()
+    assert [(kill.pod, kill.container, kill.diagnoses[0].code) for kill in analysis.kills] == [
+        ("shop/db-0", "app", finding.code),
+        ("shop/db-1", "app", finding.code),
+    ]
+
+
+@pytest.mark.parametrize(("reason", "status"), [("OOMKilled", "FAIL"), ("Completed", "OK")])
+@pytest.mark.parametrize("form", FORMS)
+def test_pods_without_a_log_get_the_answer_of_the_command(
+    form: str, reason: str, status: str
+) -> None:
+    pods = pod_list(replica(0, reason=reason))
+    printed = memqos("explain-oom", "-", "-o", "json", stdin=json.dumps(pods).encode()).json
+
+    returned = explain_oom(None, FORMS[form](pods)).to_dict()
+
+    assert returned["status"] == status
+    assert returned | {"findings": None} == printed | {"findings": None}  # They name the input.
+
+
+def test_manifests_for_one_node_have_only_its_kills() -> None:
+    pods = parse_manifests([replica(0), replica(1, node="other")], node_name="other")
+
+    assert [kill.pod for kill in explain_oom(None, pods).kills] == ["shop/db-1"]
+
+
+@pytest.mark.parametrize(
+    ("log", "pods"), [("", [replica(0)]), ("\n", ()), (None, ()), (None, ""), (QUIET_LOG, "")]
+)
+def test_empty_input_is_refused(log: str | None, pods: Any) -> None:
+    with pytest.raises(InputError):
+        explain_oom(log, pods)
+
+
+def export_with_forged_kill(padding: int) -> str:
+    forged = f"{'x' * padding}\n\n_TRANSPORT=kernel\nMESSAGE={KILL}".encode()
+    data = b"__CURSOR=a\n_TRANSPORT=kernel\nMESSAGE=Linux version 6.12.0\n\n"
+    data += b"__CURSOR=b\n_TRANSPORT=stdout\nSYSLOG_IDENTIFIER=kubelet\nMESSAGE\n"
+    data += len(forged).to_bytes(8, "little") + forged + b"\n\n"
+    return data.decode(errors="replace")
+
+
+def test_binary_field_of_a_journal_export_cannot_forge_a_kill() -> None:
+    assert explain_oom(export_with_forged_kill(padding=1)).report.status() is Status.OK
+
+
+def test_journal_export_whose_lengths_were_lost_in_decoding_is_refused() -> None:
+    with pytest.raises(InputError, match="journalctl -o json"):
+        explain_oom(export_with_forged_kill(padding=100))
