@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Sequence
+from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import evolve
 
 from memqos.adapters.errors import describe_error
-from memqos.adapters.fs.files import read_log
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.audit import NodeAuditor, prepare_audit, require_node
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
@@ -60,12 +59,19 @@ _UNDECODED_CONFIG = Note(
 )
 
 
-def diagnose_node(
+class GivenLog(NamedTuple):
+    """A log to use instead of the node's own."""
+
+    name: str  # for messages and locations
+    pieces: Iterable[str]  # the text in whole lines, which can still be unread; see `read_log`
+
+
+def examine_node(
     host: Host,
     *,
     pods: tuple[Pod, ...] | None = None,
     pod_objects: PodObjects | None = None,
-    kernel_log: str | None = None,
+    kernel_log: GivenLog | None = None,
     kubelet_config: Sequence[str] = (),
     kubelet_version: int | None = None,
     hidden_pods: Collection[str] = (),
@@ -80,7 +86,7 @@ def diagnose_node(
         host: The node.
         pods: The running pods, if known.
         pod_objects: The same pods as Pod objects, for the kills and evictions in their statuses.
-        kernel_log: A file to read instead of the node's kernel log. ``-`` is standard input.
+        kernel_log: Replaces the node's kernel log.
         kubelet_config: Files to read instead of the node's configuration file.
         kubelet_version: The minor version, such as 37 for 1.37. None detects it.
         hidden_pods: The UIDs of pods to leave out.
@@ -181,15 +187,16 @@ def _check_kubelet(
     )
 
 
-def _read_kill_records(host: Host, file: str | None, *, has_pods: bool) -> KillRecords:
-    """Read the node's kernel log, or `file` instead, and what identifies the pods in it."""
-    log, source = None, file or host.display(KMSG)
+def _read_kill_records(host: Host, given: GivenLog | None, *, has_pods: bool) -> KillRecords:
+    """Read the node's kernel log, or `given` instead, and what identifies the pods in it."""
+    log = None
+    source = given.name if given else host.display(KMSG)
     skipped, unchecked = [], []
-    if file is None and not host.is_local and not has_kernel_log(host):
+    if given is None and not host.is_local and not has_kernel_log(host):
         skipped.append(NO_KERNEL_LOG)
     else:
         try:
-            log = _read_log(host, file, source)
+            log = _read_log(host, given, source)
         except MemqosError as error:
             unchecked.append(describe_error(error))
     return KillRecords(
@@ -201,7 +208,7 @@ def _read_kill_records(host: Host, file: str | None, *, has_pods: bool) -> KillR
         has_pod_logs=_can_list_pod_logs(host),
         distribution=read_distribution(host),
         # The cgroups are older than the log only if a snapshot is combined with a log file.
-        is_live=file is None or host.is_local,
+        is_live=given is None or host.is_local,
     )
 
 
@@ -213,10 +220,10 @@ def _can_list_pod_logs(host: Host) -> bool:
     return True
 
 
-def _read_log(host: Host, file: str | None, source: str) -> ParsedLog | None:
-    """Parse a log file or the node's kernel log. Return None if the latter has no kill."""
-    if file is not None:
-        text = shorten_log(read_log(file))
+def _read_log(host: Host, given: GivenLog | None, source: str) -> ParsedLog | None:
+    """Parse the given log or the node's kernel log. Return None if the latter has no kill."""
+    if given is not None:
+        text = shorten_log(given.pieces)
     else:
         text = read_kernel_log(host)
         if not _MENTIONS_KILL.search(text.lower()):

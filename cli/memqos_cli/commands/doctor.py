@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import click
 
-from memqos.adapters.doctor import diagnose_node
+from memqos.adapters.doctor import GivenLog, examine_node
+from memqos.adapters.fs.files import read_log
 from memqos.adapters.fs.host import Host
 from memqos.errors import MemqosError
 from memqos.reporting.rules.kubelet import PROCESS, REJECTED
@@ -85,11 +86,11 @@ def command(
     """
     require_one_stdin(*filenames, kernel_log)
     pods, pod_objects = read_pods(*filenames, keep_objects=True) if filenames else (None, None)
-    diagnosis, names = diagnose_node(
+    diagnosis, names = examine_node(
         host,
         pods=pods,
         pod_objects=pod_objects,
-        kernel_log=kernel_log,
+        kernel_log=None if kernel_log is None else GivenLog(kernel_log, read_log(kernel_log)),
         kubelet_config=kubelet_config,
         kubelet_version=kubelet_version,
         hidden_pods=source.hidden_uids,
