@@ -91,6 +91,7 @@ MEMBERS = {
     "VictimSelection": "report to_dict",
     # Triage
     "KillExplanation": "pod container diagnoses",
+    "NodeDiagnosis": "report to_dict",
     "OOMAnalysis": "kills report to_dict",
     # Errors
     "HostIOError": "path message errno",

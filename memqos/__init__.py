@@ -82,6 +82,7 @@ if TYPE_CHECKING:
     )
     from memqos.reporting.findings import Evidence, Finding, Location, Note, Report, Status
     from memqos.reporting.rules import Severity
+    from memqos.triage.doctor.diagnosis import NodeDiagnosis
     from memqos.triage.explain import explain_oom
     from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.explanations import KillExplanation
@@ -124,6 +125,7 @@ __all__ = [
     "MissingInput",
     "NUMAAssignments",
     "NUMANode",
+    "NodeDiagnosis",
     "NodeDrift",
     "NodeFacts",
     "Note",
@@ -218,6 +220,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "KUBELET_CONFIGURATION MissingInput NODE SkippedCheck Step",
             "reporting.findings": "Evidence Finding Location Note Report Status",
             "reporting.rules": "Severity",
+            "triage.doctor.diagnosis": "NodeDiagnosis",
             "triage.explain": "explain_oom",
             "triage.postmortem.analysis": "OOMAnalysis",
             "triage.postmortem.explanations": "KillExplanation",

@@ -1,5 +1,6 @@
 """The I/O layer. Each function takes the root of a node: ``/``, a mounted host, or a snapshot.
 
+- `diagnose_node` gives the result of ``memqos doctor``.
 - `audit_node` gives the result of ``memqos audit-cgroups``.
 - `validate_node` gives the result of ``memqos validate-checkpoint``.
 - `rebaseline_node` gives the result of ``memqos rebaseline-checkpoint``.
@@ -14,6 +15,7 @@ from memqos.base._util import load_on_demand
 
 
 if TYPE_CHECKING:
+    from memqos.adapters.doctor import diagnose_node
     from memqos.adapters.fs.host import Host
     from memqos.adapters.node.audit import audit_node
     from memqos.adapters.node.cgroup.tree import read_cgroups
@@ -26,6 +28,7 @@ if TYPE_CHECKING:
 __all__ = [
     "Host",
     "audit_node",
+    "diagnose_node",
     "read_cgroups",
     "read_validation_input",
     "rebaseline_node",
@@ -37,6 +40,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
+            "doctor": "diagnose_node",
             "fs.host": "Host",
             "node.audit": "audit_node",
             "node.cgroup.tree": "read_cgroups",

@@ -11,6 +11,7 @@ from attrs import evolve
 
 from memqos.adapters.errors import describe_error
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.audit import NodeAuditor, prepare_audit, require_node
 from memqos.adapters.node.capture_time import read_capture_time, read_uptime
 from memqos.adapters.node.cgroup.tree import POD_LOGS, read_log_names
@@ -22,15 +23,19 @@ from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_lo
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
+from memqos.base.arguments import require_booleans
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.kubelet.config import require_settings
 from memqos.manifests.pod import Pod
+from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.memory_qos.inputs import PodsInput
 from memqos.placement.site import site_of
 from memqos.placement.steps import place
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
+from memqos.triage.arguments import as_log, as_pod_list
 from memqos.triage.doctor.areas import Area, AreaName, unreadable_area
 from memqos.triage.doctor.cgroups import cgroups_area
 from memqos.triage.doctor.diagnosis import NodeDiagnosis
@@ -64,6 +69,54 @@ class GivenLog(NamedTuple):
 
     name: str  # for messages and locations
     pieces: Iterable[str]  # the text in whole lines, which can still be unread; see `read_log`
+
+
+def diagnose_node(
+    root: Root = "/",
+    *,
+    pods: PodsInput | None = None,
+    kernel_log: str | None = None,
+    kubelet_version: str | int | None = None,
+    use_ignores: bool = True,
+) -> NodeDiagnosis:
+    """Find out what is wrong with a node's memory, as ``memqos doctor`` does.
+
+    Checks kubelet's startup, the next reboot, the cgroups and the kills, and changes nothing.
+
+    Args:
+        root: The node's root directory or snapshot; this machine by default.
+        pods: The node's Pods and Events from the API server, as text, mappings or client objects,
+            or the result of `parse_manifests`. They are needed to find evictions.
+        kernel_log: The text that ``dmesg`` prints on the node. By default, a live node's own log
+            is read, which usually needs root. For a snapshot, that check is then skipped.
+        kubelet_version: Such as ``"1.38"``. Replaces the detected version.
+        use_ignores: Whether to honor the ``memqos/ignore`` annotations of `pods`.
+
+    Returns:
+        The findings of all checks. A file of the node or a log that cannot be used, such as an
+        empty one, is listed in `Report.unchecked`, and does not stop the other checks.
+
+    Raises:
+        HostIOError: The root cannot be opened.
+        InputError: An argument is malformed, or `pods` has manifests instead of running pods.
+        TypeError: An argument has the wrong type.
+    """
+    require_booleans(use_ignores=use_ignores)
+    running = pod_objects = log = None
+    if pods is not None:
+        pod_list = as_pod_list(pods)
+        running, pod_objects = pod_list.require_running("pods"), pod_list.pod_objects
+    if kernel_log is not None:
+        log = GivenLog("kernel_log", [as_log(kernel_log, "kernel_log")])
+    diagnosis, _ = examine_node(
+        open_host(root),
+        pods=running,
+        pod_objects=pod_objects,
+        kernel_log=log,
+        kubelet_version=known_minor_version(kubelet_version),
+        suppressions=Suppressions(reads_annotations=use_ignores),
+    )
+    return diagnosis
 
 
 def examine_node(

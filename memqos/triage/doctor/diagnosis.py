@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from attrs import evolve, frozen
 
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted, format_names
+from memqos.manifests.pod import Pod
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
+from memqos.memory_qos.audit.result import Audit
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Report, Severity, expand_findings
 from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX
@@ -19,14 +21,9 @@ from memqos.triage.doctor.fixes import reconcile_fixes
 from memqos.triage.doctor.urgency import urgency
 
 
-if TYPE_CHECKING:
-    from memqos.manifests.pod import Pod
-    from memqos.memory_qos.audit.result import Audit
-
-
 @frozen(kw_only=True)
 class NodeDiagnosis:
-    """The combined result for one node.
+    """The result of `diagnose_node`.
 
     Attributes:
         areas: One entry for each `AreaName`.

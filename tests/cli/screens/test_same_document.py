@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 
 from memqos import NodeFacts, explain_oom, parse_quantity, plan_cgroups, reserve_memory
-from memqos.adapters import Host
+from memqos.adapters import Host, diagnose_node
 from memqos.adapters.node.checkpoint.machine import read_topology
-from memqos.errors import InputError
+from memqos.errors import HostIOError, InputError
 from memqos.kubelet.sources.overrides import is_drop_in
 from tests.support.cases import case_directories, load_case
 from tests.support.program import memqos
@@ -25,6 +25,7 @@ pytestmark = pytest.mark.usefixtures("as_root", "workstation")
 
 #: The options of each command whose facts its function can take.
 OPTIONS = {
+    "doctor": "-f --root --kernel-log --kubelet-version",
     "explain-oom": "-f",
     "plan-cgroups": "-f --kubelet-config --kubelet-version --capacity --diff --diff-version",
     "reserve-memory": "--kubelet-config --kubelet-version --machine-info --numa-node",
@@ -46,6 +47,15 @@ def parse(arguments: list[str]) -> Namespace | None:
 
 def read(name: str | None) -> str | None:
     return Path(name).read_text(errors="replace") if name else None
+
+
+def diagnose(options: Namespace) -> Any:
+    return diagnose_node(
+        options.root or options.path or "/",
+        pods=read(options.f),
+        kernel_log=read(options.kernel_log),
+        kubelet_version=options.kubelet_version,
+    )
 
 
 def explain(options: Namespace) -> Any:
@@ -75,6 +85,7 @@ def reserve(options: Namespace) -> Any:
 
 
 FUNCTIONS: dict[str, Callable[[Namespace], Any]] = {
+    "doctor": diagnose,
     "explain-oom": explain,
     "plan-cgroups": preview,
     "reserve-memory": reserve,
@@ -116,7 +127,9 @@ def regression_steps() -> Iterator[Any]:
 def comparable(document: dict[str, Any], files: list[str]) -> Any:
     """Remove the locations, the names of the inputs, and the hints about the command line."""
     notes = [note for note in document["notes"] if not note["message"].startswith("--")]
-    names = "|".join(map(re.escape, [*files, "text", "proposed_config", "log", "pods"]))
+    names = "|".join(
+        map(re.escape, [*files, "text", "proposed_config", "log", "pods", "kernel_log"])
+    )
     text = re.sub(rf"\b(?:{names})(?::\d+)?\b", "INPUT", json.dumps(document | {"notes": notes}))
     text = re.sub(r"; to check it, run '[^']*'", "", text)
     return json.loads(text, object_hook=without_location)
@@ -134,7 +147,7 @@ def check_same_document(arguments: list[str]) -> None:
     printed = memqos(*arguments, "-o", "json").json
     try:
         returned = FUNCTIONS[arguments[0]](options).to_dict(options.fail_on)
-    except InputError:
+    except (InputError, HostIOError):
         assert (printed["status"], printed["findings"]) == ("UNKNOWN", [])
         return
     files = [name for name in arguments if Path(name).is_file()]
