@@ -25,7 +25,7 @@ from memqos.memory_manager.policy.static_policy import check_memory_manager
 from memqos.memory_manager.reasons import SIZE_DIFFERS, Reason, Verdict
 from memqos.memory_manager.startup.prediction import require_verdict
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate, with_coverage
-from memqos.memory_manager.state import MachineState
+from memqos.memory_manager.state import CheckpointContent, MachineState
 
 
 _ENCODERS = {Format.V1: encode_v1, Format.V2: encode_v2, Format.V3: encode_v3}
@@ -68,8 +68,8 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
             A tolerance of ``off`` prevents the update.
 
     Returns:
-        The new checkpoint, or the reason why an update is unsafe. A new checkpoint must match
-        the machine exactly, regardless of the order in which kubelet processes the pods. A
+        The new checkpoint, or the reason why an update is unsafe. The new bytes must load, and
+        match the machine exactly, regardless of the order in which kubelet processes the pods. A
         checkpoint with a field that memqos does not know is refused. A configuration error that
         cannot change the new checkpoint does not prevent it. No file is written.
 
@@ -122,20 +122,33 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     if original is None:
         return refuse("the two copies of the state in this v3 checkpoint contradict each other")
 
-    # A kubelet without any tolerance must accept the new state.
+    text = _ENCODERS[original.format](evolve(original.content, machine_state=state)).encode()
+
+    # A kubelet without any tolerance must load the new bytes, and accept the state in them.
+    reloaded = evolve(inputs, checkpoint=text).resolved.loaded
+    if not isinstance(reloaded, LoadedCheckpoint):
+        return refuse("kubelet would reject the updated checkpoint as corrupted")
+    if not _has_same_records(reloaded.content, evolve(loaded.content, machine_state=state)):
+        return refuse("kubelet would read other values from the updated checkpoint than intended")
     exact = evolve(settings, policy_options={})
-    content = evolve(loaded.content, machine_state=state)
-    verification = check_memory_manager(
-        exact, inputs.machine, evolve(loaded, content=content), inputs.kernel_image
-    )
+    verification = check_memory_manager(exact, inputs.machine, reloaded, inputs.kernel_image)
     if verification.reason is not Reason.EQUAL or verification.order_dependent:
         return refuse(
             "pods are pinned to overlapping sets of NUMA nodes, and kubelet restores the pods' "
             "assignments in random order, so startup could still fail after an update"
         )
-    text = _ENCODERS[original.format](evolve(original.content, machine_state=state)).encode()
     changes = _changes(loaded.content.machine_state or {}, state)
     return RebaselineResult(decision=decision, checkpoint=text, changes=changes)
+
+
+def _has_same_records(first: CheckpointContent, second: CheckpointContent) -> bool:
+    """Compare two checkpoints. An empty map and a null both mean that nothing is assigned."""
+    return (
+        first.policy_name == second.policy_name
+        and first.machine_state == second.machine_state
+        and (first.entries or {}) == (second.entries or {})
+        and (first.pod_entries or {}) == (second.pod_entries or {})
+    )
 
 
 def unknown_field_refusal(inputs: ValidationInput) -> str | None:

@@ -15,10 +15,11 @@ from memqos.memory_manager.checkpoint.checksum import (
     data_checksum,
 )
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encode_v3
+from memqos.memory_manager.checkpoint.loader import Format
 from memqos.memory_manager.policy.config import Tolerance, ToleranceSource
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.reasons import Reason, Verdict
-from memqos.memory_manager.remediation.rebaseline import StateChange, rebaseline
+from memqos.memory_manager.remediation.rebaseline import _ENCODERS, StateChange, rebaseline
 from memqos.memory_manager.remediation.remedy import Action
 from memqos.memory_manager.reports.validation import validate_checkpoint
 from memqos.memory_manager.startup.validate import with_coverage
@@ -239,3 +240,40 @@ def test_error_in_the_memory_settings_prevents_the_update(
 
     assert (result.decision.reason, result.checkpoint) == (reason, None)
     assert result.refusal
+
+
+@pytest.mark.parametrize(("entries", "is_refused"), [(None, True), ({}, False)])
+def test_hand_made_checkpoint_is_refused_if_its_new_checksum_would_be_wrong(
+    entries: object, is_refused: bool
+) -> None:
+    """Go hashes a null map differently from the empty one that an omitted field becomes."""
+    state = json.dumps(checkpoint(pinned=0) | {"entries": entries, "checksum": 0}).encode()
+
+    result = rebaseline(static_node(machine=DRIFTED, checkpoint=state, kubelet_version=37))
+
+    assert result.decision.verdict is Verdict.TOLERATED
+    assert (result.checkpoint is None, result.refusal is not None) == (is_refused, is_refused)
+
+
+SABOTAGED_ENCODERS: dict[str, Callable[[Any], str]] = {
+    "truncated": lambda new: encode_v1(new)[:-1],
+    "wrong checksum": lambda new: encode_v1(new).replace('"checksum":', '"checksum":1'),
+    "old sizes": lambda _: encode_v1(content(checkpoint())),
+    "no state": lambda new: encode_v1(evolve(new, machine_state={}, entries={})),
+    "other policy": lambda new: encode_v1(evolve(new, policy_name="None")),
+    "other pod": lambda new: encode_v1(evolve(new, entries={"web": new.entries["db"]})),
+}
+
+
+@pytest.mark.parametrize("fault", SABOTAGED_ENCODERS)
+def test_output_of_a_faulty_encoder_is_refused(
+    fault: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    inputs = static_node(machine=DRIFTED, checkpoint=encode_v1(content(checkpoint())).encode())
+    assert rebaseline(inputs).checkpoint is not None
+    monkeypatch.setitem(_ENCODERS, Format.V1, SABOTAGED_ENCODERS[fault])
+
+    result = rebaseline(inputs)
+
+    assert result.checkpoint is None
+    assert result.refusal is not None
