@@ -212,8 +212,14 @@ class Archive(Host):
                 raise TooLargeError("oversized headers")
             if member.size < 0:
                 raise ValueError("a file has a negative size")
+            name = _normalize(member.name)
             with file.content():
-                self._add(_normalize(member.name), _entry(tar, member))
+                # tar stores a file that it is given twice as a hard link to its first copy.
+                links_to_itself = member.islnk() and _normalize(member.linkname) == name
+                if links_to_itself and name in self._entries:
+                    self._limits.add_entry(name)
+                else:
+                    self._add(name, _entry(tar, member))
 
     def _add(self, name: str, entry: _Entry) -> None:
         """Add an entry and its ancestors. A later entry replaces one with the same name."""
