@@ -183,6 +183,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
         __name__,
         {
             "base.qos": "QOSClass ReservationPolicy",
+            "cgroup.drivers": "Driver",
             "cgroup.tree": "CgroupFiles CgroupTree",
             "core": "Candidate ClauseValue CompiledExpression ContainerMemory DriftResult "
             "Eligibility ImageStatus KernelImage OOMClass OOMPolicy ScoredCandidate Segment "
@@ -210,7 +211,6 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "memory_qos.audit.result": "Audit",
             "memory_qos.hierarchy": "CgroupNames",
             "memory_qos.model": "Plan PlannedCgroup",
-            "cgroup.drivers": "Driver",
             "memory_qos.plan.pipeline": "plan_cgroups",
             "memory_qos.protection": "CgroupMemory EffectiveProtection",
             "memory_qos.sizes": "parse_quantity",
