@@ -26,7 +26,7 @@ from memqos.base.versions import DEFAULT_KUBELET
 from memqos.cgroup.drivers import Driver
 from memqos.errors import HostIOError, InputError
 from memqos.formats.api_fields import FieldValidation
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, unread_file_notes
 from memqos.kubelet.validation.cpu_manager import infer_reserved_cpu
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeChoice, NodeFacts
@@ -96,6 +96,9 @@ def read_plan_input(
         change = ProposedChange(kubelet_version=proposed_version)
 
     reported_version = _reported_version(node, scan.plain, detected)
+    if host is not None:
+        unchecked += unread_file_notes(kubelet.config)
+        unchecked += unread_file_notes(change.config if change else None)
     return PlanInput(
         scan=scan,
         kubelet=kubelet.with_version(facts.minor_version),

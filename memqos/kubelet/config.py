@@ -144,8 +144,9 @@ class ConfigSource(SourceFacts):
         may_hide_reserved_cpu: Whether a node may reserve CPU in a place that was not seen. Its
             flags are not visible, or its CPU Manager has already run with the static policy.
         stated: The fields that the input sets, and the entries of its maps as ``FIELD.KEY``.
-        missing_files: The files that kubelet reads according to a node pool or a partial
-            configuration, but that were not supplied.
+        unread_files: The files that kubelet reads according to the input, but memqos did not.
+        missing_files: Those files if they may correct an error, because the input is a node pool
+            or a partial configuration.
         lacks_main_file: Whether the input has only flags for a file that was not supplied.
         existing_fields: The Memory QoS fields that the node has already, with the same value.
         talos_fragment: The `ConfigFragment` from which `parse_kubelet` read a Talos machine
@@ -159,6 +160,7 @@ class ConfigSource(SourceFacts):
     misspelled_fields: Mapping[str, str] = Factory(dict)
     may_hide_reserved_cpu: bool = False
     stated: frozenset[str] = frozenset()
+    unread_files: tuple[str, ...] = ()
     missing_files: tuple[str, ...] = ()
     lacks_main_file: bool = False
     existing_fields: frozenset[str] = frozenset()
@@ -382,6 +384,17 @@ def config_notes(config: KubeletConfig) -> list[Note]:
     if path := config.source.found_at:
         notes.insert(0, Note(f"kubelet's configuration was read from /{path}", is_detail=True))
     return notes
+
+
+def describe_unread_file(path: str) -> str:
+    """Ask for a file that the input names."""
+    return f"kubelet also reads {path}, which was not provided. Pass that file too"
+
+
+def unread_file_notes(config: KubeletConfig | None) -> tuple[Note, ...]:
+    """Return a note for each unread file. A result about a node is not OK if there is one."""
+    paths = config.source.unread_files if config else ()
+    return tuple(Note(describe_unread_file(path)) for path in paths)
 
 
 def may_be_static(config: KubeletConfig | None) -> bool:

@@ -357,6 +357,12 @@ class Report:
     unchecked: tuple[Note, ...] = field(default=(), converter=_distinct_notes)
     suppressed: tuple[Finding, ...] = ()
 
+    def __attrs_post_init__(self) -> None:
+        # What is only a note for one check can leave another without a result. Say it once.
+        unchecked = set(self.unchecked)
+        notes = tuple(note for note in self.notes if note not in unchecked)
+        object.__setattr__(self, "notes", notes)
+
     @property
     def is_conclusive(self) -> bool:
         """Whether memqos checked everything that it was asked to check."""

@@ -30,7 +30,7 @@ from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.base.arguments import require_booleans
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import MemqosError
-from memqos.kubelet.config import KubeletConfig, require_settings
+from memqos.kubelet.config import KubeletConfig, require_settings, unread_file_notes
 from memqos.kubelet.sources.loader import ConfigInput, as_config
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
@@ -194,6 +194,7 @@ def prepare_audit(
         pods=pods,
         names=names,
         notes=notes,
+        unchecked=unread_file_notes(config),
         page_size_assumed=tree.page_size is None and node.page_size is None,
         is_copy=not reads_host or not host.is_local,
         site=site,

@@ -10,8 +10,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
+from memqos.base._util import StrEnum
 from memqos.errors import InputError
 from memqos.formats.fields import is_template, require_literal
 from memqos.kubelet.sources.flags import is_kubelet_flag
@@ -135,10 +136,26 @@ def _name_and_value(item: object) -> tuple[str, str]:
     return name, text
 
 
-def config_paths(flags: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
+class FileRole(StrEnum):
+    """What kubelet takes from a file. Each value is the flag or the unit's key that names it."""
+
+    MAIN = "config"
+    DROP_INS = "config-dir"
+    ENVIRONMENT = "EnvironmentFile"
+
+
+class ReferencedFile(NamedTuple):
+    """A file or directory that kubelet's flags or unit name, with its path on the node."""
+
+    path: str
+    role: FileRole
+
+
+def config_paths(flags: Mapping[str, Sequence[str]]) -> tuple[ReferencedFile, ...]:
     """Return the paths in ``--config`` and ``--config-dir``."""
-    paths = [flags[name][-1] for name in ("config", "config-dir") if flags.get(name)]
-    return tuple(path for path in paths if path)
+    roles = (FileRole.MAIN, FileRole.DROP_INS)
+    files = [ReferencedFile(flags[role][-1], role) for role in roles if flags.get(role)]
+    return tuple(file for file in files if file.path)
 
 
 def root_dir_flag(flags: Mapping[str, Sequence[str]]) -> str | None:

@@ -22,6 +22,7 @@ from memqos.kubelet.config import (
     FIELDS,
     KubeletConfig,
     SourceFacts,
+    describe_unread_file,
     parse_kubelet_config,
     with_source,
 )
@@ -95,10 +96,7 @@ def _parse_settings(
 def _notes_for(fragment: ConfigFragment, document: Mapping[str, Any]) -> list[str]:
     """Return the assumptions that hold for the effective configuration, each once."""
     notes = [*_talos_notes(fragment), *fragment.notes]
-    notes += [
-        f"kubelet also reads {file}, which was not provided. Pass that file too"
-        for file in fragment.referenced_files
-    ]
+    notes += [describe_unread_file(file.path) for file in fragment.referenced_files]
     if lookup(document, "evictionHard", "memory.available"):
         notes = [note for note in notes if note != NO_THRESHOLD_NOTE]
     return list(dict.fromkeys(notes))
@@ -110,15 +108,17 @@ def _with_provenance(
     """Record in `config` where its settings came from, and which of them were not seen."""
     facts = _source_facts(fragment)
     facts.update(notes=config.notes, added_reservations=_added_reservations(fragment, document))
-    # If the input includes kubelet's whole file, the files that it names only get a note.
+    unread_files = tuple(file.path for file in fragment.referenced_files)
+    # If the input includes kubelet's whole file, an unread file does not excuse its errors.
     # A node pool is no such file, but the input from which a provisioning tool generates one.
     has_whole_file = not fragment.is_partial and not fragment.is_pool
     # If the flags go with a file but there are no fields, even the main file is missing.
-    expects_file = bool(fragment.referenced_files) or fragment.extends_file
+    expects_file = bool(unread_files) or fragment.extends_file
     return with_source(
         evolve(config, root_dir=fragment.root_dir),
         **facts,
-        missing_files=() if has_whole_file else fragment.referenced_files,
+        unread_files=unread_files,
+        missing_files=() if has_whole_file else unread_files,
         lacks_main_file=expects_file and not fragment.fields,
         flag_fields=frozenset(fragment.flags),
         merged_fields=fragment.merged_fields,

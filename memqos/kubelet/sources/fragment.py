@@ -16,6 +16,7 @@ from attrs import Factory, frozen
 from memqos.formats.fields import lookup
 from memqos.kubelet.config import FIELDS, QOS_GATE, SourceFacts
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
+from memqos.kubelet.sources.arguments import ReferencedFile
 from memqos.kubelet.sources.talos_memory import TalosMemory
 from memqos.kubelet.sources.unread import NamedSetting
 
@@ -64,7 +65,7 @@ class ConfigFragment(SourceFacts):
 
     # What the source does not show
     unread: tuple[NamedSetting, ...] = ()  # settings in places that memqos cannot interpret
-    referenced_files: tuple[str, ...] = ()  # files that it names, as in --config
+    referenced_files: tuple[ReferencedFile, ...] = ()  # unread files that it names, as in --config
     extends_file: bool = False  # The flags go with a configuration file that they do not name.
     eks_node_reservations: tuple[str, ...] = ()  # fields that an unseen NodeConfig may set
 
@@ -77,6 +78,11 @@ class ConfigFragment(SourceFacts):
     def describes_file(self) -> bool:
         """Whether the source stands for a configuration file or a drop-in, even an empty one."""
         return self.fields is not None
+
+    @property
+    def is_whole_file(self) -> bool:
+        """Whether it has kubelet's main file. A node pool is only the input for generating one."""
+        return self.describes_file and not self.is_partial and not self.is_pool
 
     @property
     def is_flags_only(self) -> bool:

@@ -41,6 +41,7 @@ class Service(NamedTuple):
         error: Why a file cannot be read or parsed. It counts only if the service starts kubelet.
         is_enabled: Whether systemd starts it at boot.
         sees_files: Whether every file that the command depends on was read.
+        unreadable_files: Those that exist but could not be read, relative to the node's root.
         missing_file: A required environment file that does not exist, or an empty string.
         replacing_file: The file that makes it lose kubeadm's ``--config``, or an empty string.
         masking_file: The file that masks it, or an empty string. `texts` has what that hides.
@@ -52,6 +53,7 @@ class Service(NamedTuple):
     error: MemqosError | None = None
     is_enabled: bool = False
     sees_files: bool = False
+    unreadable_files: tuple[str, ...] = ()
     missing_file: str = ""
     replacing_file: str = ""
     masking_file: str = ""

@@ -134,6 +134,7 @@ def _without_flags(node: Overrides) -> Overrides:
         flag_faults=(),
         flag_locations={},
         unread=(),
+        referenced_files=(),
         running_gates=None,
         next_start=None,
         shows_flags=True,  # The user's input shows them instead.

@@ -18,6 +18,7 @@ from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import FIELDS, parse_kubelet_config, read_gates
 from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, FlagProblem, NextStart
+from memqos.kubelet.sources.arguments import FileRole, ReferencedFile
 from memqos.kubelet.sources.command_line import KNOWN_FLAGS, READ_FLAGS, flag_setting
 from memqos.kubelet.sources.flags import FLAGS, mistaken_field
 from memqos.kubelet.sources.fragment import NO_FILE_DEFAULTS, ConfigFragment
@@ -56,6 +57,8 @@ def encode_overrides(overrides: Overrides) -> bytes:
     }
     if command.running_gates is not None:
         record["runningGates"] = command.running_gates
+    if command.referenced_files:
+        record["referencedFiles"] = dict(command.referenced_files)
     if command.flag_faults:
         record["flagFaults"] = list(map(_encode_flag_fault, command.flag_faults))
     return json.dumps(record, indent=2).encode() + b"\n"
@@ -89,11 +92,20 @@ def _decode_command(record: Mapping[str, object]) -> ConfigFragment:
         flag_faults=tuple(_decode_flag_fault(item, "$.flagFaults") for item in faults),
         flags=_decode_settings(record.get("flags"), "$.flags"),
         defaults=defaults,
+        referenced_files=_decode_references(record.get("referencedFiles"), "$.referencedFiles"),
         shows_flags=fields.boolean(record.get("showsFlags"), "$.showsFlags"),
         missing_config_dir=(
             None if directory is None else fields.string(directory, "$.missingConfigDir")
         ),
     )
+
+
+def _decode_references(value: object, path: str) -> tuple[ReferencedFile, ...]:
+    roles = fields.string_map(value, path)
+    try:
+        return tuple(ReferencedFile(file, FileRole(role)) for file, role in roles.items())
+    except ValueError:
+        raise InputError("a file has an unknown role", path=path) from None
 
 
 def _decode_settings(value: object, path: str) -> Mapping[str, Any]:

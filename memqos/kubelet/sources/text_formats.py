@@ -16,7 +16,13 @@ from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.kubelet.sources import distribution_formats
-from memqos.kubelet.sources.arguments import config_paths, group_literal_flags, root_dir_flag
+from memqos.kubelet.sources.arguments import (
+    FileRole,
+    ReferencedFile,
+    config_paths,
+    group_literal_flags,
+    root_dir_flag,
+)
 from memqos.kubelet.sources.flags import FLAGS, has_flag, mistaken_field, parse_flags, similar_flag
 from memqos.kubelet.sources.fragment import ConfigFragment, find_unread
 from memqos.kubelet.sources.shell_words import split_command, split_words
@@ -120,7 +126,8 @@ def _parse_extra_args(flags: Mapping[str, list[str]]) -> ConfigFragment:
 
 
 def _parse_k0s_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
-    return evolve(_parse_extra_args(flags), referenced_files=("/var/lib/k0s/kubelet-config.yaml",))
+    generated = ReferencedFile("/var/lib/k0s/kubelet-config.yaml", FileRole.MAIN)
+    return evolve(_parse_extra_args(flags), referenced_files=(generated,))
 
 
 def _parse_eks_bootstrap_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
@@ -137,7 +144,11 @@ def _parse_unit(text: str) -> ConfigFragment:
         message = "this is not valid systemd unit syntax. If it is a template, render it first"
         raise InputError(message, line=unit.invalid_lines[0])
     # A path with a specifier of systemd, such as /etc/default/%N, names no file to ask for.
-    files = tuple(path for path in unit.environment_files if "%" not in path)
+    files = [
+        ReferencedFile(path, FileRole.ENVIRONMENT)
+        for path in unit.environment_files
+        if "%" not in path
+    ]
     if not unit.arguments:
         config = _parse_variables(unit.variables)
     elif len(unit.arguments) == 1 and unit.text.endswith("kubelet"):

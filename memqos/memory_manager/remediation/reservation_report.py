@@ -35,6 +35,7 @@ from memqos.memory_manager.startup.validate import (
     evaluate,
     known_hardware,
     seen_state_files,
+    unread_node_files,
     uses_kep_6232,
 )
 from memqos.reporting.advice import (
@@ -80,6 +81,7 @@ def report_reservation(
         *default_access(inputs).talos.flag_warnings(),
     ]
     unchecked = [version_doubt] if version_doubt else []
+    unchecked += unread_node_files(inputs)
 
     notes = list(_config_notes(inputs, reservation))
     proposes_reservation = bool(reservation.fields)

@@ -27,7 +27,11 @@ from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.reports.reboot_risk import find_drift_risk, find_threshold_risk
 from memqos.memory_manager.reports.results import CheckpointValidation
 from memqos.memory_manager.startup.prediction import predict_startup, startup_uncertainty
-from memqos.memory_manager.startup.validate import ValidationInput, seen_state_files
+from memqos.memory_manager.startup.validate import (
+    ValidationInput,
+    is_existing_node,
+    seen_state_files,
+)
 from memqos.placement.site import Site, site_of
 from memqos.placement.steps import place, place_finding
 from memqos.reporting.advice import Command, MissingInput, Step, fix
@@ -135,8 +139,9 @@ def place_validation(draft: CheckpointValidation, site: Site) -> CheckpointValid
 def _setting_warnings(inputs: ValidationInput, node: NodeContext) -> Iterator[Finding]:
     """Yield the warnings about misspelled fields, and about flags that were passed for Talos."""
     if inputs.config is not None:
-        is_existing_node = inputs.coverage.is_node or inputs.checkpoint is not None
-        yield from misspellings(inputs.config, inputs.minor_version, is_node=is_existing_node)
+        yield from misspellings(
+            inputs.config, inputs.minor_version, is_node=is_existing_node(inputs)
+        )
     yield from node.access.talos.flag_warnings(node.names.flags if node.names else ())
 
 

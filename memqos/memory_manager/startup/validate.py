@@ -32,7 +32,7 @@ from memqos.base.versions import (
 )
 from memqos.core.iomem import KernelImage
 from memqos.errors import InputError
-from memqos.kubelet.config import KubeletConfig, config_notes
+from memqos.kubelet.config import KubeletConfig, config_notes, unread_file_notes
 from memqos.kubelet.feature_gates import (
     DRIFT_TOLERANCE_GATE,
     effective_gates,
@@ -356,6 +356,16 @@ def is_draft(inputs: ValidationInput) -> bool:
     return own is not None and config is not None and _RECORDED(own) != _RECORDED(config)
 
 
+def is_existing_node(inputs: ValidationInput) -> bool:
+    """Return whether the inputs have a node or its checkpoint, and not only a configuration."""
+    return inputs.coverage.is_node or inputs.checkpoint is not None
+
+
+def unread_node_files(inputs: ValidationInput) -> tuple[Note, ...]:
+    """Return the `unread_file_notes`, unless a configuration is checked without its node."""
+    return unread_file_notes(inputs.config) if is_existing_node(inputs) else ()
+
+
 def seen_state_files(inputs: ValidationInput) -> tuple[str, ...]:
     """Return the names of the state files that the inputs include."""
     files = {CPU_CHECKPOINT: inputs.cpu_checkpoint, MEMORY_CHECKPOINT: inputs.checkpoint}
@@ -389,7 +399,7 @@ def evaluate(
         result,
         other_failures=others.failures,
         skipped=(*_skipped_checks(inputs, result), *others.skipped),
-        unchecked=others.unchecked,
+        unchecked=(*others.unchecked, *unread_node_files(inputs)),
         assumption=assumption,
     )
     if not inputs.coverage.machine_known:  # The state of a placeholder machine means nothing.

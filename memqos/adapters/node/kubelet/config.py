@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, Union
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cpus import read_hardware
 from memqos.adapters.node.kubelet.config_layers import ConfigLayers
-from memqos.adapters.node.kubelet.given_config import GivenConfig, read_given_config
+from memqos.adapters.node.kubelet.given_config import read_given_config
 from memqos.adapters.node.kubelet.installation import find_malformed_file
 from memqos.adapters.node.kubelet.sources import next_sources, running_sources
 from memqos.adapters.node.kubelet.version import read_kubelet_version
@@ -213,7 +213,7 @@ class KubeletReader:
         proposed = read_given_config(files, self.host, follows_talos=current.is_talos)
         if patched := apply_proposed_patch(current, proposed.fragment):
             files = [*self.files, file]
-            proposed = GivenConfig(" and ".join(files), patched)
+            proposed = proposed._replace(name=" and ".join(files), fragment=patched)
         reader = KubeletReader(self.host, files, version=version, validate=self.validate)
         reader._layers.given = proposed  # Fill its cache, because a pipe cannot be read again.
         return reader

@@ -29,6 +29,7 @@ from memqos.adapters.node.kubelet.node_config import (
     read_node_files,
     runs_k0s,
 )
+from memqos.adapters.node.kubelet.references import resolve_references
 from memqos.adapters.node.kubelet.snapshot_sources import may_hide_config_dir
 from memqos.adapters.node.kubelet.sources import next_sources, running_sources
 from memqos.errors import MemqosError
@@ -112,7 +113,8 @@ class ConfigLayers:
         if find in self._settings_by_finder:
             return self._settings_by_finder[find]
         if given := self.given:
-            settings = _Settings(given.name, apply_node_overrides(host, given.fragment, find))
+            merged = apply_node_overrides(host, given.fragment, find)
+            settings = _Settings(given.name, resolve_references(merged, given.passed, host))
         elif found := find_node_config(host, find):
             settings = _Settings(*found)
         else:

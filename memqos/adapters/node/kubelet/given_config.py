@@ -25,6 +25,7 @@ from memqos.adapters.node.distribution import read_distribution, read_talos_vers
 from memqos.adapters.node.kubelet.config_files import parse_file
 from memqos.adapters.node.kubelet.installation import read_next_start
 from memqos.adapters.node.kubelet.node_config import SourceFinder, find_overrides, read_node_files
+from memqos.adapters.node.kubelet.references import PassedFiles, resolve_references
 from memqos.base.distributions import EKS, TALOS, Distribution, first_recognized
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
@@ -40,6 +41,7 @@ class GivenConfig(NamedTuple):
 
     name: str  # for messages
     fragment: ConfigFragment
+    passed: PassedFiles
 
 
 def read_given_config(
@@ -51,22 +53,19 @@ def read_given_config(
     """
     files = list_config_files(paths)
     parts = _parse_files(files, host, follows_talos=follows_talos)
-    merged = _merge_files(files, parts)
-
+    parts = _mark_drop_ins(files, parts)
+    passed = PassedFiles(dict(zip(files, parts)), any(map(os.path.isdir, paths)))
     # One input can refer to another, as a command line does with --config.
-    passed_names = {os.path.basename(os.path.normpath(path)) for path in paths}
-    not_passed = [
-        file for file in merged.referenced_files if os.path.basename(file) not in passed_names
-    ]
+    merged = resolve_references(reduce(apply_overlay, parts), passed)
+
     fragment = evolve(
         merged,
         # A setting that memqos could not read in one file is known if another file states it.
         unread=find_unread(merged.unread, *parts),
-        referenced_files=tuple(not_passed),
         fields_by_file=dict(item for part in parts for item in part.fields_by_file.items()),
         shows_flags=any(map(includes_flags, [merged, *parts])),
     )
-    return GivenConfig(" and ".join(files), fragment)
+    return GivenConfig(" and ".join(files), fragment, passed)
 
 
 def _parse_files(
@@ -88,18 +87,17 @@ def _parse_files(
                 follows_talos=follows_talos or any(earlier.is_talos for earlier in parts),
             )
         parts.append(part)
-        referenced += part.referenced_files
+        referenced += [reference.path for reference in part.referenced_files]
     return parts
 
 
-def _merge_files(files: Sequence[str], parts: Sequence[ConfigFragment]) -> ConfigFragment:
+def _mark_drop_ins(files: Sequence[str], parts: Sequence[ConfigFragment]) -> list[ConfigFragment]:
     # A *.conf file has only a part of the settings, unless any input names it as the main file.
-    referenced = [file for part in parts for file in part.referenced_files]
-    layers = [
+    referenced = [file.path for part in parts for file in part.referenced_files]
+    return [
         evolve(part, is_partial=True) if is_drop_in(file, referenced) else part
         for file, part in zip(files, parts)
     ]
-    return reduce(apply_overlay, layers)
 
 
 def apply_node_overrides(host: Host, given: ConfigFragment, find: SourceFinder) -> ConfigFragment:

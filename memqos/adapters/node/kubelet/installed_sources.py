@@ -30,6 +30,7 @@ from memqos.adapters.node.kubelet.unit_files import read_service
 from memqos.base.distributions import K3S, RKE2
 from memqos.errors import UnreadSettingError
 from memqos.formats.fields import is_template
+from memqos.kubelet.sources.arguments import FileRole, ReferencedFile
 from memqos.kubelet.sources.command_line import CommandLine
 from memqos.kubelet.sources.flags import FLAGS, Flags, has_flag
 from memqos.kubelet.sources.fragment import SETTINGS_HINT
@@ -67,13 +68,21 @@ _DEFAULT_LOCATIONS = (
 def installed_sources(host: Host, launcher: str, service: Service) -> NodeSources | None:
     """Return the sources of the service that starts kubelet, or None if none are found."""
     if launcher == "kubelet":
-        return _kubelet_service_sources(host, service)
+        sources = _kubelet_service_sources(host, service)
+        return None if sources is None else _with_unreadable_files(sources, service)
     if launcher in RANCHER_LAUNCHERS and "kubelet-arg" in service.flags:
         # The unit itself configures kubelet, so no file at a default location is needed.
         return installed_rancher_sources(host, launcher, service)
     if may_be_leftover(launcher, service):  # Any other installer may have replaced it.
         return default_sources(host)
     return default_sources(host, launcher)
+
+
+def _with_unreadable_files(sources: NodeSources, service: Service) -> NodeSources:
+    """Record the unit's unreadable files, which can set any flag."""
+    files = [ReferencedFile(f"/{path}", FileRole.ENVIRONMENT) for path in service.unreadable_files]
+    named_by_flags = sources.overrides.command.referenced_files
+    return sources.with_command(referenced_files=(*named_by_flags, *files))
 
 
 def _kubelet_service_sources(host: Host, service: Service) -> NodeSources | None:

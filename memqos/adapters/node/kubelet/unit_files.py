@@ -147,7 +147,13 @@ def _list_drop_ins(host: Host, units: Iterable[str]) -> list[str]:
 def _build_service(host: Host, name: str, files: _ServiceFiles, *, is_running: bool) -> Service:
     """Return the service, with `sees_files` set only if nothing unseen can change its command."""
     unit = files.unit
-    incomplete = Service(name, by_display_name(host, files.texts), unit, sees_files=False)
+    incomplete = Service(
+        name,
+        by_display_name(host, files.texts),
+        unit,
+        sees_files=False,
+        unreadable_files=tuple(files.unreadable),
+    )
     if unit is None:
         return incomplete
 

@@ -1,0 +1,181 @@
+"""A node's result does not improve when memqos reads fewer of kubelet's files."""
+
+import json
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.adapters.fs.roots import open_host
+from memqos.adapters.node.kubelet.sources import next_sources
+from memqos.errors import MemqosError
+from tests.support.cases import CASES
+from tests.support.installations import (
+    CONFIG,
+    FIELDS,
+    FLAGS,
+    HEALTHY,
+    config_text,
+    kubeadm_deb,
+    kubelet_arg,
+    variable,
+    write_node,
+)
+from tests.support.nodes import resize, write_files
+from tests.support.program import memqos
+
+
+ROOT = CASES.parents[2]
+MAIN = f"--config=/{CONFIG}"
+KUBEADM_DROP_IN = "node/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf"
+
+
+@pytest.fixture
+def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return a healthy node with a stopped kubelet, beside the files that a user might pass."""
+    monkeypatch.chdir(tmp_path)
+    files = {
+        "draft.yaml": config_text(FIELDS),
+        "configz.json": json.dumps({"kubeletconfig": FIELDS}),
+        "main.env": variable("KUBELET_ARGS", [MAIN, *FLAGS]),
+        "drop-ins.env": variable("KUBELET_ARGS", [MAIN, "--config-dir=/etc/k.d", *FLAGS]),
+        "empty.env": variable("KUBELET_ARGS", [MAIN, "--config-dir=/etc/empty.d", *FLAGS]),
+        "node/etc/k.d/a.conf": config_text({"maxPods": 200}),
+        "node/etc/k.d/b.conf": config_text({"maxPods": 250}),
+        "node/etc/empty.d/README": "",
+        "copy.d/a.conf": config_text({"maxPods": 200}),
+    }
+    write_files(tmp_path, files)
+    return write_node(tmp_path / "node", kubeadm_deb, HEALTHY, is_running=False)
+
+
+def check(root: Path, *files: str | Path, command: str = "validate-checkpoint") -> Any:
+    options = [f"--kubelet-config={file}" for file in files]
+    return json.loads(memqos(command, "--root", root, *options, "-o", "json").out)
+
+
+def asks_for(report: Any, path: str) -> bool:
+    """Return whether exactly one note names the path, as a reason for UNKNOWN."""
+    return [note["unchecked"] for note in report["notes"] if path in note["message"]] == [True]
+
+
+@pytest.mark.usefixtures("as_root")
+@pytest.mark.parametrize(
+    "files",
+    [
+        ["main.env", "draft.yaml"],
+        ["drop-ins.env", "configz.json"],
+        ["drop-ins.env", "draft.yaml", "copy.d"],
+        ["drop-ins.env", "draft.yaml", "node/etc/k.d/a.conf", "node/etc/k.d/b.conf"],
+        ["empty.env", "draft.yaml"],
+        [KUBEADM_DROP_IN, "node/etc/default/kubelet", "draft.yaml"],
+    ],
+)
+def test_node_is_ok_once_each_named_file_is_accounted_for(node: Path, files: list[str]) -> None:
+    assert check(node, *files)["status"] == "OK"
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "reserve-memory"])
+@pytest.mark.parametrize("drop_ins", [[], ["node/etc/k.d/a.conf"]])
+def test_main_file_does_not_stand_for_the_drop_ins(
+    node: Path, command: str, drop_ins: list[str]
+) -> None:
+    report = check(node, "drop-ins.env", "draft.yaml", *drop_ins, command=command)
+
+    assert report["status"] == "UNKNOWN"
+    assert asks_for(report, "/etc/k.d")
+
+
+@pytest.mark.parametrize("command", ["doctor", "audit-cgroups"])
+def test_audit_asks_for_an_unread_file(node: Path, command: str) -> None:
+    files = {"cgroup.controllers": "memory", "kubepods.slice/memory.current": "0"}
+    write_files(node / "sys/fs/cgroup", files)
+
+    assert asks_for(check(node, "drop-ins.env", "draft.yaml", command=command), "/etc/k.d")
+
+
+def test_passed_unit_needs_the_environment_file_that_has_settings(node: Path) -> None:
+    report = check(node, KUBEADM_DROP_IN, "draft.yaml")
+
+    assert asks_for(report, "/etc/default/kubelet")
+    assert not asks_for(report, "kubeadm-flags.env")
+
+
+def test_file_does_not_stand_for_another_of_its_name(tmp_path: Path) -> None:
+    write_files(tmp_path, {"config.yaml": kubelet_arg(["--config=/etc/kubelet/config.yaml"])})
+
+    report = check(
+        CASES / "validate-checkpoint/named-file-is-not-read/node", tmp_path / "config.yaml"
+    )
+
+    assert report["status"] == "UNKNOWN"
+    assert asks_for(report, "/etc/kubelet/config.yaml")
+
+
+def test_unreadable_environment_file_is_unknown_in_a_snapshot_too(node: Path) -> None:
+    file = node / "var/lib/kubelet/kubeadm-flags.env"
+    file.unlink()
+    file.symlink_to(file.name)
+    memqos("snapshot", "--root", node, "--allow-incomplete", "node.tar.gz")
+
+    for root in (node, Path("node.tar.gz")):
+        report = check(root)
+        assert report["status"] == "UNKNOWN"
+        assert asks_for(report, file.name)
+
+
+def test_unread_file_neither_hides_drift_nor_blocks_its_repair(node: Path) -> None:
+    resize(node, -8)
+    files = ["--kubelet-config=drop-ins.env", "--kubelet-config=draft.yaml"]
+
+    before = memqos("validate-checkpoint", "--root", node, *files)
+    repair = memqos(
+        "rebaseline-checkpoint", "--root", node, *files, "--write", "--drift-tolerance=16Mi"
+    )
+
+    assert (before.code, repair.code, check(node)["status"]) == (1, 0, "OK")
+
+
+@pytest.mark.usefixtures("node", "workstation")
+def test_configuration_without_a_node_passes_despite_an_unread_file() -> None:
+    files = ["--kubelet-config=drop-ins.env", "--kubelet-config=draft.yaml"]
+
+    assert memqos("validate-checkpoint", *files).code == 0
+
+
+def example_nodes() -> list[Path]:
+    """Return each node in the repository, as a directory or an archive."""
+    roots: list[Path] = []
+    for top in (ROOT / "examples", CASES):
+        roots += [path.parent for path in top.rglob("proc")]
+        roots += top.rglob("*.tar.gz")
+    return roots
+
+
+def own_config_files(root: Path) -> dict[str, bytes]:
+    """Return the main file that a node's kubelet reads, and the file of k3s or RKE2."""
+    with suppress(MemqosError):
+        host = open_host(root)
+        if sources := next_sources(host):
+            paths = [sources.file, sources.overrides.command.distribution.flags_file]
+            return {path: host.read(path) for path in paths if path and host.exists(path)}
+    return {}
+
+
+@pytest.mark.slow
+def test_no_failing_example_turns_ok_with_its_own_configuration(tmp_path: Path) -> None:
+    statuses = {}
+    for root in example_nodes():
+        files = own_config_files(root)
+        if not files or check(root)["status"] != "FAIL":
+            continue
+        for path, data in files.items():
+            file = root / path
+            if root.is_file():  # an archive
+                file = tmp_path / file.name
+                file.write_bytes(data)
+            statuses[f"{root}/{path}"] = check(root, file)["status"]
+
+    assert len(statuses) > 50
+    assert [file for file, status in statuses.items() if status == "OK"] == []
