@@ -408,6 +408,7 @@ class MissingInput(StrEnum):
     KUBELET_COMMAND = "kubelet-command"
     KUBELET_CONFIG = "kubelet-config"
     KUBELET_EXECUTABLE = "kubelet-executable"
+    KUBELET_FLAGS = "kubelet-flags"
     KUBELET_VERSION = "kubelet-version"
     NODE_CAPACITY = "node-capacity"
     NODE_MEMORY = "node-memory"

@@ -91,8 +91,11 @@ def assert_same_results(
         on_node = memqos(*arguments, "--root", root)
         # The configuration enables no Memory QoS, so the audit finds stale values.
         assert on_node.code == (1 if command == "audit-cgroups" else 0), on_node.err
-        assert memqos(*arguments, "--root", target).json == on_node.json
-        assert memqos(*arguments, "--root", "-", stdin=process.stdout).json == on_node.json
+        copied = memqos(*arguments, "--root", target).json
+        # The script does not collect kubelet's flags, and the report says so.
+        skipped = [item for item in copied["skippedChecks"] if item["needs"] != "kubelet-flags"]
+        assert copied | {"skippedChecks": skipped} == on_node.json
+        assert memqos(*arguments, "--root", "-", stdin=process.stdout).json == copied
 
 
 def test_archive_gives_the_same_results_as_the_node(node: Path, tmp_path: Path) -> None:

@@ -73,6 +73,8 @@ HINTS: Final = {
     MissingInput.KUBELET_CONFIG: "Pass --kubelet-config.",
     MissingInput.KUBELET_EXECUTABLE: "Run as root on the node, to see whether kubelet's program "
     "was replaced.",
+    MissingInput.KUBELET_FLAGS: "Repeat --kubelet-config for a file with the flags, and for any "
+    "drop-in directory.",
     MissingInput.KUBELET_VERSION: "Pass --kubelet-version.",
     MissingInput.MANIFESTS_WITH_PODS: "Render them with 'helm template' or 'kustomize build' and "
     "pipe the result into '-f -', or pass --allow-empty.",

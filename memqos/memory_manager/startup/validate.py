@@ -463,6 +463,8 @@ def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterat
     if inputs.config is None and not unsupported_config(inputs.kubelet_version):
         gap = inputs.coverage.config_gap
         yield SkippedCheck("kubelet-startup", (gap and gap.needs) or MissingInput.KUBELET_CONFIG)
+    if _has_unseen_overrides(inputs):
+        yield SkippedCheck("flags-and-drop-ins", MissingInput.KUBELET_FLAGS)
     if inputs.checkpoint is None:
         yield SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT)
     if not inputs.coverage.machine_known:
@@ -474,6 +476,15 @@ def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterat
     image_bytes = inputs.kernel_image.size_bytes if inputs.kernel_image else None
     if image_bytes is None and abs(result.largest_drift_bytes) > BOOT_NOISE_BYTES:
         yield SkippedCheck("drift-cause", MissingInput.IOMEM)
+
+
+def _has_unseen_overrides(inputs: ValidationInput) -> bool:
+    """Return whether a node shows none of its settings, and the user passed only its file."""
+    if inputs.config is None or not inputs.coverage.is_node or inputs.coverage.own_config:
+        return False
+    source = inputs.config.source
+    are_generated_from_input = source.is_pool and source.distribution.generates_config
+    return not source.shows_flags and not are_generated_from_input
 
 
 def _known_version(inputs: ValidationInput) -> int | None:

@@ -22,6 +22,7 @@ PHRASES: Final = {
     "evictions": "evictions",
     "helm-releases": "the charts that HelmReleases install",
     "flag-invalid": "whether kubelet still accepts all of its flags",
+    "flags-and-drop-ins": "kubelet's flags and drop-ins",
     "kernel-kills": "OOM kills in the kernel log",
     "kernel-livelock": "whether throttling can hang processes on the node's kernel",
     "kubelet-startup": "whether kubelet accepts its complete configuration",
