@@ -386,6 +386,7 @@ class MissingInput(StrEnum):
     CGROUP_FILES = "cgroup-files"
     CGROUP_LAYOUT = "cgroup-layout"
     CGROUP_ROOT = "cgroup-root"
+    CGROUP_TREE = "cgroup-tree"
     CGROUP_VERSION = "cgroup-version"
     CHECKPOINT = "checkpoint"
     CPU_CHECKPOINT = "cpu-checkpoint"

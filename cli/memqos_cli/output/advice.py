@@ -36,6 +36,7 @@ HINTS: Final = {
     MissingInput.CGROUP_DRIVER: "Needs cgroupDriver in the kubelet configuration.",
     MissingInput.CGROUP_LAYOUT: "Choose one with --layout.",
     MissingInput.CGROUP_ROOT: "Pass the root cgroup directory with --cgroup-root.",
+    MissingInput.CGROUP_TREE: "Needs the node's /sys/fs/cgroup, with cgroup v2.",
     MissingInput.CGROUP_VERSION: "Needs the node's /proc/mounts.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's complete configuration with "

@@ -101,6 +101,7 @@ def report_validation(
     drift_risk = find_drift_risk(inputs, result, node)
     findings = [
         *failure_findings(inputs, result, failures.in_order, node),
+        *inputs.resolved.enforcement.findings,
         *_setting_warnings(inputs, node),
     ]
 

@@ -30,6 +30,7 @@ from memqos.base.versions import (
     parse_version_argument,
     unsupported_config,
 )
+from memqos.cgroup.tree import CgroupFiles
 from memqos.core.iomem import KernelImage
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, config_notes, unread_file_notes
@@ -63,6 +64,7 @@ from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
 from memqos.memory_manager.policy.static_policy import check_memory_manager
 from memqos.memory_manager.startup.drift_cause import BOOT_NOISE_BYTES
+from memqos.memory_manager.startup.enforced_cgroups import check_enforced_cgroups
 from memqos.memory_manager.startup.other_managers import (
     FIRST_FORMAT,
     check_cgroup_version,
@@ -74,7 +76,7 @@ from memqos.memory_manager.startup.other_managers import (
 from memqos.memory_manager.startup.unrelated_errors import Correction, correct_unrelated
 from memqos.memory_manager.state import CheckpointContent, MachineState
 from memqos.reporting.advice import MissingInput, SkippedCheck
-from memqos.reporting.findings import Finding, Note
+from memqos.reporting.findings import Finding, Note, Report
 from memqos.reporting.rules.kubelet import FLAG_INVALID, NUMA_NODE_LIMIT
 
 
@@ -122,6 +124,7 @@ class Coverage:
         missing_inputs: The inputs that were assumed because the snapshot or copied directory
             lacks them. If there are any, `advise` never recommends removing the checkpoint.
         may_run_guaranteed_pods: False only if it is known that no Guaranteed pod is running.
+        cgroups: Those of `cgroups_to_read` that exist, by path. None if the tree was not read.
         is_running: Whether kubelet is known to be running.
         is_rebaselined: Whether the checkpoint is re-baselined before each start of kubelet.
         assumed_version: The minor version whose rules apply if the version is unknown. If None,
@@ -138,6 +141,7 @@ class Coverage:
     own_config: KubeletConfig | None = None
     missing_inputs: tuple[MissingInput, ...] = ()
     may_run_guaranteed_pods: bool = True
+    cgroups: Mapping[str, CgroupFiles] | None = None
     is_running: bool = False
     is_rebaselined: bool = False
     assumed_version: int | None = None
@@ -306,6 +310,15 @@ class ResolvedNode:
         return correct_unrelated(self.config, self.minor_version, kep_6232=kep_6232)
 
     @cached_property
+    def enforcement(self) -> Report:
+        """The check of the enforced reservations' cgroups. Its findings are only warnings."""
+        coverage = self._inputs.coverage
+        # A repair does not depend on them, and at boot it can run before they exist.
+        if not coverage.is_node or coverage.is_repair:
+            return Report()
+        return check_enforced_cgroups(self.config, coverage.cgroups)
+
+    @cached_property
     def settings(self) -> MemoryManagerConfig:
         """The configuration of the Memory Manager."""
         inputs = self._inputs
@@ -423,7 +436,7 @@ def _check_other_managers(
     unrelated = inputs.resolved.correction.errors  # Only a repair has these; see `Coverage`.
     cpu = cpu_errors(inputs.resolved.config, inputs.minor_version, inputs.online_cpus)
     numa = check_numa_limit(inputs.config, len(machine.nodes), inputs.minor_version)
-    undecided = settings.undecided + numa + cpu
+    undecided = settings.undecided + numa + cpu + inputs.resolved.enforcement
     other_checks = (
         *unrelated,
         *numa.findings,

@@ -1,6 +1,7 @@
 """The rules of the Memory Manager. Their codes are public."""
 
 from memqos.reporting.rules import RuleGroup, Severity
+from memqos.reporting.rules.kubelet import STATIC_CAUTION
 
 
 CHECKPOINT = RuleGroup(
@@ -338,6 +339,18 @@ FLAG_EDITED = CHECKPOINT.add(
     example="a new `--system-reserved` for a script that starts kubelet",
     correction="a restart of kubelet, after the new value has passed the check",
     source="memqos",
+)
+RESERVATION_BELOW_USAGE = CHECKPOINT.add(
+    "reservation-below-usage",
+    severity=Severity.WARNING,
+    summary="kubelet's next start will probably get a system daemon OOM-killed.",
+    cause="With `system-reserved` or `kube-reserved` in `enforceNodeAllocatable`, kubelet sets "
+    "that reservation as `memory.max` of its cgroup. The cgroup already uses more than that, even "
+    "without its reclaimable cache.",
+    fix=f"Raise the reservation, or remove it from `enforceNodeAllocatable`. {STATIC_CAUTION}",
+    example="an enforced `systemReserved: {memory: 512Mi}` for daemons that use 1100Mi",
+    correction="`enforceNodeAllocatable: [pods]`",
+    source="https://kubernetes.io/docs/tasks/administer-cluster/reserve-compute-resources/",
 )
 TALOS_DELETES_CHECKPOINT = CHECKPOINT.add(
     "talos-deletes-checkpoint",

@@ -9,8 +9,12 @@ from __future__ import annotations
 from attrs import evolve
 
 from memqos.adapters.fs.files import read_input
-from memqos.adapters.fs.host import Host
-from memqos.adapters.node.cgroup.mount import may_run_guaranteed_pods, read_cgroup_version
+from memqos.adapters.fs.host import Host, list_or_empty
+from memqos.adapters.node.cgroup.mount import (
+    CGROUP_MOUNT,
+    may_run_guaranteed_pods,
+    read_cgroup_version,
+)
 from memqos.adapters.node.cpus import read_online_cpus
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
@@ -18,11 +22,14 @@ from memqos.adapters.node.kubelet.version import read_kubelet_version
 from memqos.adapters.node.memory import IOMEM, read_image, read_image_file, read_machine
 from memqos.adapters.node.swap import has_swap
 from memqos.base.versions import NEWEST_KUBELET
+from memqos.cgroup.paths import is_kubepods
+from memqos.cgroup.tree import CgroupFiles
 from memqos.core import KernelImage
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager.policy.machine import Machine, find_logged_machine, parse_machine_info
+from memqos.memory_manager.startup.enforced_cgroups import USAGE_FILES, cgroups_to_read
 from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
@@ -125,6 +132,7 @@ def with_node_state(
             is_node=True,
             own_config=kubelet.own_config if config else None,  # only to compare with `config`
             may_run_guaranteed_pods=may_have_pods,
+            cgroups=_read_enforced_cgroups(host, config) if config else None,
             is_running=bool(read_kubelet_state(host).is_running),
             is_rebaselined=is_rebaselined(host),
             installed_version=installed_version,
@@ -133,3 +141,22 @@ def with_node_state(
         has_swap=has_swap(host),
         cgroup_version=read_cgroup_version(host),
     )
+
+
+def _read_enforced_cgroups(host: Host, config: KubeletConfig) -> dict[str, CgroupFiles] | None:
+    """Read the cgroups for `check_enforced_cgroups`, without walking the tree."""
+    paths = cgroups_to_read(config)
+    if not paths or not _shows_daemon_cgroups(host):
+        return None
+    cgroups = {}
+    for path in paths:
+        if host.exists(f"{CGROUP_MOUNT}{path}"):
+            files = {name: host.find_text(f"{CGROUP_MOUNT}{path}/{name}") for name in USAGE_FILES}
+            cgroups[path] = CgroupFiles(path, inode=0, files=files)
+    return cgroups
+
+
+def _shows_daemon_cgroups(host: Host) -> bool:
+    """Return False for cgroup v1, a container's own cgroup, or a copy of only kubepods."""
+    names = (name for name in list_or_empty(host, CGROUP_MOUNT) if not is_kubepods(name))
+    return any(host.exists(f"{CGROUP_MOUNT}/{name}/memory.current") for name in names)

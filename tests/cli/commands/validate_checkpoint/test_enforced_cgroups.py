@@ -1,0 +1,104 @@
+"""Tests for the cgroups of the reservations in enforceNodeAllocatable."""
+
+import json
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.cases import CASES
+from tests.support.installations import HEALTHY, kubeadm_deb, write_node
+from tests.support.nodes import configure, resize, validate, write_files
+from tests.support.program import memqos
+
+
+MIB = 1 << 20
+TREE = "sys/fs/cgroup"
+#: It enforces 512Mi on /system.slice, which uses 1300Mi with the systemd driver.
+TOO_SMALL = CASES / "validate-checkpoint/enforced-limit-is-below-usage/too-small"
+ONLY_CPU = {"enforceNodeAllocatable": ["pods", "system-reserved-compressible"]}
+WARNING = ("OK", ["reservation-below-usage"])
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Path:
+    return shutil.copytree(TOO_SMALL, tmp_path / "node")
+
+
+def outcome(root: Path) -> tuple[str, list[str]]:
+    report = json.loads(validate(root).out)
+    return report["status"], [finding["code"] for finding in report["findings"]]
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        (ONLY_CPU, ("OK", [])),
+        ({"systemReserved": {"cpu": "1"}}, ("OK", [])),
+        ({"systemReserved": {"memory": "1100Mi"}}, ("OK", [])),
+        ({"systemReserved": {"memory": "1099Mi"}}, WARNING),
+        ({"systemReserved": {"memory": "much"}}, ("FAIL", ["reservation-invalid"])),
+        ({"systemReservedCgroup": "/system"}, WARNING),
+        ({"systemReservedCgroup": "/system", "cgroupDriver": ""}, WARNING),
+        ({"systemReservedCgroup": "/init.scope", "cgroupDriver": ""}, ("UNKNOWN", [])),
+        ({"systemReservedCgroup": "/other.slice", **ONLY_CPU}, ("UNKNOWN", [])),
+        ({"systemReservedCgroup": "/../../../proc", "cgroupDriver": "cgroupfs"}, ("UNKNOWN", [])),
+        ({"systemReservedCgroup": "/a\0b"}, ("UNKNOWN", [])),
+        ({"systemReservedCgroup": "/a.service"}, ("FAIL", ["reserved-service"])),
+    ],
+)
+def test_settings_decide_the_cgroup_and_its_limit(
+    node: Path, fields: dict[str, Any], expected: object
+) -> None:
+    configure(node, fields)
+
+    assert outcome(node) == expected
+
+
+@pytest.mark.parametrize(
+    ("counter", "warns"),
+    [("active_file", False), ("slab_reclaimable", False), ("shmem", True), ("unevictable", True)],
+)
+def test_only_reclaimable_cache_is_harmless(node: Path, counter: str, warns: bool) -> None:
+    stat = f"anon {100 * MIB}\ninactive_file 0\n{counter} {1200 * MIB}\n"
+    write_files(node / TREE, {"system.slice/memory.stat": stat})
+
+    assert outcome(node) == (WARNING if warns else ("OK", []))
+
+
+def test_copy_of_only_the_pods_cgroups_skips_the_check(node: Path) -> None:
+    for name in ("system.slice", "init.scope"):
+        shutil.rmtree(node / TREE / name)
+
+    report = json.loads(validate(node).out)
+
+    assert report["status"] == "OK"
+    assert {"check": "enforced-cgroups", "needs": "cgroup-tree"} in report["skippedChecks"]
+
+
+@pytest.mark.parametrize(("options", "expected"), [([], WARNING), (["--no-cgroups"], ("OK", []))])
+def test_snapshot_warns_if_it_has_cgroups(
+    node: Path, options: list[str], expected: object
+) -> None:
+    archive = node.with_suffix(".tar.gz")
+    memqos("snapshot", "--root", node, "--allow-incomplete", *options, archive)
+
+    assert outcome(archive) == expected
+
+
+@pytest.mark.parametrize(
+    ("cgroup", "afterward"), [("/system.slice", WARNING), ("/other.slice", ("UNKNOWN", []))]
+)
+def test_neither_check_affects_a_repair(tmp_path: Path, cgroup: str, afterward: object) -> None:
+    root = write_node(tmp_path, kubeadm_deb, HEALTHY, is_running=False)
+    shutil.copytree(TOO_SMALL / TREE, root / TREE, dirs_exist_ok=True)
+    configure(
+        root, {"enforceNodeAllocatable": ["system-reserved"], "systemReservedCgroup": cgroup}
+    )
+    resize(root, -8)
+
+    repair = memqos("rebaseline-checkpoint", "--root", root, "--write", "--drift-tolerance=16Mi")
+
+    assert repair.code == 0
+    assert outcome(root) == afterward
