@@ -234,6 +234,43 @@ def test_doctor_names_a_drift_and_the_printed_unit_repairs_it(node: StandaloneNo
     assert node.status("db", "db")["containerID"] == container_id
 
 
+def enforced_on(cgroup: str) -> dict[str, Any]:
+    """Return the fields that limit a cgroup to the 200Mi of kubeReserved."""
+    return {"enforceNodeAllocatable": ["pods", "kube-reserved"], "kubeReservedCgroup": cgroup}
+
+
+def test_missing_cgroup_of_an_enforced_reservation_stops_kubelet(node: StandaloneNode) -> None:
+    node.write(CONFIG_FILE, kubelet_config(**enforced_on("/absent.slice")))
+
+    report = node.memqos("validate-checkpoint")
+    node.shell("systemctl restart kubelet")
+    wait("kubelet to exit", lambda: node.shell("systemctl is-active kubelet || true") == "failed")
+    node.start_kubelet()
+
+    assert report["status"] == "UNKNOWN"
+    assert node.shell("grep 'Failed to enforce Kube Reserved.*absent' /var/log/kubelet.log")
+
+
+def test_enforced_limit_kills_a_daemon_but_does_not_block_the_unit(node: StandaloneNode) -> None:
+    fields, cgroup = enforced_on("/agents.slice"), f"{MOUNT}/agents.slice"
+    node.shell("systemd-run --collect --slice=agents.slice -p Delegate=yes memtool anon 300")
+    try:
+        wait("the daemon", lambda: int(node.shell(f"cat {cgroup}/memory.current")) > 300 * MIB)
+        plant_drift(node)
+        node.write(CONFIG_FILE, kubelet_config(**fields))
+        before = node.memqos("validate-checkpoint")
+        node.shell(INSTALL_UNIT)
+        node.start_kubelet(**fields)
+        wait("the kill", lambda: "oom_kill 1" in node.shell(f"cat {cgroup}/memory.events"))
+        after = node.memqos("validate-checkpoint")
+    finally:
+        node.shell(f"systemctl disable {UNIT}; systemctl stop agents.slice")
+
+    assert codes(before, "error") == {"total-differs"}
+    assert codes(before, "warning") == {"reservation-below-usage"}
+    assert (after["status"], after["findings"]) == ("OK", [])
+
+
 def pinned_nodes(node: StandaloneNode) -> str:
     """Return the NUMA nodes from which the pod db gets its memory."""
     return node.shell(f"cat {MOUNT}{node.cgroup('db', 'db')}/cpuset.mems")
