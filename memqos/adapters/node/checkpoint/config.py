@@ -1,42 +1,13 @@
-"""Choose the kubelet configuration that a checkpoint is validated against.
-
-A checkpoint can be compared with the machine even without a configuration. One that memqos cannot
-use is therefore not always an error. It can be left out with a *gap*, a note that says why.
-"""
+"""Account for the kubelet settings and the version that the user passes with a checkpoint."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
-from memqos.adapters.node.checkpoint.origin import Origin, select_config
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.errors import UnreadSettingError
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.validation.next_start import without_checked
 from memqos.memory_manager.startup.validate import ValidationInput
-from memqos.reporting.findings import Note
-
-
-def read_config(
-    kubelet: KubeletReader, origin: Origin, *, has_checkpoint: bool
-) -> tuple[KubeletConfig | None, Note | None]:
-    """Return kubelet's configuration and its gap, if any.
-
-    These problems are gaps, each under its own condition:
-
-        drop-ins were not copied     there is a checkpoint, and the user passed no configuration
-        kubelet is too old           there is a checkpoint, or `kubelet.allow_unread` is set
-        a setting cannot be read     `kubelet.allow_unread` is set
-    """
-    can_skip_drop_ins = has_checkpoint and not kubelet.files
-    can_skip_old_kubelet = has_checkpoint or kubelet.allow_unread
-    try:
-        if can_skip_drop_ins:
-            return kubelet.config_or_gap()  # This handles all three problems.
-        config = select_config(kubelet, origin)
-        return kubelet.skip_unsupported(config) if can_skip_old_kubelet else (config, None)
-    except UnreadSettingError as error:
-        return kubelet.skip_unread(error)  # This raises it again, unless `allow_unread` is set.
 
 
 def without_passed_edits(

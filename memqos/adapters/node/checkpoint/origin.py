@@ -11,10 +11,8 @@ import os
 from typing import NamedTuple
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.processes import find_kubelet
 from memqos.adapters.node.memory import CHECKPOINT, is_live_node
-from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
 
 
@@ -105,10 +103,3 @@ def may_be_node(host: Host, root_dir: str) -> bool:
         or any(map(host.exists, directories))
         or bool(find_kubelet(host).verified)
     )
-
-
-def select_config(kubelet: KubeletReader, origin: Origin) -> KubeletConfig | None:
-    """Return the configuration. This machine's flags do not apply to the files of another one."""
-    if kubelet.files and not origin.describes_node:
-        return kubelet.given_config  # only what the user passed
-    return kubelet.config

@@ -18,7 +18,6 @@ from memqos.adapters.node.checkpoint.backups import read_backups
 from memqos.adapters.node.checkpoint.config import (
     describe_version_source,
     has_user_settings,
-    read_config,
     without_passed_edits,
 )
 from memqos.adapters.node.checkpoint.machine import (
@@ -270,7 +269,9 @@ def _read_node(
         missing_ok=options.first_start,
         is_live=origin.is_live,
     )
-    config, config_gap = read_config(kubelet, origin, has_checkpoint=content is not None)
+    config, config_gap = kubelet.config_or_gap(
+        host_is_node=origin.describes_node, has_other_input=content is not None
+    )
     if config is not None:
         config = without_passed_edits(config, kubelet, options.feature_gates)
 

@@ -17,7 +17,7 @@ from memqos.adapters.node.checkpoint.machine import (
     read_topology,
     with_node_state,
 )
-from memqos.adapters.node.checkpoint.origin import find_origin, select_config
+from memqos.adapters.node.checkpoint.origin import find_origin
 from memqos.adapters.node.checkpoint.state_files import (
     checkpoint_content,
     read_adjacent_cpu_checkpoint,
@@ -65,7 +65,9 @@ def read_reservation_input(
     # A copied checkpoint stands for its own node, to which this machine's settings do not apply.
     # `select_config` would still use them if the user passed no configuration file.
     is_foreign_copy = not is_node and not origin.is_live
-    config = kubelet.given_config if is_foreign_copy else select_config(kubelet, origin)
+    config = (
+        kubelet.given_config if is_foreign_copy else kubelet.select_config(host_is_node=is_node)
+    )
 
     content = None
     missing: tuple[MissingInput, ...] = ()

@@ -151,42 +151,42 @@ class KubeletReader:
         """How `version` was determined."""
         return self._installed_version.source if self.requested_version is None else "specified"
 
-    def config_or_gap(self) -> tuple[KubeletConfig | None, Note | None]:
-        """Return `config`, for checks that also work without the node's configuration.
+    def select_config(self, *, host_is_node: bool) -> KubeletConfig | None:
+        """Return `config`, but do not apply this machine's flags to the files of another one."""
+        return self.given_config if self.files and not host_is_node else self.config
 
-        If that is unusable for one of the reasons below, it is left out, and the note says why.
+    def config_or_gap(
+        self, *, host_is_node: bool = True, has_other_input: bool = True
+    ) -> tuple[KubeletConfig | None, Note | None]:
+        """Return `select_config`, or leave out an unusable one with a *gap*, a note that says why.
+
+        Only the problems below can be gaps, and any other is an error. `has_other_input` says that
+        something remains to be checked without a configuration, such as a checkpoint.
         """
+        # If the user passed files, they must not go unused.
+        is_optional = has_other_input and not self.files
         try:
-            return self.skip_unsupported(self.config)
+            config = self.select_config(host_is_node=host_is_node)
         except UnreadSettingError as error:
-            return self.skip_unread(error)
+            if self.allow_unread:
+                return self._layers.only_flags(), Note(str(error), MissingInput.KUBELET_CONFIG)
+            raise
         except MissingInputError as error:
-            # Drop-ins that were not copied can change any field. That stays an error if the user
-            # passed files, which would otherwise go unused.
-            if error.needs is MissingInput.DROP_INS and not self.files:
+            # Drop-ins that were not copied can change any field.
+            if is_optional and error.needs is MissingInput.DROP_INS:
                 return self.given_config, Note.from_error(error)
             raise
         except InputError as error:
             # After a bad edit of its file, k3s still runs with the old flags, but does not show
             # them. Its cgroups can be audited all the same.
-            audits_own_config = self.is_audit and not self.files
+            audits_own_config = is_optional and self.is_audit
             if audits_own_config and self.host and error.source == find_malformed_file(self.host):
                 return None, Note.from_error(error)
             raise
-
-    def skip_unsupported(
-        self, config: KubeletConfig | None
-    ) -> tuple[KubeletConfig | None, Note | None]:
-        """Return `config`, or a note in its place if kubelet is too old for memqos to read it."""
-        if config and (problem := unsupported_config(self.version)):
+        can_skip_old_kubelet = has_other_input or self.allow_unread
+        if config and can_skip_old_kubelet and (problem := unsupported_config(self.version)):
             return None, Note(problem)
         return config, None
-
-    def skip_unread(self, error: UnreadSettingError) -> tuple[KubeletConfig | None, Note]:
-        """Return only what `flags` set, with `error` as a note. Raise it unless `allow_unread`."""
-        if not self.allow_unread:
-            raise error
-        return self._layers.only_flags(), Note(str(error), MissingInput.KUBELET_CONFIG)
 
     def with_version(self, version: int | None) -> KubeletReader:
         """Return a reader that requests `version`, and does not read the configuration again."""
