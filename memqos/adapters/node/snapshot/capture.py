@@ -114,7 +114,7 @@ def _add_topology(host: Host, snapshot: Snapshot) -> None:
     try:
         read_machine(_CopyingHost(host, topology))
     except HostIOError as error:
-        snapshot.errors.append(str(error))
+        snapshot.errors.append(error)
         return  # A partial topology would look like a different machine.
     except InputError as error:
         snapshot.warnings.append(f"{error}; the snapshot includes the malformed file anyway")
@@ -129,14 +129,14 @@ def _add_iomem(host: Host, snapshot: Snapshot, supplied_iomem: bytes | None) -> 
         try:
             image = read_image(copying_host)
         except HostIOError as error:
-            snapshot.errors.append(str(error))
+            snapshot.errors.append(error)
             return
     else:
         location = "the supplied iomem file"
         snapshot.files[IOMEM] = supplied_iomem
         image = parse_iomem(supplied_iomem.decode("utf-8", "replace"))
     if image.is_inconclusive:
-        snapshot.errors.append(f"{location}: {image.warning}")
+        snapshot.errors.append(MemqosError(f"{location}: {image.warning}"))
 
 
 def _add_checkpoints(host: Host, snapshot: Snapshot) -> None:
@@ -149,7 +149,7 @@ def _add_checkpoints(host: Host, snapshot: Snapshot) -> None:
         root_dir = find_root_dir(host)
         checkpoint = read_checkpoint(host, location=locate_checkpoint(root_dir))
     except MemqosError as error:
-        snapshot.errors.append(str(error))
+        snapshot.errors.append(error)
         # A checkpoint cannot be ruled out if --root-dir is unknown, or is another directory.
         may_have_checkpoint = root_dir != DEFAULT_ROOT_DIR or host.has_file(CHECKPOINT)
         if may_have_checkpoint:
@@ -175,7 +175,7 @@ def _add_cpu_checkpoint(host: Host, snapshot: Snapshot, root_dir: str) -> None:
         if checkpoint is not None:
             snapshot.files[f"{_CHECKPOINT_DIRECTORY}/{CPU_CHECKPOINT}"] = checkpoint
     except MemqosError as error:
-        snapshot.errors.append(str(error))
+        snapshot.errors.append(error)
     if online_cpus := host.find_text(ONLINE_CPUS):
         snapshot.files[ONLINE_CPUS] = online_cpus.encode()
 
@@ -223,7 +223,7 @@ def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
         try:
             _add_cgroup_tree(host, snapshot)
         except HostIOError as error:
-            snapshot.errors.append(str(error))
+            snapshot.errors.append(error)
 
     for name in CGROUP_MARKERS:  # Which of these names exist shows the cgroup version.
         marker = f"{CGROUP_MOUNT}/{name}"
@@ -270,7 +270,7 @@ def _add_cgroup_tree(host: Host, snapshot: Snapshot) -> None:
             snapshot.files[f"{directory}/{name}"] = text.encode()
     if problems:
         suffix = f", and {len(problems) - 1} more cgroup errors" if len(problems) > 1 else ""
-        snapshot.errors.append(f"{problems[0]}{suffix}")
+        snapshot.errors.append(MemqosError(f"{problems[0]}{suffix}"))
 
 
 def _add_log_names(host: Host, snapshot: Snapshot) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 
 from attrs import define, field, frozen
 
+from memqos.errors import MemqosError
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.serialize import document
 
@@ -29,7 +30,7 @@ class Snapshot:
 
     files: dict[str, bytes] = field(factory=dict)
     directories: set[str] = field(factory=set)
-    errors: list[str] = field(factory=list)
+    errors: list[MemqosError] = field(factory=list)
     warnings: list[str] = field(factory=list)
 
     def add_line(self, path: str, value: object) -> None:
@@ -54,7 +55,7 @@ class Snapshot:
     @property
     def notes(self) -> tuple[Note, ...]:
         """The inputs that are not in the snapshot, required ones first."""
-        return tuple(Note(f"not saved: {text}") for text in (*self.errors, *self.warnings))
+        return tuple(Note(f"not saved: {reason}") for reason in (*self.errors, *self.warnings))
 
 
 @frozen
@@ -74,6 +75,6 @@ class SavedSnapshot:
         fields = {
             "path": self.path,
             "files": sorted(self.snapshot.files),
-            "missing": [*self.snapshot.errors, *self.snapshot.warnings],
+            "missing": [*map(str, self.snapshot.errors), *self.snapshot.warnings],
         }
         return document("Snapshot", self.report.to_dict(fail_on), fields)

@@ -80,7 +80,7 @@ def add_kubelet_config(host: Host, snapshot: Snapshot) -> None:
         # The running configuration is saved, so an unreadable edit does not stop the snapshot.
         snapshot.files |= next_start.files
         snapshot.mark_unreadable(KUBELET_CONFIG)
-        snapshot.warnings += next_start.errors
+        snapshot.warnings += map(str, next_start.errors)
     else:
         snapshot.update(next_start)
 
@@ -154,7 +154,7 @@ def _add_overrides(
 
 def _add_read_error(host: Host, snapshot: Snapshot, error: MemqosError) -> None:
     """Report an error, and keep a configuration that exists from appearing to be absent."""
-    snapshot.errors.append(str(error))
+    snapshot.errors.append(error)
     is_malformed = isinstance(error, InputError)
     if is_malformed or host.has_file(KUBELET_CONFIG):
         snapshot.mark_unreadable(KUBELET_CONFIG)
@@ -231,10 +231,13 @@ def add_next_start(host: Host, snapshot: Snapshot) -> None:
 
 def _downgrade_errors_about(file: str, snapshot: Snapshot) -> None:
     """Turn the errors about a file into warnings. Several steps can have reported the same one."""
-    prefix = f"{file}:"  # An error starts with the name of its file.
-    explained = {error for error in snapshot.errors if error.startswith(prefix)}
+    explained = [
+        error
+        for error in snapshot.errors
+        if isinstance(error, InputError) and error.source == file
+    ]
     snapshot.errors = [error for error in snapshot.errors if error not in explained]
-    snapshot.warnings += sorted(explained)
+    snapshot.warnings += sorted(set(map(str, explained)))
 
 
 def _next_start_record(host: Host, start: NextStart) -> bytes:
