@@ -25,6 +25,7 @@ from memqos.adapters.node.kubelet.node_name import read_node_name
 from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
 from memqos.base.arguments import require_booleans
 from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.formats.long_logs import shorten_log
 from memqos.kubelet.config import require_settings
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import known_minor_version
@@ -47,7 +48,7 @@ from memqos.triage.doctor.kill_analysis import (
 )
 from memqos.triage.doctor.kills import lower_cured_evictions, oom_area
 from memqos.triage.doctor.startup import reboot_area, startup_area, stopped_area, with_process_age
-from memqos.triage.postmortem.parsing.unrelated_lines import shorten_log
+from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills
 
 
 if TYPE_CHECKING:
@@ -276,7 +277,7 @@ def _can_list_pod_logs(host: Host) -> bool:
 def _read_log(host: Host, given: GivenLog | None, source: str) -> ParsedLog | None:
     """Parse the given log or the node's kernel log. Return None if the latter has no kill."""
     if given is not None:
-        text = shorten_log(given.pieces)
+        text = shorten_log(given.pieces, lines_about_kills)
     else:
         text = read_kernel_log(host)
         if not _MENTIONS_KILL.search(text.lower()):

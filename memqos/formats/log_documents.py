@@ -13,9 +13,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import NamedTuple, Union
 
+from memqos.formats.line_numbers import keep_only_newlines
 from memqos.formats.log_envelope import field_text, has_record_or_object, message_text
 from memqos.formats.log_fragments import CUT_STRING, join_split_strings
-from memqos.formats.long_logs import keep_only_newlines
 
 
 _DECODER = json.JSONDecoder()
@@ -66,7 +66,7 @@ LogPart = Union[PlainText, Decoded, Fragment]
 def split_documents(text: str) -> Iterator[tuple[int, LogPart]]:
     """Yield the parts of a log in order, each with the number of its first line."""
     offset, number = 0, 1
-    split_lines = _SplitLines()
+    split_lines = SplitLines()
     for start, end, part in _find_json(text):
         between = text[offset:start]
         if between.strip():
@@ -114,7 +114,7 @@ def _decode_stream(text: str) -> Iterator[tuple[int, int, object]]:
             yield start.end(), end, document
 
 
-class _SplitLines:
+class SplitLines:
     """A tracker of split lines, whose last piece has no mark of its own.
 
     A *stream* is a process in the journal, or a container's stdout or stderr. The records of other

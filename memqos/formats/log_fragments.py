@@ -11,7 +11,7 @@ import json
 import re
 from contextlib import suppress
 
-from memqos.formats.long_logs import keep_only_newlines
+from memqos.formats.line_numbers import keep_only_newlines
 
 
 _DECODER = json.JSONDecoder()

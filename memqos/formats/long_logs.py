@@ -1,67 +1,103 @@
-"""Shorten a long log without changing its line numbers.
+"""Shorten a long log while it is read, without changing its line numbers.
 
-Most of a journal consists of *runs*: consecutive unrelated lines from one node.
-A single pattern finds them much faster than a parser can read them. Only the middle of a run is
-removed. Its first line still ends the previous message and names the node, and any continuation
-lines still follow its last line, so a pod's text never gets a new neighbor.
+Most of a log consists of *runs*: consecutive lines that each hold one whole message. A parser says
+which lines of a run it wants, and the others are emptied.
+
+All other text is kept, and so are both ends of each run. Text that continues a message therefore
+keeps its neighbors, and what a pod has written cannot become a message of its own.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from itertools import chain
+
+from memqos.formats.log_entries import Entry, EntryReader
+from memqos.formats.terminal import strip_colors
 
 
-#: The time with which journalctl and syslog usually start a line, as a pattern:
-#: `Mar 11 08:00:00` or `2026-03-11T08:00:00+0000`, with or without microseconds.
-JOURNAL_TIME = (
-    r"(?:[A-Z][a-z][a-z] [ 0-9][0-9] [0-9][0-9]:[0-9][0-9]:[0-9][0-9](?:\.[0-9]{6}|)"
-    r"|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]{6}|)(?:Z|[+-][0-9:]{4,5}))"
-)
-#: The quantifier for the lines of a run. Matching needs memory for each repetition.
-RUN_LENGTH = "{1,1000}"
+#: The number of distinct times, from the start of a log, that are kept to show if it is reversed.
+ORDER_SAMPLE_SIZE = 1000
+# A shorter log or run is not worth the time, and is kept whole. Lengths are in characters.
+_MIN_LOG_LENGTH = 1 << 16
+_MIN_RUN_LINES = 5
+# A run is held in memory, so a longer one is split.
+_MAX_RUN_LENGTH = 1 << 20
+
+#: A function that yields the lines of a run that a parser needs, in any order and with repeats.
+WantedLines = Callable[[Sequence[Entry]], Iterable[Entry]]
 
 
-def spans_without(text: str, words: Iterable[str]) -> Iterator[tuple[int, int]]:
-    """Yield the start and end of the text between the lines that contain one of the words."""
-    lines = set()
-    for word in words:
-        end = 0
-        while (found := text.find(word, end)) >= 0:
-            end = text.find("\n", found) + 1 or len(text)
-            lines.add((text.rfind("\n", 0, found) + 1, end))
-    offset = 0
-    for start, end in sorted(lines):
-        yield offset, start
-        offset = end
-    yield offset, len(text)
+def shorten_log(pieces: Iterable[str], wanted_lines: WantedLines) -> str:
+    """Return a log without colors, and with an empty line in place of each unwanted one.
 
-
-def blank_runs(text: str, runs: Iterable[re.Match[str]]) -> str:
-    """Empty all lines of each run but the first and the last. A run ends with a newline."""
-    pieces = []
-    offset = 0
-    for run in runs:
-        start, end = text.find("\n", run.start()), text.rfind("\n", 0, run.end() - 1)
-        if start < end:
-            pieces += [text[offset:start], "\n" * text.count("\n", start, end)]
-            offset = end
-    return "".join([*pieces, text[offset:]])
-
-
-def keep_only_newlines(match: re.Match[str]) -> str:
-    """Return a replacement for `re.sub` that empties the lines of a match."""
-    return "\n" * match[0].count("\n")
-
-
-def numbered_lines(text: str, number: int = 1) -> Iterator[tuple[int, str]]:
-    """Yield each line with its number, but at most two empty lines between two others.
-
-    The first empty line can be the end of a wrapped line, and the second ends any message.
+    Each piece has whole lines, and only the last is expected to be short.
     """
-    start = 0
-    for gap in re.finditer(r"\n\n\n\n+", text):  # A list of all lines would need much memory.
-        yield from enumerate(text[start : gap.start() + 2].split("\n"), number)
-        number += text.count("\n", start, gap.end())
-        start = gap.end()
-    yield from enumerate(text[start:].split("\n"), number)
+    pieces = iter(pieces)
+    first_piece = next(pieces, "")
+    pieces = map(strip_colors, chain([first_piece], pieces))
+    if len(first_piece) < _MIN_LOG_LENGTH:
+        return "".join(pieces)
+
+    shortened = []
+    sampled_times: set[str] = set()
+    for run, text_after in _split_runs(pieces):
+        if len(run) < _MIN_RUN_LINES:
+            kept = set(run)
+        else:
+            kept = {run[0], run[-1], *wanted_lines(run), *_sample_times(run, sampled_times)}
+        lines = [entry.line if entry in kept else "\n" for entry in run]
+        shortened.append("".join(lines) + text_after)
+    return "".join(shortened)
+
+
+def _split_runs(pieces: Iterable[str]) -> Iterator[tuple[list[Entry], str]]:
+    """Yield each run with the other text that follows it. Either can be empty."""
+    reader = EntryReader()
+    run: list[Entry] = []
+    length = 0
+    for piece in pieces:
+        for part in reader.read(piece):
+            if isinstance(part, str):
+                yield run, part
+                run, length = [], 0
+                continue
+            run.append(part)
+            length += len(part.line)
+            if length > _MAX_RUN_LENGTH:
+                yield run, ""
+                run, length = [], 0
+    yield run, ""
+
+
+def _sample_times(run: Sequence[Entry], sampled_times: set[str]) -> Iterator[Entry]:
+    """Yield the first line with each new time, and add that to the sample until it is full."""
+    for entry in run:
+        if len(sampled_times) >= ORDER_SAMPLE_SIZE:
+            return
+        if entry.time not in sampled_times:
+            sampled_times.add(entry.time)
+            yield entry
+
+
+def lines_with(patterns: Iterable[str], entries: Sequence[Entry]) -> Iterator[Entry]:
+    """Yield the lines that have a pattern. One that starts with plain text is found fastest."""
+    text = "".join([entry.line for entry in entries])
+    for pattern in map(re.compile, patterns):
+        if pattern.search(text):  # This is rare, and much faster than a search in each line.
+            yield from (entry for entry in entries if pattern.search(entry.line))
+
+
+def ends_of_each(kind: Callable[[Entry], Hashable], entries: Iterable[Entry]) -> Iterator[Entry]:
+    """Yield the first two and the last two lines of each kind.
+
+    Either end can be the newest, because a log can be reversed. The second line shows that a
+    message was repeated.
+    """
+    entries_by_kind = defaultdict(list)
+    for entry in entries:
+        entries_by_kind[kind(entry)].append(entry)
+    for group in entries_by_kind.values():
+        yield from group[:2] + group[-2:]

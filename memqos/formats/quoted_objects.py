@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from memqos.formats.long_logs import keep_only_newlines
+from memqos.formats.line_numbers import keep_only_newlines
 
 
 # Each of these patterns matches a first line, and then the lines that belong to it.

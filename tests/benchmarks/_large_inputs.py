@@ -3,9 +3,9 @@
 import json
 import random
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
-from itertools import count, islice
+from itertools import count, cycle, islice
 from string import Template
 from textwrap import indent
 
@@ -53,6 +53,11 @@ KERNEL_NOISE = (
 CONTAINERD_NOISE = (
     'containerd[812]: time="2026-03-02T08:00:00.000000000Z" level=info msg="StartContainer for '
     '\\"{0:064x}\\" returns successfully"'
+)
+PROGRAM_NOISE = "job-{1}[7]: finished the request {0:064x}"
+AUDIT_NOISE = (
+    'kernel: audit: type=1400 audit(1772438400.000:{0}): apparmor="DENIED" operation="open" '
+    'profile="cri-containerd.apparmor.d" name="/proc/1/oom_score_adj" pid=7 comm="app"'
 )
 KUBELET_NOISE = (
     (
@@ -152,11 +157,9 @@ def make_kernel_journal(size: int, kills: int, *, is_mixed: bool = False) -> Ite
 
     In a mixed journal, a line of containerd follows each unrelated line of the kernel.
     """
-    log = (ROOT / "tests/data/oom-logs/own-limit.log").read_text()
-    report = tuple(f"kernel: {line.partition('] ')[2]}" for line in log.splitlines())
     others = [CONTAINERD_NOISE] if is_mixed else []
     noise = tuple(line for text in KERNEL_NOISE for line in (f"kernel: {text}", *others))
-    return _make_journal(size, "worker-1", noise, report, kills)
+    return _make_journal(size, "worker-1", noise, _oom_report(), kills)
 
 
 def make_kubelet_journal(size: int) -> Iterator[str]:
@@ -165,15 +168,63 @@ def make_kubelet_journal(size: int) -> Iterator[str]:
     return _make_journal(size, prefix, KUBELET_NOISE, FAILED_START, 1)
 
 
+def make_node_journal(size: int, noise: str) -> Iterator[str]:
+    """Yield `size` bytes of one unrelated message, followed by an OOM report."""
+    return _make_journal(size, "worker-1", (noise,), _oom_report(), 1)
+
+
+def make_crash_loop(size: int) -> Iterator[str]:
+    """Yield `size` bytes of the example's failed start, which systemd repeats every 12 seconds."""
+    lines = (NODE / "kubelet.log").read_text().splitlines()
+    messages = [line.split(maxsplit=3)[3] for line in lines]
+    for number in count():
+        now, pid = time.gmtime(EPOCH + 12 * number), 1000 + number
+        head = time.strftime("%b %d %H:%M:%S worker-1", now)
+        clock = time.strftime("%m%d %H:%M:%S", now)
+        text = f"{head} systemd[1]: Started kubelet.service.\n"
+        text += f"{head} kubelet[{pid}]: Flag --cgroup-driver has been deprecated\n"
+        for index, message in enumerate(messages):
+            text += f"{head} kubelet[{pid}]: I{clock}.{index:06} {pid:7} {message}\n"
+        yield text
+        size -= len(text)
+        if size < 0:
+            return
+
+
+def as_json(journal: Iterable[str]) -> Iterator[str]:
+    """Convert a journal from text to the format of journalctl -o json."""
+    lines = (line for piece in journal for line in piece.splitlines())
+    for number, line in enumerate(lines):
+        _, _, _, node, writer, message = line.split(" ", 5)
+        program, _, pid = writer.rstrip("]:").partition("[")
+        record = {
+            "__CURSOR": f"s={1:032x};i={number:x};b={2:032x};m={number:x};x={number:016x}",
+            "__REALTIME_TIMESTAMP": str((EPOCH + number // 20) * 10**6),
+            "_BOOT_ID": f"{2:032x}",
+            "_HOSTNAME": node,
+            "_TRANSPORT": "stdout" if pid else "kernel",
+            "_PID": pid,
+            "SYSLOG_IDENTIFIER": program,
+            "MESSAGE": message,
+        }
+        yield json.dumps(record, separators=(",", ":")) + "\n"
+
+
+def _oom_report() -> tuple[str, ...]:
+    log = (ROOT / "tests/data/oom-logs/own-limit.log").read_text()
+    return tuple(f"kernel: {line.partition('] ')[2]}" for line in log.splitlines())
+
+
 def _make_journal(
     size: int, prefix: str, noise: tuple[str, ...], fault: tuple[str, ...], faults: int
 ) -> Iterator[str]:
     written = 0
+    programs = cycle(range(10_000))
     for number in range(1, faults + 1):
         while written < size * number // faults:
             now = time.gmtime(EPOCH + written // 4000)
             head = time.strftime(f"%b %d %H:%M:%S {prefix}", now)
-            text = "".join(f"{head} {line.format(written)}\n" for line in noise)
+            text = "".join(f"{head} {line.format(written, next(programs))}\n" for line in noise)
             written += len(text)
             yield text
         yield from (f"{head} {line}\n" for line in fault)

@@ -10,11 +10,12 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import FileKind, InputError
+from memqos.formats.long_logs import shorten_log
 from memqos.placement.site import site_of
 from memqos.reporting.findings import Report
 from memqos.reporting.rules.postmortem import CAUSES
 from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
-from memqos.triage.postmortem.parsing.unrelated_lines import shorten_log
+from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills
 from memqos.triage.postmortem.report import FAILED_START, explain_text
 from memqos_cli.options.common import (
     explaining_argument,
@@ -69,7 +70,7 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
     else:
         node = UNKNOWN_NODE  # The log can be that of another machine.
         with explaining_argument():
-            text = shorten_log(read_log(log))
+            text = shorten_log(read_log(log), lines_about_kills)
         subject = "standard input" if log == "-" else log
     pods, pod_objects = load_pods(filenames, keep_objects=True)
     try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from codecs import BOM_UTF8
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
@@ -13,15 +14,20 @@ from memqos.adapters.fs.files import (
     HEAD_BYTES,
     MAX_LOG_BYTES,
     decode_input,
-    decode_log,
+    decode_log_pieces,
+    is_plain,
+    open_file,
     read_input,
+    read_pieces,
     standard_input_head,
 )
 from memqos.errors import FileKind, MemqosError
 from memqos.formats.compression import is_tar
+from memqos.formats.long_logs import shorten_log
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.manifests.kinds import WORKLOAD_KINDS
 from memqos.manifests.kustomization import KUSTOMIZATIONS
+from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
 from memqos.memory_manager.reports.kubelet_log import is_kubelet_log, shows_failed_start
 
 
@@ -53,14 +59,13 @@ def recognize_file(name: str) -> tuple[FileKind, ...]:
     with suppress(MemqosError):
         if name == "-":
             data = decode_input(bytes(standard_input_head()), name, limit=MAX_LOG_BYTES)
-            return () if is_tar(data) else _recognize_content(data, name)
+            return () if is_tar(data) else _recognize_content(data, iter([data]), name)
         if os.path.isdir(path := path_to_pass(name)):
             return (FileKind.MANIFESTS,) if _holds_manifests(path) else ()
         if os.path.isfile(name):
             if _is_snapshot(name):
                 return (FileKind.SNAPSHOT,)
-            # The command that failed may still hold its own copy of the file.
-            return _recognize_content(read_input(name, limit=MAX_LOG_BYTES // 2), name)
+            return _recognize_regular_file(name)
     return ()
 
 
@@ -70,11 +75,23 @@ def path_to_pass(name: str) -> str:
     return (directory or ".") if file in _MARKERS and os.path.isfile(name) else name
 
 
-def _recognize_content(data: bytes, name: str) -> tuple[FileKind, ...]:
-    head = data[:HEAD_BYTES]
-    # A comment in a YAML file can quote kubelet's error.
-    if not _TOP_LEVEL_KIND.search(head) and shows_failed_start(decode_log(data, name)):
-        return (FileKind.STARTUP_LOG,)
+def _recognize_regular_file(name: str) -> tuple[FileKind, ...]:
+    limit = MAX_LOG_BYTES // 2  # The command that failed may still hold its own copy of the file.
+    with open_file(name) as file:
+        head = file.read(HEAD_BYTES)
+    if is_plain(head):
+        return _recognize_content(head.removeprefix(BOM_UTF8), read_pieces(name, limit), name)
+    data = read_input(name, limit=limit)
+    return _recognize_content(data, iter([data]), name)
+
+
+def _recognize_content(start: bytes, pieces: Iterator[bytes], name: str) -> tuple[FileKind, ...]:
+    """Recognize an input by its start. Only a log of kubelet takes all of its pieces."""
+    head = start[:HEAD_BYTES]
+    if not _TOP_LEVEL_KIND.search(head):  # A comment in a YAML file can quote kubelet's error.
+        log = shorten_log(decode_log_pieces(pieces, name), lines_about_starts)
+        if shows_failed_start(log):
+            return (FileKind.STARTUP_LOG,)
     return _recognize_text(head, name)
 
 

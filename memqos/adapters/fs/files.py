@@ -50,7 +50,7 @@ def read_input(name: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
     Raises:
         HostIOError: The file is unreadable, not a regular file, or larger than `limit` bytes.
     """
-    return decode_input(b"".join(_read_pieces(name, limit)), name, limit=limit)
+    return decode_input(b"".join(read_pieces(name, limit)), name, limit=limit)
 
 
 def is_plain(head: bytes) -> bool:
@@ -77,27 +77,33 @@ def decode_input(data: bytes, name: str, *, limit: int) -> bytes:
 
 
 def read_log(name: str) -> Iterator[str]:
-    """Read a log that can show OOM kills, or a pod list in its place. See `read_input`.
+    """Read a log that can show OOM kills, or a pod list in its place, in pieces of text."""
+    advice = f"{_SHORTER_LOG}, or only one node's pods, with --field-selector spec.nodeName=NODE"
+    with explaining_log_size(advice):
+        yield from decode_log_pieces(read_pieces(name, MAX_LOG_BYTES), name, advice)
+
+
+def decode_log_pieces(
+    pieces: Iterator[bytes], name: str, advice: str = _SHORTER_LOG
+) -> Iterator[str]:
+    """Apply `decode_input` and `decode_log` to the result of `read_pieces`.
 
     Yields:
         Pieces of whole lines. An input that is not plain text is a single piece.
     """
-    advice = f"{_SHORTER_LOG}, or only one node's pods, with --field-selector spec.nodeName=NODE"
-    with explaining_log_size(advice):
-        pieces = _read_pieces(name, MAX_LOG_BYTES)
-        head = next(pieces, b"")
-        if not is_plain(head) or is_export(head.removeprefix(codecs.BOM_UTF8)):
-            data = decode_input(b"".join((head, *pieces)), name, limit=MAX_LOG_BYTES)
-            yield decode_log(data, name, advice)
-            return
-        lines = 0
-        for piece in chain([head.removeprefix(codecs.BOM_UTF8)], pieces):
-            lines += piece.count(b"\n")
-            _check_line_count(lines, name, advice)
-            yield piece.decode("utf-8", "replace")
+    head = next(pieces, b"")
+    if not is_plain(head) or is_export(head.removeprefix(codecs.BOM_UTF8)):
+        data = decode_input(b"".join((head, *pieces)), name, limit=MAX_LOG_BYTES)
+        yield decode_log(data, name, advice)
+        return
+    lines = 0
+    for piece in chain([head.removeprefix(codecs.BOM_UTF8)], pieces):
+        lines += piece.count(b"\n")
+        _check_line_count(lines, name, advice)
+        yield piece.decode("utf-8", "replace")
 
 
-def _read_pieces(name: str, limit: int) -> Iterator[bytes]:
+def read_pieces(name: str, limit: int) -> Iterator[bytes]:
     """Yield an input of at most `limit` bytes in pieces that end where a line does."""
     label, noun = ("standard input", "input") if name == "-" else (name, "file")
     size = 0

@@ -15,10 +15,10 @@ import re
 from collections.abc import Iterable, Iterator
 
 from memqos.formats.documents import parse_documents
+from memqos.formats.line_numbers import numbered_lines
 from memqos.formats.log_documents import Decoded, LogPart, PlainText, split_documents
 from memqos.formats.log_envelope import RUNS_KUBELET, USERSPACE, LogRecord, unwrap
 from memqos.formats.log_fragments import is_in_json_string, split_record
-from memqos.formats.long_logs import numbered_lines
 from memqos.formats.quoted_objects import blank_quoted_objects
 from memqos.memory_manager.log_parsing.patterns import (
     JOURNAL_PREFIX,

@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 from memqos.errors import InputError
 from memqos.formats.log_envelope import LAUNCHERS, RUNS_KUBELET
-from memqos.memory_manager.log_parsing.unrelated_lines import forward_steps
 
 
 # kubelet logs this only after the Memory Manager has started.
@@ -49,15 +48,13 @@ class FatalError(NamedTuple):
     line: str
 
 
-def oldest_first(messages: Sequence[str], order_votes: int) -> Sequence[str]:
-    """Reverse a log whose times mostly go backward, as they do with ``journalctl -r``.
-
-    `order_votes` is the number of forward steps, less the backward ones, among the lines that
-    `skip_unrelated` has removed.
-    """
+def oldest_first(messages: Sequence[str]) -> Sequence[str]:
+    """Reverse a log whose times mostly go backward, as they do with ``journalctl -r``."""
     times = [time[0] for line in messages if (time := _TIME.search(line))]
-    is_reversed = forward_steps(times) + order_votes < 0
-    return messages[::-1] if is_reversed else messages
+    steps = list(zip(times, times[1:]))
+    forward_steps = sum(before < after for before, after in steps)
+    backward_steps = sum(before > after for before, after in steps)
+    return messages[::-1] if backward_steps > forward_steps else messages
 
 
 def find_node_name(messages: Sequence[str]) -> str | None:

@@ -9,8 +9,8 @@ import re
 from collections.abc import Sequence
 from html import unescape
 
+from memqos.formats.line_numbers import numbered_lines
 from memqos.formats.log_fragments import is_in_json_string
-from memqos.formats.long_logs import numbered_lines
 from memqos.formats.quoted_objects import blank_quoted_objects
 from memqos.memory_manager.log_parsing.patterns import BOOT_MARKERS
 from memqos.memory_manager.log_parsing.plain_lines import has_json, is_cloud_logging_yaml

@@ -17,6 +17,7 @@ from memqos.base.arguments import require_type
 from memqos.base.distributions import UPSTREAM, Distribution
 from memqos.core.iomem import KernelImage
 from memqos.errors import InputError, redact_urls
+from memqos.formats.long_logs import shorten_log
 from memqos.memory_manager.log_parsing.patterns import BOOT_MARKERS, log_distribution
 from memqos.memory_manager.log_parsing.starts import (
     find_node_name,
@@ -27,7 +28,7 @@ from memqos.memory_manager.log_parsing.starts import (
     success_of_last_start,
 )
 from memqos.memory_manager.log_parsing.startup_lines import startup_lines
-from memqos.memory_manager.log_parsing.unrelated_lines import skip_unrelated
+from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
 from memqos.memory_manager.log_parsing.wrapped_lines import (
     RECORD_HEADER,
     TABLE_MESSAGES,
@@ -48,7 +49,6 @@ from memqos.memory_manager.reports.log_settings import is_about_checked_setting
 from memqos.memory_manager.reports.log_without_cause import (
     FORMAT_FALLBACK,
     MISMATCH_MESSAGES,
-    NOTICE_WORDS,
     POD_REJECTION_REASON,
     missing_cause_error,
     reports_mismatch,
@@ -115,10 +115,10 @@ def explain_startup_log(text: str, image: KernelImage | None = None) -> LogDiagn
         InputError: The last start has no known error, or the log covers several nodes.
     """
     require_type(text, str, "text")
-    text, order_votes = skip_unrelated(text, NOTICE_WORDS)
-    failure = _find_failure(text, order_votes)
+    text = shorten_log([text], lines_about_starts)
+    failure = _find_failure(text)
     if failure.cause is None or is_truncated(failure.cause):
-        failure = _retry_with_unwrapped_lines(failure, text, order_votes)
+        failure = _retry_with_unwrapped_lines(failure, text)
     if failure.cause is None:
         failure = _with_rejected_setting(failure, text)
 
@@ -172,10 +172,10 @@ def is_kubelet_log(data: bytes) -> bool:
     return parse_error(text) is not None
 
 
-def _find_failure(text: str, order_votes: int) -> _LoggedFailure:
-    """Find why the last start failed. `order_votes` helps `oldest_first` spot a reversed log."""
+def _find_failure(text: str) -> _LoggedFailure:
+    """Find why the last start failed."""
     numbered_lines = list(startup_lines(text))
-    all_messages = oldest_first([line for _, line in numbered_lines], order_votes)
+    all_messages = oldest_first([line for _, line in numbered_lines])
     node_name = find_node_name(all_messages)
     failed_starts = lines_since_last_success(all_messages)
     last_start = lines_of_last_start(failed_starts)
@@ -218,14 +218,12 @@ def _scan_failed_starts(
     return last_cause, cause_line, tuple(drifts[node] for node in sorted(drifts))
 
 
-def _retry_with_unwrapped_lines(
-    failure: _LoggedFailure, text: str, order_votes: int
-) -> _LoggedFailure:
+def _retry_with_unwrapped_lines(failure: _LoggedFailure, text: str) -> _LoggedFailure:
     """Search again in case a terminal or an email broke the message. Keep `failure` otherwise."""
     unwrapped = unwrap_lines(text)
     if unwrapped == text.strip():
         return failure
-    retry = _find_failure(unwrapped, order_votes)
+    retry = _find_failure(unwrapped)
     if retry.cause is None:
         return failure
     # The line numbers of the joined text are not those of the user's file, so keep the line

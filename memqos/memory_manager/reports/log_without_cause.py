@@ -1,7 +1,8 @@
 """Say what a kubelet log shows if it has no cause of a failed start that memqos can explain.
 
 People also pass logs that are cut off, that are about another problem, or that have an alarming
-but harmless line. The error that they get says which of these applies.
+but harmless line. The error that they get says which of these applies. A phrase that this module
+looks for in the whole log must also be listed in `wanted_lines`, or long logs lose it.
 """
 
 from __future__ import annotations
@@ -42,9 +43,6 @@ FORMAT_FALLBACK = re.compile(
 )
 # A pager marks a line that it has cut off with one of these characters.
 _CUT_LINE = "(?m)\\S[>\N{HORIZONTAL ELLIPSIS}]$"
-# When a long log is shortened, lines with these words must stay. Each match of `_REJECTED_POD`,
-# `POD_REJECTION_REASON` and `FORMAT_FALLBACK` has one of them.
-NOTICE_WORDS = ("[memorymanager]", "AdmissionError", "AffinityError", "is corrupt, falling back")
 
 
 def missing_cause_error(

@@ -3,25 +3,23 @@
 import re
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
-from attrs import evolve
 
 from memqos.adapters.fs import files
 from memqos.errors import InputError
-from memqos.formats.terminal import strip_colors
-from memqos.memory_manager.log_parsing.unrelated_lines import skip_unrelated
-from memqos.memory_manager.reports import kubelet_log
+from memqos.formats import long_logs
+from memqos.formats.long_logs import shorten_log
 from memqos.memory_manager.reports.kubelet_log import explain_startup_log
 from memqos.triage.postmortem.parsing import (
     kernel_patterns,
     parser,
-    unrelated_lines,
     userspace_log,
 )
 from memqos.triage.postmortem.parsing.parser import parse_log
 from memqos.triage.postmortem.parsing.text_log import parse_text_log
+from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills
+from tests.support.long_logs import outcome, unshortened_outcome
 from tests.support.oom_logs import killed_line, talos_kill_line
 
 
@@ -42,9 +40,12 @@ STARTED = '"Starting Kubelet Plugin Manager"'
 
 
 @pytest.fixture(autouse=True)
-def _search_everywhere(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(unrelated_lines, "_MIN_LOG_LENGTH", 0)
-    monkeypatch.setattr(unrelated_lines, "_REPORT_LENGTH", 0)
+def _shorten_short_logs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(long_logs, "_MIN_LOG_LENGTH", 0)
+
+
+def shorten(*pieces: str) -> str:
+    return shorten_log(pieces, lines_about_kills)
 
 
 def noise(prefix: str, seconds: Iterable[int] = (0,) * 5) -> str:
@@ -55,23 +56,8 @@ def among_noise(prefix: str, message: str) -> str:
     return f"{noise(prefix)}{prefix.format(0)}{message}\n{noise(prefix)}"
 
 
-def outcome(read: Callable[[str], object], text: str) -> object:
-    try:
-        result = read(text)
-    except InputError as error:
-        return str(error)
-    if isinstance(result, parser.ParsedLog):  # A position only orders the events.
-        return evolve(result, events=tuple(evolve(event, position=0) for event in result.events))
-    return result
-
-
 def assert_same_without_skipping(read: Callable[[str], object], text: str) -> None:
-    with (
-        patch.object(parser, "skip_unrelated", strip_colors),
-        patch.object(kubelet_log, "skip_unrelated", lambda text, _: (text, 0)),
-    ):
-        expected = outcome(read, text)
-    assert outcome(read, text) == expected
+    assert outcome(read, text) == unshortened_outcome(read, text)
 
 
 @pytest.mark.parametrize(
@@ -82,9 +68,9 @@ def assert_same_without_skipping(read: Callable[[str], object], text: str) -> No
     ],
 )
 def test_only_the_ends_of_a_run_remain(prefix: str) -> None:
-    text, _ = skip_unrelated(unrelated_lines.skip_unrelated(noise(prefix)), ())
+    text = shorten(noise(prefix))
 
-    assert [bool(line) for line in text.splitlines()] == [True, False, False, False, True]
+    assert [bool(line) for line in text.splitlines()] == [True, True, False, True, True]
 
 
 def test_frequent_related_words_do_not_prevent_skipping(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -92,7 +78,7 @@ def test_frequent_related_words_do_not_prevent_skipping(monkeypatch: pytest.Monk
     denial = 'audit: apparmor="DENIED" name="/proc/1/oom_score_adj"'
     text = f"{noise(KERNEL, [0] * 40)}{KERNEL.format(0)}{denial}\n" * 100
 
-    assert unrelated_lines.skip_unrelated(text).count("Link is up") == 2 * 100
+    assert shorten(text).count("Link is up") < 10
 
 
 @pytest.mark.sweep(keep=5)
@@ -118,7 +104,7 @@ def test_a_message_for_each_pattern_is_kept() -> None:
 
     assert [each.pattern for each in patterns if not any(map(each.search, messages))] == []
     for message in messages:
-        assert message in unrelated_lines.skip_unrelated(among_noise(KERNEL, message))
+        assert message in shorten(among_noise(KERNEL, message))
 
 
 @pytest.mark.parametrize(
@@ -148,7 +134,7 @@ def test_unrelated_kernel_lines_show_a_reversed_order() -> None:
 def test_runs_span_several_times_once_the_order_is_known() -> None:
     text = noise(DMESG, range(3000)) + DMESG.format(3000) + killed_line()
 
-    assert unrelated_lines.skip_unrelated(text).count("Link") < 1100
+    assert shorten(text).count("Link") < 1100
     assert parse_log(text).events[0].line == 3001
 
 
@@ -215,18 +201,18 @@ def mixed(seconds: Iterable[int] = (0,) * 3) -> str:
 
 def assert_same_in_pieces(text: str, sizes: Iterable[int] = (1, 4, 7, 10_000)) -> None:
     """Compare a log that is shortened in pieces of each number of lines with the whole log."""
-    with patch.object(parser, "skip_unrelated", strip_colors):
-        expected = outcome(parse_log, text)
+    expected = unshortened_outcome(parse_log, text)
     lines = re.findall(r".*\n|.+", text)
     for size in sizes:
         pieces = ("".join(lines[start : start + size]) for start in range(0, len(lines), size))
-        assert outcome(parse_log, unrelated_lines.shorten_log(pieces)) == expected
+        assert outcome(parse_log, shorten(*pieces)) == expected
 
 
 def test_mixed_run_keeps_the_first_and_last_lines_of_the_kernel() -> None:
-    text = unrelated_lines.skip_unrelated(mixed() + noise(CONTAINERD, [0, 0]))
+    text = shorten(noise(CONTAINERD) + noise(KERNEL) + noise(CONTAINERD))
 
-    assert [number for number, line in enumerate(text.splitlines()) if line] == [0, 4, 5, 7]
+    kept = [number for number, line in enumerate(text.splitlines()) if line]
+    assert kept == [0, 1, 5, 6, 8, 9, 13, 14]
 
 
 @pytest.mark.parametrize("piece_bytes", [1, 500, 3000])
@@ -237,7 +223,7 @@ def test_report_that_crosses_the_end_of_a_piece_is_the_same(
     (tmp_path / "log").write_text(text)
     monkeypatch.setattr(files, "_PIECE_BYTES", piece_bytes)
 
-    shortened = unrelated_lines.shorten_log(files.read_log(str(tmp_path / "log")))
+    shortened = shorten(*files.read_log(str(tmp_path / "log")))
 
     assert parse_log(shortened).events
     assert outcome(parse_log, shortened) == outcome(parse_log, text)
@@ -246,7 +232,7 @@ def test_report_that_crosses_the_end_of_a_piece_is_the_same(
 def test_order_is_sampled_once_for_all_pieces() -> None:
     pieces = (noise(DMESG, range(start, start + 500)) for start in range(0, 5000, 500))
 
-    assert unrelated_lines.shorten_log(pieces).count("Link") < 1100
+    assert shorten(*pieces).count("Link") < 1100
 
 
 @pytest.mark.sweep(keep=5)

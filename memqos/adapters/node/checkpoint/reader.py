@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from memqos.adapters.fs.files import MAX_INPUT_BYTES, decode_log
+from memqos.adapters.fs.files import MAX_INPUT_BYTES
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.checkpoint.access import find_unit, read_pod_names
@@ -37,7 +37,6 @@ from memqos.adapters.node.checkpoint.state_files import (
     CheckpointFile,
     checkpoint_content,
     read_adjacent_cpu_checkpoint,
-    read_named_checkpoint,
     read_own_checkpoint,
 )
 from memqos.adapters.node.distribution import read_distribution
@@ -128,7 +127,7 @@ class _Source(NamedTuple):
     file: CheckpointFile
     root_dir: str  # kubelet's --root-dir
     origin: Origin
-    is_log: bool
+    log: str | None = None  # the text, if the file is a log
 
 
 def read_validation_input(root: Root = "/") -> ValidationInput:
@@ -173,15 +172,13 @@ def read_node_inputs(
     image, image_note = read_kernel_image(host, options.iomem, is_remote=origin.is_remote)
 
     notes: tuple[Note, ...]
-    if source.is_log:
+    if source.log is not None:
         validation = None
         config = kubelet.given_config
-        log = decode_log(file.data or b"", file.display_path)
         notes = (image_note,) if options.iomem and image_note else ()
     else:
         validation, notes = assess(_read_node(host, kubelet, options, source, image, image_note))
         config = validation.config
-        log = None
     # Rewriting a checkpoint that was extracted from other text would discard that text.
     is_extracted = validation is not None and validation.checkpoint != file.data
     has_topology = validation is not None and validation.coverage.machine_known
@@ -191,7 +188,7 @@ def read_node_inputs(
         host=host,
         names=_input_names(host, kubelet, options),
         validation=validation,
-        log=log,
+        log=source.log,
         image=image,
         kernel_release=read_kernel(host),
         checkpoint_path=file.display_path,
@@ -229,28 +226,24 @@ def _read_own_source(
         )
     _require_checkpoint_size(file)
     origin = find_origin(host, None, options.machine_info, root_dir=root_dir)
-    return _Source(file, root_dir, origin, is_log=False)
+    return _Source(file, root_dir, origin)
 
 
 def _read_named_source(host: Host, path: str, machine_info: str | None) -> _Source:
     """Read the checkpoint or the kubelet log that the user passed."""
-    file = read_named_checkpoint(host, path)
-    is_log = file.data is not None and _is_log(file.data)
+    from memqos.adapters.node.checkpoint import named_input  # noqa: PLC0415 - slow
+
+    file, log = named_input.read_checkpoint_or_log(host, path)
+    is_log = log is not None
     if not is_log:
         _require_checkpoint_size(file)
     origin = find_origin(host, path, machine_info, is_log=is_log)
-    return _Source(file, DEFAULT_ROOT_DIR, origin, is_log)
+    return _Source(file, DEFAULT_ROOT_DIR, origin, log)
 
 
 def _require_checkpoint_size(file: CheckpointFile) -> None:
     if len(file.data or b"") > MAX_INPUT_BYTES:
         raise HostIOError(file.display_path, f"the file is larger than {MAX_INPUT_BYTES} bytes")
-
-
-def _is_log(data: bytes) -> bool:
-    from memqos.memory_manager.reports.kubelet_log import is_kubelet_log  # noqa: PLC0415 - slow
-
-    return is_kubelet_log(data)
 
 
 def _read_node(

@@ -1,7 +1,7 @@
 """The messages of the kernel's OOM report, each with a sample.
 
 A pod chooses its process names, so no pattern may let a name pass for another field, or take long
-on a hostile line. A new message must also be listed in `unrelated_lines`, or long logs lose it.
+on a hostile line. A new message must also be listed in `wanted_lines`, or long logs lose it.
 
 Source: mm/oom_kill.c, mm/memcontrol.c and mm/show_mem.c in Linux.
 """

@@ -9,10 +9,10 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from memqos.formats.long_logs import ORDER_SAMPLE_SIZE
 from memqos.triage.postmortem.parsing.kernel_patterns import KILLED_PROCESS
 from memqos.triage.postmortem.parsing.log_lines import LogLine
 from memqos.triage.postmortem.parsing.log_times import seconds_between
-from memqos.triage.postmortem.parsing.unrelated_lines import ORDER_SAMPLE_SIZE
 
 
 # The timestamps that only dmesg prints: `123.456789`, `Thu Dec 17 12:00:00 2026` (-T) and
@@ -20,7 +20,7 @@ from memqos.triage.postmortem.parsing.unrelated_lines import ORDER_SAMPLE_SIZE
 _KERNEL_TIME = re.compile(r"[0-9]{1,9}\.[0-9]+|.* [0-9]{4}|[A-Z][a-z]{2} ?[0-9]+ [0-9:]{5}")
 # Kernel messages with the seconds since the epoch: `audit: type=2000 audit(1767225000.192:1)` and
 # `rtc_cmos 00:00: setting system clock to 2026-01-01T00:56:40 UTC (1767229000)`.
-_CLOCK_MESSAGE = re.compile(
+CLOCK_MESSAGE = re.compile(
     r"(?:audit: type=[0-9]+ audit|\S+ \S+: setting system clock to [0-9: T-]+UTC )"
     r"\(([0-9]{10})[.)]"
 )
@@ -64,7 +64,7 @@ def kernel_starts(lines: Sequence[LogLine]) -> dict[str, str]:
     """Return when each node's kernel log starts, as epoch time if a clock message dates it."""
     starts = {line.node: line.when for line in reversed(lines)}  # A node's first line wins.
     for line in lines:
-        clock = _CLOCK_MESSAGE.match(line.text)
+        clock = CLOCK_MESSAGE.match(line.text)
         if clock and _UPTIME.fullmatch(starts[line.node]) and _UPTIME.fullmatch(line.when):
             elapsed = float(line.when) - float(starts[line.node])
             starts[line.node] = f"{float(clock[1]) - elapsed:.6f}"

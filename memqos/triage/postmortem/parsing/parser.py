@@ -18,6 +18,7 @@ from memqos.base.distributions import TALOS, UPSTREAM, Distribution
 from memqos.errors import InputError
 from memqos.formats.log_documents import Fragment, PlainText
 from memqos.formats.log_envelope import PROBE_EVENT, RUNS_KUBELET, find_api_objects
+from memqos.formats.long_logs import shorten_log
 from memqos.formats.quoted_objects import blank_quoted_objects
 from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.triage.postmortem.events import HandlerFailure, Killer, OOMEvent
@@ -46,8 +47,8 @@ from memqos.triage.postmortem.parsing.symptoms import (
     reject_symptoms,
     unsupported_input_error,
 )
-from memqos.triage.postmortem.parsing.unrelated_lines import skip_unrelated
 from memqos.triage.postmortem.parsing.userspace_log import UserspaceLogParser
+from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills
 
 
 # The start of a list or a pod: `{"apiVersion": "v1", "items":` from kubectl, or
@@ -114,7 +115,7 @@ def parse_log(text: str) -> ParsedLog:
     Raises:
         InputError: The format is unsupported, or the input cannot show whether a kill occurred.
     """
-    text = skip_unrelated(text)
+    text = shorten_log([text], lines_about_kills)
     lines, objects, unparsed = _split_input(text)
     if is_newest_first(lines):
         lines.reverse()

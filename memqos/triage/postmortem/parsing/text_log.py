@@ -13,9 +13,9 @@ from collections.abc import Iterable, Iterator
 
 from attrs import evolve
 
+from memqos.formats.line_numbers import numbered_lines
 from memqos.formats.log_envelope import PROBE_EVENT
 from memqos.formats.log_fragments import is_in_json_string
-from memqos.formats.long_logs import numbered_lines
 from memqos.triage.postmortem.parsing.log_lines import HOST, SYSLOG_TIME, LogLine, parse_line
 
 

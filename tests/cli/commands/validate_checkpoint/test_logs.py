@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs import file_kinds, files
-from memqos.adapters.node.checkpoint import state_files
+from memqos.adapters.node.checkpoint import named_input, state_files
 from tests.support.cases import CASES, check_step, load_case
 from tests.support.program import memqos
 
@@ -131,7 +131,7 @@ def test_log_text_written_by_a_pod_is_not_a_kubelet_error(log: str) -> None:
 def test_refusal_of_a_long_log_says_what_to_pass(
     command: str, form: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in (files, file_kinds, state_files):
+    for module in (files, file_kinds, named_input, state_files):
         monkeypatch.setattr(module, "MAX_LOG_BYTES", 1000)
     monkeypatch.setattr(files, "_MAX_LOG_LINES", 2)
     data = f"{HEADER}a\n".encode() * (3 if form == "lines" else 100)

@@ -1,0 +1,46 @@
+"""Read an input that is either a checkpoint or kubelet's log.
+
+A log can be too long to hold in memory, so it is recognized by its start, and then shortened while
+it is read.
+"""
+
+from __future__ import annotations
+
+import os
+from itertools import chain
+
+from memqos.adapters.fs.files import (
+    MAX_LOG_BYTES,
+    decode_input,
+    decode_log,
+    decode_log_pieces,
+    explaining_log_size,
+    is_plain,
+    read_pieces,
+)
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.checkpoint.state_files import CheckpointFile, read_named_checkpoint
+from memqos.formats.long_logs import shorten_log
+from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
+from memqos.memory_manager.reports.kubelet_log import is_kubelet_log
+
+
+def read_checkpoint_or_log(host: Host, path: str) -> tuple[CheckpointFile, str | None]:
+    """Read a file that the user passed, or ``-``. Also return its text if it is a log."""
+    name = "standard input" if path == "-" else path
+    with explaining_log_size():
+        pieces = read_pieces(path, MAX_LOG_BYTES)
+        head = next(pieces, b"") if path == "-" or os.path.isfile(path) else b""
+        if is_plain(head) and is_kubelet_log(head):
+            log = shorten_log(decode_log_pieces(chain([head], pieces), name), lines_about_starts)
+            return CheckpointFile(head, name, writable_path=None), log
+
+        if path == "-":  # A pipe cannot be read again.
+            data = decode_input(b"".join((head, *pieces)), path, limit=MAX_LOG_BYTES)
+            file = CheckpointFile(data, name, writable_path=None)
+        else:
+            file = read_named_checkpoint(host, path)
+
+    if file.data and is_kubelet_log(file.data):  # The log was compressed, or in UTF-16.
+        return file, decode_log(file.data, name)
+    return file, None
