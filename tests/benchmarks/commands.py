@@ -8,7 +8,7 @@ import json
 import os
 import shutil
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
@@ -19,7 +19,16 @@ from tests.benchmarks._inputs import (
     make_node_root,
     make_recording,
 )
-from tests.benchmarks._large_inputs import make_kernel_journal
+from tests.benchmarks._large_inputs import (
+    AUDIT_NOISE,
+    KUBELET_NOISE,
+    PROGRAM_NOISE,
+    as_json,
+    make_crash_loop,
+    make_kernel_journal,
+    make_kubelet_journal,
+    make_node_journal,
+)
 from tests.benchmarks.timing import Command, compare, format_ratios, measure
 from tests.support.control_plane import VERSION
 from tests.support.tools import KUSTOMIZE, conda_program
@@ -190,19 +199,36 @@ COMPARISONS = (
 
 
 def print_peaks_for_long_logs(selected: str) -> None:
-    """Print the peak memory of the selected commands that read a journal of 200 MB."""
+    """Print the peak memory of the selected commands for journals of about 100 MB."""
+    size = 100 * 10**6
     node = ROOT / "examples/worker-1/before.tar.gz"
-    commands = {"explain-oom": ("explain-oom",), "doctor": ("doctor", node, "--kernel-log")}
-    commands = {name: argv for name, argv in commands.items() if selected in f"`{name}`"}
-    journals = {"kernel lines": False, "alternating kernel and containerd lines": True}
-    for content, is_mixed in journals.items() if commands else ():
+    explain: list[Command] = [("explain-oom",)]
+    with_doctor = [*explain, ("doctor", node, "--kernel-log")]
+    with_validate = [*explain, ("validate-checkpoint",)]
+    kubelet_noise = f"kubelet[900]: E0302 08:00:00.000000 900 {KUBELET_NOISE[0]}"
+    journals: dict[str, tuple[Iterable[str], list[Command]]] = {
+        "kernel lines": (make_kernel_journal(size, 1), with_doctor),
+        "kernel lines as JSON": (as_json(make_kernel_journal(size * 38 // 100, 1)), explain),
+        "kernel and containerd lines": (make_kernel_journal(size, 1, is_mixed=True), with_doctor),
+        "audit lines": (make_node_journal(size, AUDIT_NOISE), explain),
+        "10,000 programs": (make_node_journal(size, PROGRAM_NOISE), explain),
+        "kubelet lines and a kill": (make_node_journal(size, kubelet_noise), explain),
+        "kubelet lines and a failed start": (make_kubelet_journal(size), with_validate),
+        "a crash loop": (make_crash_loop(size), with_validate),
+        "a crash loop as JSON": (as_json(make_crash_loop(size * 44 // 100)), with_validate),
+    }
+    for content, (pieces, readers) in journals.items():
+        commands = [argv for argv in readers if selected in f"`{argv[0]}`"]
+        if not commands:
+            continue
         with TemporaryDirectory() as directory:
             path = Path(directory, "journal.txt")
             with path.open("w") as file:
-                file.writelines(make_kernel_journal(200 * 10**6, 1, is_mixed=is_mixed))
-            for name, argv in commands.items():
+                file.writelines(pieces)
+            megabytes = path.stat().st_size / 10**6
+            for argv in commands:
                 seconds, _, peak = measure((*MEMQOS, *argv, path))
-                label = f"Peak memory of `{name}`, 200 MB of {content}"
+                label = f"Peak memory of `{argv[0]}`, {megabytes:.0f} MB of {content}"
                 print(f"{label}: {peak:.0f} MiB, in {seconds:.1f} CPU seconds", flush=True)
 
 
