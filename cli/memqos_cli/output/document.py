@@ -20,17 +20,22 @@ def render(document: Mapping[str, Any], output: str) -> str:
     """
     if output == "json":
         return "".join(json_parts(document))
-    document = _without_surrogates(document)
     import yaml  # noqa: PLC0415  # slow to import
 
+    def dump(dumper: Any, *, allow_unicode: bool) -> str:
+        return "".join(
+            yaml.dump(part, Dumper=dumper, sort_keys=False, allow_unicode=allow_unicode)
+            for part in map(_without_surrogates, _yaml_parts(document))
+        )
+
     dumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
-    text = yaml.dump(document, Dumper=dumper, sort_keys=False, allow_unicode=True)
+    text = dump(dumper, allow_unicode=True)
     if escape_workflow_commands(text) != text:
         dumper = cast("Any", type("QuotingDumper", (dumper,), {}))
         dumper.add_representer(str, _double_quoted)
     elif _is_printable(text):
         return text
-    return str(yaml.dump(document, Dumper=dumper, sort_keys=False, allow_unicode=False))
+    return dump(dumper, allow_unicode=False)
 
 
 def json_parts(document: Mapping[str, Any]) -> Iterator[str]:
@@ -44,6 +49,20 @@ def render_in_stream(document: Mapping[str, Any], output: str) -> str:
     if output == "json":
         return " ".join(line.strip() for line in text.split("\n")).strip() + "\n"
     return f"---\n{text}"
+
+
+def _yaml_parts(document: Mapping[str, Any]) -> Iterator[object]:
+    """Split a document into values whose YAML adds up to that of the whole.
+
+    PyYAML needs much memory for a large value. It does not indent a list under its key, so each
+    item after the first can be written as a list of its own.
+    """
+    for name, value in document.items():
+        if isinstance(value, list):
+            yield {name: value[:1]}
+            yield from ([item] for item in value[1:])
+        else:
+            yield {name: value}
 
 
 def _double_quoted(dumper: Any, text: str) -> Any:
