@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from memqos.errors import InputError
 from memqos.formats.log_envelope import LAUNCHERS, RUNS_KUBELET
+from memqos.formats.timestamps import KLOG_TIME
 
 
 # kubelet logs this only after the Memory Manager has started.
@@ -20,7 +21,7 @@ _STARTED = "Starting Kubelet Plugin Manager"
 DRIFT_TOLERATED = "Tolerating a small NUMA node memory drift"
 
 # The time and the PID in klog's header: `E0303 10:30:00.000001 990 run.go:72] `
-_TIME = re.compile(r"(?<=[IWEF])\d{4} \d\d:\d\d:\d\d\.\d+(?= )")
+_TIME = re.compile(rf"(?<=[IWEF]){KLOG_TIME}(?= )")
 _PID = re.compile(r"\d\.\d+ +(\d+) \w+\.go:\d+\] ")
 # kubelet logs this as it starts: "Kubelet version" kubeletVersion="v1.34.3"
 _VERSION = re.compile(r'kubeletVersion="?v1\.\d')

@@ -12,13 +12,14 @@ from html import unescape
 from memqos.formats.line_numbers import numbered_lines
 from memqos.formats.log_fragments import is_in_json_string
 from memqos.formats.quoted_objects import blank_quoted_objects
+from memqos.formats.timestamps import KLOG_TIME
 from memqos.memory_manager.log_parsing.patterns import BOOT_MARKERS
 from memqos.memory_manager.log_parsing.plain_lines import has_json, is_cloud_logging_yaml
 
 
 # A sign that a line begins a log record, instead of continuing one.
 RECORD_HEADER = re.compile(
-    r"[IWEF]\d{4} \d\d:\d\d:\d\d\.\d+ "  # klog's time: E0303 10:30:00.000001
+    rf"[IWEF]{KLOG_TIME} "  # klog's time: E0303 10:30:00.000001
     r"|\b\w+\.go:\d+\] "  # klog's source line: run.go:72]
     r"|\bkubelet\[\d+\]: "  # the journal's prefix: kubelet[990]:
     r"|\"MESSAGE\"\s*:|\"msg\":"  # the JSON formats of the journal and of kubelet
