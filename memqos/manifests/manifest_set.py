@@ -31,6 +31,7 @@ class ManifestSet:
         amounts: The requests and limits outside of the workloads; see `Workload.amounts`.
         pod_objects: With `ReadOptions.keep_pods`, the Pod objects that have a UID and may record
             a kill, by file. The others are reduced to the names and addresses of their nodes.
+            The Events that `may_concern_memory` selects are kept too.
         has_objects: Whether there is an object of any kind, not counting lists.
         superseded: The pods that were listed again later with the same UID.
         custom_kinds: The number of custom resources with pod templates, by qualified kind.

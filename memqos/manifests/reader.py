@@ -28,6 +28,7 @@ from memqos.manifests.amounts import MEMORY_KEY, ResourcesBlock, find_resources
 from memqos.manifests.clients import as_documents, as_json_list
 from memqos.manifests.custom_resources import split_templates
 from memqos.manifests.definitions import Definitions, LimitRanges
+from memqos.manifests.events import may_concern_memory
 from memqos.manifests.kinds import is_supported
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.manifest_set import ManifestSet
@@ -126,7 +127,7 @@ class ReadOptions:
         strict: Treat an unknown kind as an error.
         validate: How to handle unknown fields.
         lines: Record the line of each container's resources.
-        keep_pods: Keep the Pod objects whose statuses may record a kill.
+        keep_pods: Keep the Pod objects whose statuses may record a kill, and such Events.
         has_sources: Whether the caller can locate the templates that Helm's ``# Source:`` comments
             name. Only the adapters that load files use this, and otherwise drop those comments.
     """
@@ -252,6 +253,8 @@ class _Collector:
         if templates := split_templates(item):
             self._add_custom_resource(item, templates, entry)
             return
+        if self._options.keep_pods and item.kind == "Event":
+            self._kept_pods.add_event(item, entry.source)
         if not is_supported(item.kind, item.group) or _is_rollout_reference(item):
             self._skipped.add(item, entry.source)
             self._add_amounts(self._find_amounts(item, entry), item, entry)
@@ -336,7 +339,7 @@ class _Collector:
 
 
 class _KeptPods:
-    """The parts of raw Pod objects that the analysis of OOM kills needs."""
+    """The Events and the parts of raw Pod objects that the analysis of OOM kills needs."""
 
     def __init__(self) -> None:
         self.by_file: dict[str, list[Mapping[str, object]]] = {}
@@ -356,6 +359,11 @@ class _KeptPods:
         if node_key not in self._seen_nodes:
             self._seen_nodes.add(node_key)
             objects.append(reduced_pod)
+
+    def add_event(self, item: APIObject, source: str) -> None:
+        """Keep an Event that may concern memory. It can be the only trace of a deleted pod."""
+        if may_concern_memory(item.body):
+            self.by_file.setdefault(source, []).append(item.body)
 
 
 def _container_names_by_path(item: APIObject) -> dict[str, str]:

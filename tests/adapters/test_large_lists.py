@@ -185,5 +185,5 @@ def test_only_pods_that_may_record_a_kill_are_kept() -> None:
     kept = read(kubectl_list(items)).pod_objects["pods.json"]
 
     assert [item for item in kept if "metadata" in item] == [items[0], items[1], items[3]]
-    assert parse_api_objects(kept) == parse_api_objects(items)
+    assert parse_api_objects({"": kept}) == parse_api_objects({"": items})
     assert set(nodes_by_address(kept)) == {("192.0.2.1", "n"), ("2001:db8::1", "n")}

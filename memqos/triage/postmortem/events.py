@@ -218,7 +218,8 @@ class OOMEvent:
         position: The sort key that restores the order of the log.
         line: The line of the log that reports the event, if known.
         source: The pod list that reports the event, if the log does not.
-        status: The same event in the pod's status, if both that and the log have it.
+        status: The same event in the pod's status or an Event, if both that and the log have it.
+        reported_pid: The victim's PID in a SystemOOM Event, which has no `processes`.
         cgroup: The victim's cgroup.
         pod: The victim's validated ``namespace/name``.
         container: The victim's validated container name.
@@ -265,6 +266,7 @@ class OOMEvent:
     line: int | None = field(default=None, eq=False)
     source: str | None = None
     status: OOMEvent | None = None
+    reported_pid: int | None = None
     cgroup: str = ""
     pod: str | None = None
     container: str | None = None

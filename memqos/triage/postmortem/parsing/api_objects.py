@@ -2,22 +2,26 @@
 
 Only fields that kubelet or the container runtime writes are read. Annotations, and the
 termination message of a container that has run, are never read, because a pod controls them.
-Of a pod list, only the pods that `may_record_kill` selects get here with their statuses.
+Of a pod list, only the pods that `may_record_kill` selects get here with their statuses,
+and only the Events that `may_concern_memory` selects.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from attrs import evolve
 
+from memqos.base._util import parse_int
 from memqos.base.distributions import TALOS
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import MAX_INT64, parse_exact_quantity
 from memqos.core.expression import OOMClass
 from memqos.errors import InputError
 from memqos.formats.timestamps import parse_timestamp
+from memqos.manifests.events import EVICTED, OOM_KILLING, SYSTEM_OOM, message_of, reports_pressure
 from memqos.manifests.names import is_object_name, is_pod_reference
 from memqos.manifests.owners import owner_of
 from memqos.manifests.pod import to_bytes
@@ -40,6 +44,8 @@ _STATUS_LISTS = {
 }
 _QOS_CLASSES = {qos.value: qos for qos in QOSClass}
 _MAX_PROGRAMS = 3
+# The end of `System OOM encountered, victim process: java, pid: 7`.
+_VICTIM_PID = re.compile(r", pid: ([0-9]{1,10})$")
 
 
 def is_api_object(document: object) -> bool:
@@ -51,30 +57,46 @@ def is_api_object(document: object) -> bool:
 
 def quotes_kernel(item: Mapping[str, Any]) -> bool:
     """Return whether an object is the Event in which node-problem-detector quotes an OOM kill."""
-    return item.get("reason") == "OOMKilling"
+    return item.get("reason") == OOM_KILLING
 
 
-def parse_api_objects(documents: Iterable[Mapping[str, Any]]) -> list[OOMEvent]:
-    """Return the OOM kills, evictions and exits with code 137 in the objects, without duplicates.
+def parse_api_objects(files: Mapping[str, Iterable[Mapping[str, Any]]]) -> list[OOMEvent]:
+    """Return the OOM kills, evictions and exits with code 137 in the objects, oldest first.
+
+    `files` has the objects by the name of their file, which is empty for the log itself. An Event
+    is left out if the status of its pod reports the same.
 
     Raises:
         InputError: An OOMAction is malformed.
     """
-    from_pods: list[OOMEvent] = []
-    from_events: list[OOMEvent] = []
-    for item in _items(documents):
+    items = [(name or None, item) for name, objects in files.items() for item in _items(objects)]
+    events = []
+    uids_in_statuses = {}  # by the pod's name and the killer
+    for source, item in items:
+        if not (_is_event(item) or _is_talos_action(item)):
+            for event in _with_manifest(list(_parse_pod(item)), item):
+                events.append(evolve(event, source=source))
+                uids_in_statuses[event.pod, event.killer] = event.manifest and event.manifest.uid
+
+    def is_in_status(event: OOMEvent, uid: str) -> bool:
+        if (event.pod, event.killer) not in uids_in_statuses:
+            return False
+        # A StatefulSet reuses the names of its pods.
+        return not uid or uids_in_statuses[event.pod, event.killer] in (None, uid)
+
+    for source, item in items:
         if _is_event(item):
-            from_events += _parse_event(item)
-        elif "triggerContext" in _mapping(item, "spec"):
-            from_events.append(_parse_talos_action(item))
-        else:
-            from_pods += _with_manifest(list(_parse_pod(item)), item)
-    known = {(event.pod, event.killer) for event in from_pods}
-    events = [
-        *from_pods,
-        *(event for event in from_events if (event.pod, event.killer) not in known),
-    ]
+            uid = _text(_subject(item), "uid")
+            new = [event for event in _parse_event(item) if not is_in_status(event, uid)]
+            events += [evolve(event, source=source) for event in new]
+        elif _is_talos_action(item):
+            events.append(evolve(_parse_talos_action(item), source=source))
     return sorted(events, key=lambda event: event.when)
+
+
+def nodes_with_pressure(documents: Iterable[Mapping[str, Any]]) -> set[str]:
+    """Return the nodes that were low on memory according to an Event."""
+    return {_text(_subject(item), "name") for item in _items(documents) if reports_pressure(item)}
 
 
 def has_pod_history(documents: Iterable[Mapping[str, Any]]) -> bool:
@@ -109,6 +131,10 @@ def _items(documents: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]
 
 def _is_event(item: Mapping[str, Any]) -> bool:
     return "involvedObject" in item or "regarding" in item or quotes_kernel(item)
+
+
+def _is_talos_action(item: Mapping[str, Any]) -> bool:
+    return "triggerContext" in _mapping(item, "spec")
 
 
 def _parse_pod(pod: Mapping[str, Any]) -> Iterator[OOMEvent]:
@@ -239,24 +265,28 @@ def _parse_talos_action(resource: Mapping[str, Any]) -> OOMEvent:
 
 
 def _parse_event(event: Mapping[str, Any]) -> Iterator[OOMEvent]:
-    subject = _mapping(event, "involvedObject") or _mapping(event, "regarding")
-    message = _text(event, "message") or _text(event, "note")
+    subject = _subject(event)
+    message = message_of(event)
     when = _last_occurrence(event)
     reason = _text(event, "reason")
     pod, node = _pod_reference(subject), _reporting_node(event)
     if is_runtime_kill(reason, message):
         if pod and (kill := runtime_kill(pod)):
             yield evolve(kill, node=node, when=when)
-    elif reason == "Evicted":
+    elif reason == EVICTED:
         if pod and (eviction := parse_eviction_message(message)):
             yield OOMEvent(killer=Killer.KUBELET, pod=pod, eviction=eviction, node=node, when=when)
-    elif reason == "SystemOOM":
+    elif reason == SYSTEM_OOM:
         yield _system_oom(event, _text(subject, "name"), when)
     elif quotes_kernel(event):
         parser = KernelLogParser()
         for position, text in enumerate(message.splitlines()):
             parser.feed(LogLine(text, node=_text(subject, "name"), when=when), position)
         yield from parser.events()
+
+
+def _subject(event: Mapping[str, Any]) -> Mapping[str, Any]:
+    return _mapping(event, "involvedObject") or _mapping(event, "regarding")
 
 
 def _last_occurrence(event: Mapping[str, Any]) -> str:
@@ -286,9 +316,11 @@ def _system_oom(event: Mapping[str, Any], node: str, when: str) -> OOMEvent:
     firsts = (
         _text(event, key) for key in ("firstTimestamp", "deprecatedFirstTimestamp", "eventTime")
     )
+    pid = _VICTIM_PID.search(message_of(event))
     return OOMEvent(
         node=node,
         when=when,
+        reported_pid=parse_int(pid[1]) if pid else None,
         count=count if isinstance(count, int) and 1 < count < 1 << 31 else 1,
         first_time=next(filter(None, firsts), ""),
     )

@@ -132,7 +132,7 @@ def parse_log(text: str) -> ParsedLog:
 
 def _with_api_events(log: ParsedLog, objects: list[Any]) -> ParsedLog:
     """Add what Pods, Events and Talos' OOM actions report."""
-    events = parse_api_objects(objects)
+    events = parse_api_objects({"": objects})
     kills = tuple(event for event in events if event.killer is not Killer.UNKNOWN)
     exits = tuple(event for event in events if event.killer is Killer.UNKNOWN)
     # An OOM action is a node's own record, like a log line. A pod only mentions its node.

@@ -1,10 +1,11 @@
-"""Add the kills and evictions that only the statuses of a node's pods record to its log."""
+"""Add the kills and evictions that only a node's Pods and Events record to its log."""
 
 from __future__ import annotations
 
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import Any
 
 from attrs import evolve
@@ -14,7 +15,11 @@ from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.pod import Pod
 from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.triage.postmortem.events import CONTAINER_ID, Killer, KillOutcome, OOMEvent
-from memqos.triage.postmortem.parsing.api_objects import nodes_by_address, parse_api_objects
+from memqos.triage.postmortem.parsing.api_objects import (
+    nodes_by_address,
+    nodes_with_pressure,
+    parse_api_objects,
+)
 from memqos.triage.postmortem.parsing.parser import ParsedLog
 
 
@@ -22,7 +27,7 @@ from memqos.triage.postmortem.parsing.parser import ParsedLog
 _ADDRESS = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:]+")
 # Talos publishes a record one sample after the kill, and both times have whole seconds.
 _SAME_KILL_SECONDS = 2
-#: Pod objects as the API server returns them, by the name of their file.
+#: Pods and Events as the API server returns them, by the name of their file.
 PodObjects = Mapping[str, Sequence[Mapping[str, Any]]]
 # Pairs of an IP address and the name of its node.
 _Addresses = Collection[tuple[str, str]]
@@ -55,7 +60,7 @@ def nodes_of_log(log: ParsedLog, pods: Sequence[Pod], objects: PodObjects) -> se
 def add_statuses(
     log: ParsedLog, pods: Sequence[Pod], objects: PodObjects, nodes: Collection[str]
 ) -> ParsedLog:
-    """Add the events in the statuses of the pods on `nodes`. A logged event is not added again.
+    """Add what the Pods and Events of `nodes` report. A logged event is not added again.
 
     If there are no `nodes`, a status that has an event makes this a skipped check. Talos' actions,
     which usually give only an address, get the name of their node.
@@ -68,22 +73,33 @@ def add_statuses(
     logged = defaultdict(list)
     for index, event in enumerate(events):
         logged[_pod_of(event, names)].append(index)
-    for source, items in objects.items():
-        for status in parse_api_objects(items):
-            if status.node and status.node not in nodes:
-                if not nodes:
-                    skipped.append(SkippedCheck("evictions", MissingInput.NODE_NAME))
-                continue
+    # The API server keeps only the latest records, so they are paired with the log from its end.
+    for status in sorted(parse_api_objects(objects), key=attrgetter("when"), reverse=True):
+        if status.node and status.node not in nodes:
+            if not nodes:
+                skipped.append(SkippedCheck("evictions", MissingInput.NODE_NAME))
+            continue
+        if status.pod:
             same = [index for index in logged[status.pod] if _is_same(events[index], status)]
-            if same:
-                events[same[-1]] = _with_status(events[same[-1]], status)
-            elif status.killer is Killer.UNKNOWN:
-                key = status.pod, status.container, status.when
-                exits.setdefault(key, evolve(status, source=source))
-            else:
-                logged[status.pod].append(len(events))  # Several files can list the pod.
-                events.append(evolve(status, source=source))
-    return evolve(log, events=tuple(events), exits=tuple(exits.values()), skipped=tuple(skipped))
+        else:
+            same = [index for index, item in enumerate(events) if _has_same_victim(item, status)]
+        if same:
+            events[same[-1]] = _with_status(events[same[-1]], status)
+        elif status.killer is Killer.UNKNOWN:
+            exits.setdefault((status.pod, status.container, status.when), status)
+        else:
+            logged[status.pod].append(len(events))  # Several files can list the pod.
+            events.append(status)
+
+    from_log, added = events[: len(log.events)], events[len(log.events) :]
+    low_nodes = {node for items in objects.values() for node in nodes_with_pressure(items)}
+    return evolve(
+        log,
+        events=(*from_log, *sorted(added, key=attrgetter("when"))),
+        exits=tuple(sorted(exits.values(), key=attrgetter("when"))),
+        skipped=tuple(skipped),
+        has_pressure=log.has_pressure or not low_nodes.isdisjoint(nodes),
+    )
 
 
 def name_likely_victims(log: ParsedLog, objects: PodObjects) -> ParsedLog:
@@ -152,6 +168,8 @@ def _with_status(logged: OOMEvent, status: OOMEvent) -> OOMEvent:
     """Complete a logged event. kubelet's log can omit the containers above their requests."""
     if status.eviction and logged.eviction == evolve(status.eviction, containers=()):
         logged = evolve(logged, eviction=status.eviction)
+    if logged.status and logged.status.pod:  # That one is newer, and a node's Event says less.
+        return logged
     return evolve(logged, status=status)
 
 
@@ -168,7 +186,31 @@ def _is_same(logged: OOMEvent, status: OOMEvent) -> bool:
     """Return whether two events of a pod can be the same. Their clocks are not comparable."""
     if (logged.killer is Killer.KUBELET) != (status.killer is Killer.KUBELET):
         return False
+    if logged.eviction and status.eviction:
+        # A StatefulSet reuses the names of its pods, so one name can have several evictions.
+        has_same_cause = logged.eviction.resource in (None, status.eviction.resource)
+        in_pod_list = logged if logged.source else logged.status
+        return has_same_cause and (in_pod_list is None or in_pod_list.when == status.when)
     if logged.termination and status.termination:
         return (logged.container, logged.when) == (status.container, status.when)
     identifier = status.termination and status.termination.container_id
     return not (identifier and CONTAINER_ID.search(logged.cgroup)) or identifier in logged.cgroup
+
+
+def _has_same_victim(known: OOMEvent, reported: OOMEvent) -> bool:
+    """Return whether the Event of a node, which names no pod, can repeat a known kill."""
+    if known.killer is not Killer.KERNEL or known.termination:
+        return False
+    has_host_name = known.node and not _ADDRESS.fullmatch(known.node)
+    if has_host_name and not is_host_of(known.node, reported.node):
+        return False
+    if pids := _killed_pids(reported):
+        return not pids.isdisjoint(_killed_pids(known))
+    # Without a PID, the Event can stand for any kill on a full node.
+    return known.by_limit is False or known.when == reported.when
+
+
+def _killed_pids(event: OOMEvent) -> set[int]:
+    if event.reported_pid:
+        return {event.reported_pid}
+    return {process.pid for process in event.processes}

@@ -10,9 +10,9 @@ import re
 from collections.abc import Sequence
 
 from memqos.errors import InputError
+from memqos.manifests.events import RUNTIME_KILLED
 from memqos.manifests.names import is_object_name
 from memqos.triage.postmortem.parsing.log_lines import LogLine
-from memqos.triage.postmortem.parsing.userspace_log import RUNTIME_KILLED
 
 
 USE_KERNEL_LOG = "pass the node's kernel log (dmesg or journalctl -k, as root)"

@@ -13,6 +13,7 @@ from attrs import evolve
 
 from memqos.base._util import parse_int
 from memqos.cgroup.paths import MOUNT
+from memqos.manifests.events import EVICTED, RUNTIME_KILLED
 from memqos.manifests.names import is_pod_reference
 from memqos.triage.postmortem.events import (
     EvictedContainer,
@@ -91,8 +92,6 @@ _EVENT_ROW = re.compile(
 _SYNC_ERROR = re.compile(
     r'"Error syncing pod, skipping" err="(?P<message>(?:[^"\\]|\\.){0,9999})" pod="(?P<pod>[^"]+)"'
 )
-#: What runc reports if the kernel kills it while it creates a container.
-RUNTIME_KILLED = "container init was OOM-killed"
 # What kubelet and the runtimes put before an error of runc. A pod chooses parts of other errors,
 # such as the name of a missing command, so only these may precede runc's own words.
 _RUNTIME_WRAPPERS = (
@@ -264,7 +263,7 @@ class UserspaceLogParser:
             pod = "/".join(filter(None, match.group("namespace", "name")))
             if is_runtime_kill(match["reason"], match["message"]):
                 return [runtime_kill(pod)]
-            if match["reason"] == "Evicted":
+            if match["reason"] == EVICTED:
                 # Each row is an eviction of its own. A StatefulSet reuses the names of its pods.
                 self._evicting_pod = None
                 return [self._start_eviction(pod, match["message"])]

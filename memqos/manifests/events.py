@@ -1,0 +1,35 @@
+"""Recognize the Events that concern a shortage of memory. A cluster has far more of the others."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+
+#: The reason of the Event for a pod that kubelet evicted.
+EVICTED = "Evicted"
+#: The reason with which kubelet reports a kill by the kernel.
+SYSTEM_OOM = "SystemOOM"
+#: The reason with which node-problem-detector quotes the kernel's report of a kill.
+OOM_KILLING = "OOMKilling"
+#: What runc reports if the kernel kills it while it creates a container.
+RUNTIME_KILLED = "container init was OOM-killed"
+
+
+def may_concern_memory(event: Mapping[str, object]) -> bool:
+    """Return whether an Event could report a kill, an eviction or memory pressure."""
+    if event.get("reason") in (EVICTED, SYSTEM_OOM, OOM_KILLING):
+        return True
+    return RUNTIME_KILLED in message_of(event) or reports_pressure(event)
+
+
+def reports_pressure(event: Mapping[str, object]) -> bool:
+    """Return whether kubelet says in an Event that its node is low on memory."""
+    if event.get("reason") == "EvictionThresholdMet":
+        return message_of(event) == "Attempting to reclaim memory"
+    return event.get("reason") == "NodeHasInsufficientMemory"
+
+
+def message_of(event: Mapping[str, object]) -> str:
+    """Return the text of an Event of ``v1`` or ``events.k8s.io/v1``, or ""."""
+    message = event.get("message") or event.get("note")
+    return message if isinstance(message, str) else ""

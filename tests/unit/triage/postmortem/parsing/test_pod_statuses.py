@@ -1,0 +1,103 @@
+"""Tests for joining a log with the Pods and Events of its node."""
+
+import json
+from typing import Any
+
+import pytest
+
+from memqos.manifests.clients import as_documents
+from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.reader import Entry, ReadOptions, read_manifests
+from memqos.triage.postmortem.analysis import OOMAnalysis
+from memqos.triage.postmortem.report import explain_text
+from tests.support.oom_logs import UID, killed_line, killed_pod, log_text, node_report
+
+
+QUIET = log_text(["eth0: link is up"])
+FULL_NODE = log_text(node_report(7000))  # The victim's PID is 8.
+KUBELET = '"Eviction manager: pod is evicted successfully" pod="default/db-0"\n'
+LOW_ON_MEMORY = "The node was low on resource: memory. "
+HEALTHY = killed_pod("db-0") | {"status": {"phase": "Running"}}
+EVICTED = HEALTHY | {"status": {"phase": "Failed", "reason": "Evicted", "message": LOW_ON_MEMORY}}
+
+
+def event(
+    reason: str, message: str, minute: int = 1, node: str = "node", **subject: str
+) -> dict[str, Any]:
+    return {
+        "apiVersion": "v1",
+        "kind": "Event",
+        "involvedObject": subject or {"name": node},
+        "reason": reason,
+        "message": message,
+        "source": {"host": node},
+        "lastTimestamp": f"2026-01-01T00:{minute:02}:00Z",
+    }
+
+
+EVICTIONS = [
+    event("Evicted", LOW_ON_MEMORY, minute, name="db-0", uid=uid)
+    for minute, uid in enumerate(["a", "b", UID])
+]
+SYSTEM_OOM = event("SystemOOM", "System OOM encountered, victim process: app, pid: 8")
+
+
+def read(*files: list[Any]) -> ManifestSet:
+    entries = (
+        Entry(document, f"{number}.json")
+        for number, items in enumerate(files)
+        for document in as_documents(json.dumps(items), "pods")
+    )
+    return read_manifests(entries, ReadOptions(keep_pods=True))
+
+
+def explain(log: str, *files: list[Any]) -> OOMAnalysis:
+    manifests = read(*files)
+    return explain_text(log, manifests.running(), pod_objects=manifests.pod_objects)
+
+
+@pytest.mark.parametrize("log", [QUIET, KUBELET], ids=["quiet", "logged"])
+@pytest.mark.parametrize(
+    "files",
+    [[[HEALTHY, *EVICTIONS]], [[HEALTHY], EVICTIONS, EVICTIONS], [EVICTIONS, [EVICTED]]],
+    ids=["one-file", "repeated-file", "last-is-listed"],
+)
+def test_each_eviction_of_a_name_counts_once(log: str, files: list[list[Any]]) -> None:
+    assert len(explain(log, *files).events) == 3
+
+
+@pytest.mark.parametrize(
+    ("item", "count"),
+    [
+        (SYSTEM_OOM, 1),
+        (event("SystemOOM", "System OOM encountered"), 1),
+        (event("SystemOOM", "System OOM encountered, victim process: app, pid: 9"), 2),
+        (event("OOMKilling", killed_line(8)), 1),
+        (event("OOMKilling", killed_line(9)), 2),
+    ],
+)
+def test_event_of_a_node_adds_only_a_kill_that_the_log_lacks(item: Any, count: int) -> None:
+    assert len(explain(QUIET, [HEALTHY, item]).events) == 1
+    assert len(explain(FULL_NODE, [HEALTHY, item]).events) == count
+
+
+@pytest.mark.parametrize(
+    ("item", "status"),
+    [
+        (event("NodeHasInsufficientMemory", ""), "UNKNOWN"),
+        (event("EvictionThresholdMet", "Attempting to reclaim memory"), "UNKNOWN"),
+        (event("EvictionThresholdMet", "Attempting to reclaim ephemeral-storage"), "OK"),
+        (event("NodeHasInsufficientMemory", "", node="other"), "OK"),
+        (event("SystemOOM", "", node="other"), "OK"),
+        (event("Evicted", LOW_ON_MEMORY, node="other", name="db-0"), "OK"),
+        (event("Unhealthy", "container init was OOM-killed (memory limit too low?)"), "OK"),
+    ],
+)
+def test_only_events_about_the_memory_of_this_node_count(item: Any, status: str) -> None:
+    assert explain(QUIET, [HEALTHY, item]).report.status() == status
+
+
+def test_unrelated_events_are_not_kept() -> None:
+    unrelated = [event("Pulled", "Pulled image"), event("Failed", "Error: ErrImagePull")]
+
+    assert read([*unrelated, SYSTEM_OOM]).pod_objects == {"0.json": [SYSTEM_OOM]}
