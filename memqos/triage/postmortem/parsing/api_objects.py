@@ -99,6 +99,17 @@ def nodes_with_pressure(documents: Iterable[Mapping[str, Any]]) -> set[str]:
     return {_text(_subject(item), "name") for item in _items(documents) if reports_pressure(item)}
 
 
+def has_pods_or_events(documents: Iterable[Mapping[str, Any]]) -> bool:
+    """Return whether there is a Pod with a status, or an Event about a kill or an eviction."""
+    for item in _items(documents):
+        if _is_event(item):
+            if any(_parse_event(item)):
+                return True
+        elif _mapping(item, "status") and item.get("kind", "Pod") == "Pod":
+            return True
+    return False
+
+
 def has_pod_history(documents: Iterable[Mapping[str, Any]]) -> bool:
     """Return whether any object could record a kill: an Event, or a Pod that has started."""
     return any(

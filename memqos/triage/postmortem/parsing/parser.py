@@ -1,6 +1,6 @@
 """Turn a log, or a list of Pods or Events, into OOM events.
 
-One input can mix the logs of several nodes with API objects. Finding no event in it is an answer
+One input can have the logs of several nodes, or API objects. Finding no event in it is an answer
 only if it could have shown one. Text that mentions a kill, but that no parser understands, is
 therefore counted as *unparsed*, and an input that proves nothing is refused.
 """
@@ -20,10 +20,11 @@ from memqos.formats.log_documents import Fragment, PlainText
 from memqos.formats.log_envelope import PROBE_EVENT, RUNS_KUBELET, find_api_objects
 from memqos.formats.long_logs import shorten_log
 from memqos.formats.quoted_objects import blank_quoted_objects
-from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.advice import MissingInput, MissingInputError, SkippedCheck
 from memqos.triage.postmortem.events import HandlerFailure, Killer, OOMEvent
 from memqos.triage.postmortem.parsing.api_objects import (
     has_pod_history,
+    has_pods_or_events,
     is_api_object,
     parse_api_objects,
     quotes_kernel,
@@ -113,13 +114,22 @@ def parse_log(text: str) -> ParsedLog:
     """Find the OOM events in a log of one or more nodes.
 
     Raises:
-        InputError: The format is unsupported, or the input cannot show whether a kill occurred.
+        InputError: The format is unsupported, the input cannot show whether a kill occurred, or
+            it has Pods or Events next to logged kills.
     """
     text = shorten_log([text], lines_about_kills)
     lines, objects, unparsed = _split_input(text)
     if is_newest_first(lines):
         lines.reverse()
-    log = _with_api_events(_parse_lines(lines), objects)
+    log = _parse_lines(lines)
+    if log.events and has_pods_or_events(objects):
+        # Only `add_statuses` can tell which kills both report, and it needs a parsed pod list.
+        raise MissingInputError(
+            MissingInput.PODS,
+            "the log also has Pods or Events, which can repeat its kills; move them to a file of "
+            "their own",
+        )
+    log = _with_api_events(log, objects)
     log = evolve(
         log,
         unparsed_lines=log.unparsed_lines + _count_kill_phrases(unparsed),

@@ -8,6 +8,7 @@ import pytest
 from memqos.manifests.clients import as_documents
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Entry, ReadOptions, read_manifests
+from memqos.reporting.advice import MissingInputError
 from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.report import explain_text
 from tests.support.oom_logs import UID, killed_line, killed_pod, log_text, node_report
@@ -101,3 +102,27 @@ def test_unrelated_events_are_not_kept() -> None:
     unrelated = [event("Pulled", "Pulled image"), event("Failed", "Error: ErrImagePull")]
 
     assert read([*unrelated, SYSTEM_OOM]).pod_objects == {"0.json": [SYSTEM_OOM]}
+
+
+@pytest.mark.parametrize(
+    ("log", "item"),
+    [
+        (FULL_NODE, killed_pod()),
+        (FULL_NODE, HEALTHY),
+        (FULL_NODE, SYSTEM_OOM),
+        (KUBELET, EVICTED),
+        (KUBELET, EVICTIONS[0]),
+    ],
+    ids=["killed", "healthy", "system-oom", "evicted", "event"],
+)
+def test_logged_kills_and_objects_in_one_input_are_refused(log: str, item: Any) -> None:
+    objects = json.dumps({"apiVersion": "v1", "items": [item], "kind": "List"}, indent=4) + "\n"
+
+    for text in (log + objects, objects + log):
+        with pytest.raises(MissingInputError) as caught:
+            explain_text(text)
+        assert caught.value.needs == "pods"
+
+
+def test_pods_next_to_a_log_without_kills_are_read() -> None:
+    assert len(explain_text(QUIET + json.dumps(killed_pod())).events) == 1
