@@ -16,7 +16,6 @@ from memqos.base.qos import QOSClass
 from memqos.cgroup.paths import parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat, parse_size
-from memqos.core.calculator import request_protection
 from memqos.manifests.pod import Pod, is_resizing
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import (
@@ -114,13 +113,8 @@ class AuditedCgroup:
         if self.role in (SYSTEM_RESERVED, KUBE_RESERVED):
             return {"memory.min"}  # Only an enforced reservation can explain it.
         unused = set(PROTECTION)
-        if config.protects:
-            any_request = 1  # The file does not depend on the size of the request.
-            for qos in self._possible_qos_classes():
-                protection = request_protection(
-                    any_request, config.policy, qos, config.minor_version
-                )
-                unused -= protection.keys()
+        for qos in self._possible_qos_classes():
+            unused -= config.protection_files(qos)
         if self.kind in ("pod", "container") and not config.throttles:
             unused.add("memory.high")
         return unused

@@ -16,7 +16,6 @@ from attrs import evolve, frozen
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import parse_exact_quantity
 from memqos.base.wording import sentence
-from memqos.core.calculator import request_protection
 from memqos.errors import InputError, QuantityError
 from memqos.manifests.admission import limit_range_violation
 from memqos.manifests.amounts import LIMIT_RANGE_KEYS, ResourcesBlock, intended_side
@@ -129,14 +128,9 @@ def _parse_nanos(text: str) -> int:
 
 def _sets_memory_min(plan: Plan) -> bool:
     """Return whether kubelet protects the request of a Guaranteed pod with memory.min."""
-    config = plan.config
-    if not (config.enabled and plan.cgroups and plan.node.cgroup_version == 2):
+    if not (plan.cgroups and plan.node.cgroup_version == 2):
         return False
-    any_request = 1
-    files = request_protection(
-        any_request, config.policy, QOSClass.GUARANTEED, config.minor_version
-    )
-    return "memory.min" in files
+    return "memory.min" in plan.config.protection_files(QOSClass.GUARANTEED)
 
 
 def _check_spelling(block: ResourcesBlock) -> Iterator[Problem]:

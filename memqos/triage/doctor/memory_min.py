@@ -13,7 +13,6 @@ from attrs import evolve
 
 from memqos.base.qos import QOSClass
 from memqos.cgroup.paths import find_pod
-from memqos.core.calculator import request_protection
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import memory_qos as rules
@@ -69,9 +68,6 @@ def without_outdated_advice(
 
 def _sets_memory_min(audit: Audit, qos: QOSClass | None) -> bool:
     """Return whether a new pod of a QoS class can get memory.min."""
-    config = audit.config
     if not audit.has_config or qos is None:  # Then the other pods are the only evidence.
         return any(item.cgroup.min for path, item in audit.protected.items() if find_pod(path))
-    any_request_bytes = 1  # Only the name of the file that protects a request matters here.
-    protection = request_protection(any_request_bytes, config.policy, qos, config.minor_version)
-    return config.enabled and "memory.min" in protection
+    return "memory.min" in audit.config.protection_files(qos)
