@@ -388,23 +388,37 @@ def limits_declared(
     return True
 
 
-def largest_phase(containers: Iterable[Container], *, requests: bool) -> int:
+def largest_phase(containers: Sequence[Container], *, requests: bool) -> int:
     """Return the peak total of the containers' memory requests or limits.
 
-    Only containers that run at the same time are added together. Each init container runs with the
-    sidecars declared before it. App containers run with all sidecars.
+    Only containers that run at the same time, which form a *phase*, are added together.
     """
-    running = sidecars = peak = 0
+    init_totals = init_phases(containers, requests=requests).values()
+    return max([app_phase(containers, requests=requests), *init_totals])
+
+
+def app_phase(containers: Iterable[Container], *, requests: bool) -> int:
+    """Return the total memory request or limit of the app containers and all sidecars."""
+    return sum(
+        _memory_of(container, requests=requests)
+        for container in containers
+        if container.role in (ContainerRole.APP, ContainerRole.SIDECAR)
+    )
+
+
+def init_phases(containers: Iterable[Container], *, requests: bool) -> dict[str, int]:
+    """Return the total of each init container and the sidecars declared before it, by its name."""
+    totals, sidecars = {}, 0
     for container in containers:
-        amount = (container.requests if requests else container.limits).memory or 0
-        if container.role is ContainerRole.APP:
-            running += amount
-        elif container.role is ContainerRole.SIDECAR:
-            sidecars += amount
-            peak = max(peak, sidecars)
+        if container.role is ContainerRole.SIDECAR:
+            sidecars += _memory_of(container, requests=requests)
         elif container.role is ContainerRole.INIT:
-            peak = max(peak, amount + sidecars)
-    return max(peak, running + sidecars)
+            totals[container.name] = sidecars + _memory_of(container, requests=requests)
+    return totals
+
+
+def _memory_of(container: Container, *, requests: bool) -> int:
+    return (container.requests if requests else container.limits).memory or 0
 
 
 def is_resizing(pod: Pod) -> bool:

@@ -62,7 +62,7 @@ def _peaks(containers: Sequence[Container], lists: Sequence[ResourceList]) -> Re
     peaks = {}
     for name in sorted({name for amounts in lists for name in amounts}):
         # Every resource is aggregated like memory.
-        as_memory = (
+        as_memory = tuple(
             evolve(container, requests=Resources(memory=amounts.get(name)))
             for container, amounts in zip(containers, lists)
         )

@@ -20,6 +20,8 @@ from memqos.manifests.pod import (
     Container,
     ContainerRole,
     Pod,
+    app_phase,
+    init_phases,
     largest_phase,
     node_terms,
     pod_request,
@@ -191,12 +193,12 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
         return
     if plan.config.pod_level_resources and pod.requests is not None:
         return  # The pod-level request decides the protection.
-    long_running = (item for item in pod.containers if item.role is not ContainerRole.INIT)
-    running_bytes = to_bytes(largest_phase(long_running, requests=True))
+    running_bytes = to_bytes(app_phase(pod.containers, requests=True))
     peak = to_bytes(largest_phase(pod.containers, requests=True))
     if peak <= running_bytes:
         return
-    name = _init_container_at_peak(pod)
+    phases = init_phases(pod.containers, requests=True)
+    name = max(phases, key=lambda name: phases[name])
     yield Finding(
         rule=rules.INIT_PEAK,
         severity=Severity.INFO,
@@ -207,19 +209,6 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
         evidence={"container": name},
         advice=edit_memory(pod, f"Lower the request of init container {name} to what it needs."),
     )
-
-
-def _init_container_at_peak(pod: Pod) -> str:
-    """Return the name of the init container whose phase requests the most memory."""
-    sidecar_bytes = 0
-    phase_bytes = {}
-    for container in pod.containers:
-        request = to_bytes(container.requests.memory)
-        if container.role is ContainerRole.SIDECAR:
-            sidecar_bytes += request
-        elif container.role is ContainerRole.INIT:
-            phase_bytes[container.name] = request + sidecar_bytes
-    return max(phase_bytes, key=lambda name: phase_bytes[name])
 
 
 def _check_throttled_without_resources(
