@@ -20,7 +20,7 @@ from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
 from memqos.placement.site import Site, site_of
 from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.reporting.findings import Report
-from memqos.triage.doctor.memory_min import min_equals_max_fixes
+from memqos.triage.doctor.memory_min import classes_with_memory_min, min_equals_max_fixes
 
 
 if TYPE_CHECKING:  # The postmortem package is slow to import, and a healthy node rarely needs it.
@@ -156,6 +156,7 @@ def _known_node(
         capacity_bytes=memory.capacity_bytes,
         allocatable_bytes=memory.allocatable_bytes,
         above_request=memory.above_request,
+        classes_with_memory_min=classes_with_memory_min(audit),
         site=site,
     )
 

@@ -50,6 +50,13 @@ def _predates_memory_min(audit: Audit, path: str) -> bool:
     return audit.has_config and _sets_memory_min(audit, pod.qos)
 
 
+def classes_with_memory_min(audit: Audit | None) -> set[QOSClass]:
+    """Return the QoS classes whose requests get memory.min, if the configuration was read."""
+    if audit is None or not audit.has_config:
+        return set()
+    return {qos for qos in QOSClass if _sets_memory_min(audit, qos)}
+
+
 def without_outdated_advice(
     finding: Finding, kill: KillExplanation, audit: Audit | None
 ) -> Finding:

@@ -57,6 +57,7 @@ class KnownNode:
         capacity_bytes: The node's memory.
         allocatable_bytes: The part of it that pods can use.
         above_request: The name, usage and request in bytes of each pod far above its request.
+        classes_with_memory_min: The QoS classes whose requests kubelet writes to memory.min.
         site: Its kubelet configuration and its distribution.
     """
 
@@ -67,6 +68,7 @@ class KnownNode:
     capacity_bytes: int | None = None
     allocatable_bytes: int | None = None
     above_request: tuple[tuple[str, int, int], ...] = ()
+    classes_with_memory_min: Collection[QOSClass] = ()
     site: Site = field(factory=Site)
 
     def is_filled_by(self, usage_bytes: int) -> bool:

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from memqos.base.qos import QOSClass
 from memqos.base.quantity import format_bytes
-from memqos.manifests.pod import Pod
+from memqos.cgroup.paths import find_pod
+from memqos.manifests.pod import Pod, app_phase, init_phases, pod_limit
 from memqos.reporting.advice import Advice, AdviceType
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import postmortem as rules
@@ -102,11 +104,10 @@ def diagnose_page_cache(incident: Incident) -> list[Finding]:
     """Detect page cache that the kernel could not reclaim, because it was dirty or protected."""
     protected = None
     if _may_have_protected_cache(incident):
-        # If the node was read, its audit has advice for each cgroup whose memory.min is its limit.
-        audit_advice = incident.min_equals_max.get(incident.event.limited_cgroup or "")
-        if audit_advice is None:
+        advice = _fix_for_known_protection(incident)
+        if advice is None:
             protected = _suspected_protection(incident)
-        elif confirmed := _confirmed_protection(incident, audit_advice):
+        elif confirmed := _confirmed_protection(incident, advice):
             # This cause includes the dirty pages, and a higher limit would not cure it.
             return [confirmed]
     return [finding for finding in (_dirty_pages(incident), protected) if finding]
@@ -131,13 +132,37 @@ def _may_have_protected_cache(incident: Incident) -> bool:
     return incident.cause is KillCause.POD_LIMIT and event.is_cgroup_v2 and shows_clean_cache
 
 
-def _confirmed_protection(incident: Incident, audit_advice: Advice) -> Finding | None:
-    """Blame the page cache of a pod whose cgroups show that memory.min equals the limit."""
+def _fix_for_known_protection(incident: Incident) -> Advice | None:
+    """Return the fix if the node shows that memory.min equaled the limit, and otherwise None."""
+    # If the node was read, its audit has advice for each cgroup whose memory.min is its limit.
+    audit_advice = incident.min_equals_max.get(incident.event.limited_cgroup or "")
+    if audit_advice is None:
+        return lower_request(incident) if _was_removed_cgroup_protected(incident) else None
+    # The audit advises nothing if the killed container was not running when the node was read.
+    return lower_request(incident) if audit_advice.type is AdviceType.NO_ACTION else audit_advice
+
+
+def _was_removed_cgroup_protected(incident: Incident) -> bool:
+    """Return whether the pod's cgroup is gone, and kubelet's settings protect its whole limit."""
+    cgroup, pod = find_pod(incident.event.limited_cgroup or ""), incident.manifest
+    if cgroup is None or cgroup.uid in incident.node.running_pods:
+        return False
+    if cgroup.qos not in incident.node.classes_with_memory_min:
+        return False
+    if pod is None:
+        return cgroup.qos is QOSClass.GUARANTEED
+    # Only the containers that ran together with the victim had a memory.min.
+    protected = init_phases(pod.containers, requests=True).get(incident.container or "")
+    if protected is None:
+        protected = app_phase(pod.containers, requests=True)
+    return 0 < protected == pod_limit(pod)
+
+
+def _confirmed_protection(incident: Incident, advice: Advice) -> Finding | None:
+    """Blame the page cache of a pod whose memory.min is known to equal its limit."""
     # Dirty pages count, because they stay protected after they are written to disk.
     dirty_bytes = incident.memory.size_of(MemoryKind.DIRTY)
     size = _clean_cache_bytes(incident) + dirty_bytes
-    # The audit advises nothing if the killed container was not running when the node was read.
-    advice = lower_request(incident) if audit_advice.type is AdviceType.NO_ACTION else audit_advice
 
     holder = "Page cache" if dirty_bytes else "Clean page cache"
     detail = "The kernel did not reclaim it, because memory.min equals the limit."

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from memqos.base.qos import ADVISED_RATIO, QOSClass
+from memqos.base.qos import ADVISED_RATIO
+from memqos.manifests.pod import pod_limit, pod_request
 from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests
 from memqos.memory_qos.sizing import double_limit, only_if
 from memqos.reporting.advice import Advice, command_step, fix
@@ -93,8 +94,9 @@ def lower_request(incident: Incident) -> Advice:
         f"(resources.requests.memory) to {ADVISED_RATIO:.0%} of the limit. Otherwise, raise the "
         "limit."
     )
-    if limit.target and limit.manifest and limit.qos is QOSClass.GUARANTEED:
-        advice = scale_requests(limit.manifest, explanation, ADVISED_RATIO)
+    pod = limit.manifest
+    if limit.target and pod and 0 < pod_request(pod) == pod_limit(pod):
+        advice = scale_requests(pod, explanation, ADVISED_RATIO)
     else:
         advice = edit_memory(limit.target, explanation)
     effect = (

@@ -1,8 +1,11 @@
 """Tests for diagnosing kernel OOM kills."""
 
 import pytest
+from attrs import evolve
 
 from memqos.base.distributions import TALOS, UPSTREAM
+from memqos.base.qos import QOSClass
+from memqos.base.quantity import NANO
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.placement.site import site_of
 from memqos.reporting.advice import Advice, fix, no_action
@@ -879,3 +882,49 @@ def test_file_lists_are_read_from_a_long_log() -> None:
 
     stats = kill.event.cgroup_stats
     assert (stats["inactive_file"], stats["active_file"]) == (2 << 20, 1 << 20)
+
+
+def sized(request_mib: int, limit_mib: int, role: ContainerRole = ContainerRole.APP) -> Container:
+    request, limit = (Resources(memory=(mib << 20) * NANO) for mib in (request_mib, limit_mib))
+    return Container(role.name.lower(), role, request, limit)
+
+
+PROTECTS_BURSTABLE = KnownNode(classes_with_memory_min={QOSClass.BURSTABLE})
+
+
+@pytest.mark.parametrize(
+    ("containers", "node", "code"),
+    [
+        ([sized(512, 512)], PROTECTS_BURSTABLE, "protected-page-cache"),
+        ([sized(256, 512)], PROTECTS_BURSTABLE, "dirty-pages"),
+        (
+            [sized(512, 512, ContainerRole.INIT), sized(256, 512)],
+            PROTECTS_BURSTABLE,
+            "dirty-pages",
+        ),
+        (
+            [sized(512, 512)],
+            KnownNode(classes_with_memory_min={QOSClass.GUARANTEED}),
+            "dirty-pages",
+        ),
+        ([sized(512, 512)], evolve(PROTECTS_BURSTABLE, running_pods={UID}), "dirty-pages"),
+    ],
+    ids=["equal", "lower-request", "only-init-is-equal", "other-class", "cgroup-exists"],
+)
+def test_configuration_shows_the_protection_of_a_removed_cgroup(
+    containers: list[Container], node: KnownNode, code: str
+) -> None:
+    pod = Pod(
+        kind="Pod",
+        namespace="a",
+        name="b",
+        uid=UID,
+        containers=tuple(containers),
+        ended_ids=(("app", ID),),
+    )
+    log = log_text(cgroup_report(POD, anon=9, file=500, file_dirty=400))
+
+    (kill,) = explain_text(log, [pod], node=node).events
+
+    assert certain_causes(kill) == [code]
+    assert kill.diagnoses[0].advice.edits
