@@ -120,6 +120,7 @@ class Evidence(TypedDict, total=False):
     percent: int | None  # `bytes` as a share of the limit, or of the node's memory.
     recent_node_shortage: bool  # Whether the whole node recently ran out of memory.
     time: str | None  # When the container exited.
+    without_victim: int  # How many of the `count` events name no victim. Absent if all do.
     workload: str  # The name of the affected workload.
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any
 
 from attrs import evolve, frozen
@@ -96,22 +97,42 @@ def _deleted_pods(findings: Sequence[Finding]) -> Finding:
     main_causes: dict[object, Finding] = {}
     for finding in findings:  # Further causes of the same kills follow the main one.
         main_causes.setdefault((finding.location, finding.path), finding)
-    victims = []
-    for finding in main_causes.values():
-        victim = finding.evidence["workload"]
-        if limit := finding.evidence["limit_bytes"]:
-            victim += f" at its {format_bytes(limit)} limit"
-        victims.append(
-            victim if finding.rule is findings[0].rule else f"{victim} [{finding.code}]"
-        )
-    kills = counted(sum(item.evidence["count"] for item in main_causes.values()), "OOM kill")
+    kills = sum(map(_count_kills, main_causes.values()))
+    others = sum(item.evidence["count"] for item in main_causes.values()) - kills
+    counts = []
+    if kills:
+        counts.append(counted(kills, "OOM kill"))
+    if others:
+        counts.append(f"{counted(others, 'OOM event')} without a victim")
+    message = f"Pods that are no longer on this node had {' and '.join(counts)}."
+    if victims := _name_victims(main_causes.values(), findings[0].code):
+        message += f" The kernel killed {format_names(victims)}."
+    short_count = counted(kills, "OOM kill") if kills else counted(others, "OOM event")
     return Finding(
         rule=findings[0].rule,
         severity=Severity.WARNING,
-        summary=f"pods that are no longer on this node had {kills}",
-        message=f"Pods that are no longer on this node had {kills}. The kernel killed "
-        f"{format_names(set(victims))}.",
+        summary=f"pods that are no longer on this node had {short_count}",
+        message=message,
         advice=fix(
             "If you have not fixed the cause, pass -v to see the advice for each workload."
         ),
     )
+
+
+def _count_kills(finding: Finding) -> int:
+    return finding.evidence["count"] - finding.evidence.get("without_victim", 0)
+
+
+def _name_victims(findings: Iterable[Finding], shown_code: str) -> set[str]:
+    """Name each victim once, with the codes of its causes unless that is only `shown_code`."""
+    codes_by_victim = defaultdict(set)
+    for finding in findings:
+        if _count_kills(finding):
+            victim = finding.evidence["workload"]
+            if limit := finding.evidence["limit_bytes"]:
+                victim += f" at its {format_bytes(limit)} limit"
+            codes_by_victim[victim].add(finding.code)
+    return {
+        victim if codes == {shown_code} else f"{victim} [{', '.join(sorted(codes))}]"
+        for victim, codes in codes_by_victim.items()
+    }

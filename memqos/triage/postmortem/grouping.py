@@ -13,7 +13,7 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.manifests.owners import workload_name
-from memqos.reporting.findings import Finding, Location
+from memqos.reporting.findings import Evidence, Finding, Location
 from memqos.reporting.rules.postmortem import PROCESS_MEMORY, TMPFS
 from memqos.triage.postmortem.causes.incident import uncertainty_label
 from memqos.triage.postmortem.causes.leaks import Stage, as_possible_leak, find_rising_limits
@@ -23,7 +23,7 @@ from memqos.triage.postmortem.causes.talos_memory import (
     unrecorded_suspects,
 )
 from memqos.triage.postmortem.causes.userspace_rules import find_runaway
-from memqos.triage.postmortem.events import KillCause, Killer
+from memqos.triage.postmortem.events import KillCause, Killer, KillOutcome
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 from memqos.triage.postmortem.summaries import summarize
 from memqos.triage.postmortem.victim_names import is_named_by_kubernetes
@@ -184,6 +184,13 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
     example = group.example
     pod = example.pod_name
     summary, predicate = summarize(group)
+    evidence: Evidence = {
+        "workload": example.workload,
+        "count": group.count,
+        "limit_bytes": example.event.limit_bytes,
+    }
+    if count := sum(item.event.outcome is not KillOutcome.KILLED for item in group.events):
+        evidence["without_victim"] = count
     for finding in example.diagnoses:
         yield evolve(
             finding,
@@ -194,12 +201,7 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
             container=example.container,
             path=example.event.cgroup or example.event.limited_cgroup,
             location=Location(example.event.source or source, example.event.line),
-            evidence={
-                **finding.evidence,
-                "workload": example.workload,
-                "count": group.count,
-                "limit_bytes": example.event.limit_bytes,
-            },
+            evidence={**finding.evidence, **evidence},
         )
 
 

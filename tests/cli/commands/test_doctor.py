@@ -943,3 +943,26 @@ def test_stall_gets_no_size_if_another_factor_set_memory_high(tmp_path: Path) ->
 
     (stall,) = (item for item in findings if item["code"] == "livelock-suspected")
     assert "Mi" not in stall["advice"]["explanation"]
+
+
+NOTHING_KILLED = [*cgroup_report()[:-2], "Out of memory and no killable processes..."]
+
+
+@pytest.mark.parametrize(
+    ("lines", "counts", "victims"),
+    [
+        (NOTHING_KILLED * 2, "2 OOM events without a victim", 0),
+        (NOTHING_KILLED + cgroup_report(), "1 OOM kill and 1 OOM event without a victim", 1),
+        (cgroup_report() + cgroup_report(pid=8, anon=9, file=500, shmem=500), "2 OOM kills", 1),
+    ],
+)
+def test_summary_of_deleted_pods_counts_only_kills_and_names_each_victim_once(
+    lines: list[str], counts: str, victims: int
+) -> None:
+    node = CASES / "doctor/gone-pods-take-one-line/fixed.tar.gz"
+
+    result = memqos("doctor", node, "--kernel-log", "-", stdin=log_text(lines).encode())
+
+    text = " ".join(result.out.split())
+    assert f"no longer on this node had {counts}." in text
+    assert text.count("at its 512Mi limit") == victims
