@@ -24,7 +24,6 @@ from memqos.manifests.pod import (
     init_phases,
     largest_phase,
     node_terms,
-    pod_request,
     to_bytes,
 )
 from memqos.memory_qos.model import Plan, PlannedCgroup
@@ -62,18 +61,13 @@ def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iter
 
 def fits_node(plan: Plan, pod: Pod) -> bool:
     """Return whether a pod fits on the empty node. Every pod fits if the capacity is unknown."""
-    return plan.allocatable.status is None or _request_bytes(plan, pod) <= plan.allocatable.status
-
-
-def _request_bytes(plan: Plan, pod: Pod) -> int:
-    return to_bytes(
-        pod_request(pod, pod_level=plan.config.pod_level_resources, dra=plan.config.dra_memory)
-    )
+    schedulable = plan.allocatable.status
+    return schedulable is None or plan.config.request_bytes(pod) <= schedulable
 
 
 def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
     """Report a pod that requests more than the node has, and the protection that it would get."""
-    request = _request_bytes(plan, pod)
+    request = plan.config.request_bytes(pod)
     schedulable = plan.allocatable.status
     if schedulable is None or request <= schedulable:
         return

@@ -14,7 +14,7 @@ from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
 from memqos.cgroup.values import parse_size
 from memqos.core.calculator import memory_high
-from memqos.manifests.pod import ContainerRole, Pod, pod_request, to_bytes
+from memqos.manifests.pod import ContainerRole, Pod, to_bytes
 from memqos.memory_qos.advice import configure
 from memqos.memory_qos.model import ContainerUsage, Plan, PlannedCgroup, UsagePreview
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
@@ -180,7 +180,7 @@ def throttling_targets(plan: Plan) -> Iterator[_Target]:
             yield _Target(pod, cgroup, request, limit or allocatable, swap)
         cgroup = cgroups[pod.path, None]
         if "memory.high" in cgroup.files:
-            request = to_bytes(pod_request(pod, dra=config.dra_memory))
+            request = config.request_bytes(pod)
             if "memory.swap.max" in cgroup.files:
                 pod_swap = min(pod_swap, _size(cgroup, "memory.swap.max"))
             yield _Target(pod, cgroup, request, _size(cgroup, "memory.max"), pod_swap)

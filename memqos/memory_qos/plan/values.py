@@ -32,7 +32,6 @@ from memqos.manifests.pod import (
     Pod,
     limits_declared,
     pod_limit,
-    pod_request,
     qos_class,
     to_bytes,
     without_identity,
@@ -230,8 +229,7 @@ def _pod_values(
     config: MemoryQOSConfig, node: NodeFacts, pod: Pod, allocatable: Allocatable
 ) -> _PodValues:
     qos = qos_class(pod, pod_level=config.pod_level_resources)
-    # kubelet counts pod-level requests here even with PodLevelResources off.
-    request = to_bytes(pod_request(pod, dra=config.dra_memory))
+    request = config.bytes_in_qos_total(pod)
     pod_files = _pod_files(config, node, pod, qos) if config.kubelet.cgroups_per_qos else {}
     values = _PodValues(qos, request, pod_files, [])
     for container in pod.containers:
@@ -255,7 +253,7 @@ def _pod_files(
     config: MemoryQOSConfig, node: NodeFacts, pod: Pod, qos: QOSClass
 ) -> dict[str, str]:
     pod_level = config.pod_level_resources
-    request = to_bytes(pod_request(pod, pod_level=pod_level, dra=config.dra_memory))
+    request = config.request_bytes(pod)
     limit = to_bytes(pod_limit(pod, pod_level=pod_level, dra=config.dra_memory))
     if qos is QOSClass.BEST_EFFORT or not limits_declared(
         pod, minor_version=config.minor_version, pod_level=pod_level
