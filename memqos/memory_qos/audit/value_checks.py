@@ -11,7 +11,7 @@ from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
 from memqos.cgroup.drivers import Driver
 from memqos.cgroup.values import parse_size
-from memqos.manifests.pod import pod_request, qos_class, to_bytes
+from memqos.manifests.pod import qos_class
 from memqos.memory_qos.advice import list_resets, with_reset
 from memqos.memory_qos.audit.audited import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.event_checks import raise_memory_high
@@ -100,7 +100,7 @@ def _finished_requests(cgroup: AuditedCgroup, file: str, node: AuditedNode) -> I
             continue
         qos = qos_class(pod, pod_level=config.pod_level_resources)
         if qos is QOSClass.BURSTABLE or not has_only_burstable:
-            yield to_bytes(pod_request(pod))
+            yield config.bytes_in_qos_total(pod)
 
 
 def oom_group_findings(node: AuditedNode) -> Iterator[Finding]:

@@ -24,7 +24,7 @@ from memqos.kubelet.validation.rejections import combine_stages, confirm_rejecti
 from memqos.kubelet.validation.review import Hardware, review_config
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.pod import Pod, node_terms, pod_request, to_bytes
+from memqos.manifests.pod import Pod, node_terms
 from memqos.memory_qos.advice import configure, enable_cgroup_v2, while_drained
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.plan.pod_checks import fits_node
@@ -338,10 +338,7 @@ def _requests_on_one_node(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -
     Unscheduled pods can run on different nodes, so their requests are not added together. Of
     several definitions of one object, only the largest counts.
     """
-
-    def request_of(pod: Pod) -> int:
-        return to_bytes(pod_request(pod, dra=plan.config.dra_memory))
-
+    request_of = plan.config.request_bytes
     # `Pod.definition` is set if several files define an object. Only the largest counts.
     defined_once = [pod for pod in pods if not pod.definition]
     smallest_first = sorted((pod for pod in pods if pod.definition), key=request_of)
