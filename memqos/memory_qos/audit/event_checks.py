@@ -32,6 +32,7 @@ _NEGLIGIBLE_PERCENT = 1.0
 _NEGLIGIBLE_SECONDS = 10.0
 _AVG10_SECONDS = 10
 _REMOVED = (CgroupState.REMOVED, CgroupState.RESET)
+_EXPLAIN_OOM = ("memqos", "explain-oom", "-")
 
 
 @frozen(kw_only=True)
@@ -363,8 +364,13 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
 
 def kernel_log_advice() -> Advice:
     """Advise finding the cause of an OOM kill."""
-    explain = Command(("journalctl", "-k"), pipe_to=("memqos", "explain-oom", "-"))
+    explain = Command(("journalctl", "-k"), pipe_to=_EXPLAIN_OOM)
     return fix("Find the cause in the kernel log.", Step(command=explain))
+
+
+def asks_for_kernel_log(advice: Advice) -> bool:
+    """Recognize `kernel_log_advice`, also on Talos, where another program prints the log."""
+    return any(command.pipe_to == _EXPLAIN_OOM for command in advice.commands)
 
 
 def _describe_exhaustion(victim: _Cgroup, exhausted: _Cgroup) -> str:

@@ -16,7 +16,7 @@ from attrs import evolve
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import sentence
 from memqos.cgroup.paths import find_pod, parent_of
-from memqos.memory_qos.audit.event_checks import kernel_log_advice
+from memqos.memory_qos.audit.event_checks import asks_for_kernel_log
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Report, Severity, Status, expand_findings
@@ -106,7 +106,7 @@ def _count_logged_victims(
 
 def _ask_for_older_log(finding: Finding) -> Advice:
     """Replace the audit's advice to read the kernel log, which memqos has already read."""
-    if finding.advice.explanation != kernel_log_advice().explanation:
+    if not asks_for_kernel_log(finding.advice):
         return finding.advice
     return evolve(
         finding.advice,
