@@ -16,7 +16,6 @@ from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
 from memqos.triage.doctor.areas import AreaName
 from memqos.triage.doctor.diagnosis import summarize_deleted_pods
 from memqos_cli.installation import standalone_program
-from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (
     file_option,
     filenames_option,
@@ -27,6 +26,7 @@ from memqos_cli.options.common import (
     snapshot_options,
     verbosity_options,
 )
+from memqos_cli.options.pod_names import load_pods
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source
 from memqos_cli.options.suppressions import load_suppressions
@@ -40,9 +40,10 @@ from memqos_cli.output.terminal import note
 @click.command(cls=ReportCommand, kind="NodeDiagnosis", reads_settings=False)
 @snapshot_options
 @filenames_option(
+    metavar="FILE|DIR|-",
     help="The pods, from 'kubectl get pods -A -o json --field-selector spec.nodeName=NODE'. "
     "memqos needs them to find evictions. "
-    "Repeatable."
+    "Repeatable.",
 )
 @file_option(
     "--kernel-log",
@@ -85,7 +86,7 @@ def command(
         sudo memqos doctor -f -
     """
     require_one_stdin(*filenames, kernel_log)
-    pods, pod_objects = read_pods(*filenames, keep_objects=True) if filenames else (None, None)
+    pods, pod_objects = load_pods(filenames, keep_objects=True) if filenames else (None, None)
     diagnosis, names = examine_node(
         host,
         pods=pods,

@@ -9,16 +9,12 @@ from attrs import frozen
 from click.core import ParameterSource
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.manifests import load_manifests
 from memqos.adapters.node.cgroup.tree import cgroup_of
 from memqos.errors import InputError
-from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.pod import Pod
-from memqos.manifests.reader import ReadOptions
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos_cli.options.common import filenames_option, option_group
-from memqos_cli.options.named_files import config_files
-from memqos_cli.options.pod_names import PodList
+from memqos_cli.options.pod_names import load_pods
 
 
 @frozen(kw_only=True)
@@ -54,7 +50,7 @@ class SelectorOptions:
             HostIOError: A file cannot be read.
             InputError: A file is not a valid PodList.
         """
-        return read_pods(*self.filenames).pods if self.filenames else None
+        return load_pods(self.filenames).pods if self.filenames else None
 
 
 def _has_pod(ctx: click.Context) -> bool:
@@ -80,8 +76,9 @@ selector_options = option_group(
     SelectorOptions,
     {
         "filenames": filenames_option(
+            metavar="FILE|DIR|-",
             help="The running pods, from 'kubectl get pods -A -o json --field-selector "
-            "spec.nodeName=NODE'. Repeatable."
+            "spec.nodeName=NODE'. Repeatable.",
         ),
         "pod": click.option(
             "--pod", metavar="NAMESPACE/NAME|UID", is_eager=True, help="Show only this pod."
@@ -110,16 +107,3 @@ recursiveprot_option = click.option(
     help="Assume that cgroup2 is mounted with, or without, memory_recursiveprot.  [default: "
     "detected]",
 )
-
-
-def read_pods(*paths: str, keep_objects: bool = False) -> PodList:
-    """Read the running pods from PodList files, skipping other objects.
-
-    Raises:
-        HostIOError: A file cannot be read.
-        InputError: A file is invalid, or would go unused; see `require_running`.
-    """
-    # The API server validated them.
-    options = ReadOptions(validate=FieldValidation.IGNORE, keep_pods=keep_objects)
-    manifests = load_manifests(paths, options, directories=False, in_use=config_files())
-    return PodList(manifests.require_running(*paths), manifests.pod_objects)

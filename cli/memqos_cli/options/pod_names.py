@@ -1,4 +1,4 @@
-"""The ``-f`` option of commands that read a PodList only to look up pod names."""
+"""Read the running pods of ``-f``, and define it for the commands that need only their names."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from memqos.adapters.manifests import load_manifests
+from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.pod import Pod, ignore_false_mirrors
 from memqos.manifests.reader import ReadOptions
 from memqos_cli.options.common import filenames_option
@@ -35,7 +36,9 @@ def load_pods(filenames: Sequence[str], *, keep_objects: bool = False) -> PodLis
         InputError: A file is invalid, or would go unused; see `require_running`.
     """
     in_use = config_files()
-    manifests = load_manifests(filenames, ReadOptions(keep_pods=keep_objects), in_use=in_use)
+    # The API server validated the pods.
+    options = ReadOptions(validate=FieldValidation.IGNORE, keep_pods=keep_objects)
+    manifests = load_manifests(filenames, options, in_use=in_use)
     files = [name for name in filenames if name not in in_use and not Path(name).is_dir()]
     return PodList(manifests.require_running(*files), manifests.pod_objects)
 

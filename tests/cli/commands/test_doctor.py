@@ -966,3 +966,17 @@ def test_summary_of_deleted_pods_counts_only_kills_and_names_each_victim_once(
     text = " ".join(result.out.split())
     assert f"no longer on this node had {counts}." in text
     assert text.count("at its 512Mi limit") == victims
+
+
+@pytest.mark.parametrize("command", ["doctor", "audit-cgroups"])
+def test_directory_of_pods_gives_the_same_findings_as_its_file(
+    command: str, tmp_path: Path
+) -> None:
+    case = CASES / "audit-cgroups/finished-pods-fail-the-audit"
+    file = shutil.copy(case / "pods.json", tmp_path)
+    arguments = command, "--root", case / "wrong.tar.gz", "-o", "json", "-f"
+
+    findings = memqos(*arguments, tmp_path).json["findings"]
+
+    assert "value-differs" in {item["code"] for item in findings}
+    assert findings == memqos(*arguments, file).json["findings"]

@@ -577,10 +577,9 @@ def test_options_do_not_override_the_detected_capacity(
     assert "protection-exceeds-allocatable" in codes
 
 
-@pytest.mark.parametrize("option", ["--node-file", "-f"])
-def test_directory_in_place_of_a_file_exits_3(option: str, tmp_path: Path) -> None:
+def test_directory_in_place_of_the_node_file_exits_3(tmp_path: Path) -> None:
     node_file(tmp_path / "node.json", status={"capacity": {"memory": "1Gi"}})
-    result = memqos("audit-cgroups", "--root", host(tmp_path / "host"), option, tmp_path)
+    result = memqos("audit-cgroups", "--root", host(tmp_path / "host"), "--node-file", tmp_path)
 
     assert (result.code, result.out, result.err) == (
         3,
