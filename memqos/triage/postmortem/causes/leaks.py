@@ -7,6 +7,7 @@ pod, and the kernel logs only a pod's UID, whose name is lost once the pod is de
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -29,6 +30,8 @@ from memqos.triage.postmortem.events import RUNC_PREFIX, KillCause
 _MAX_COMPARED_HISTORIES = 20  # This keeps the analysis linear in an OOM storm.
 # A pod's status names no process, so all kills from statuses are compared with each other.
 _PROGRAM_NOT_RECORDED = ""
+# A runtime whose name, such as `python3.12`, is the same in many unrelated workloads.
+_SHARED_RUNTIME = re.compile(r"(?:java|dotnet|python|ruby|perl|php|php-fpm|beam\.smp)[0-9.]*")
 
 
 class Stage(NamedTuple):
@@ -164,8 +167,16 @@ def _is_one_workload(earlier: Stage, later: Stage, spans: Mapping[str | None, _S
     starts = [spans[kill.pod].first for kill in after if kill.pod in spans]
     if ends and starts and max(ends) > min(starts):
         return False  # The pods ran at the same time.
-    # The program is the only evidence. It is enough if the earlier pods left no other trace.
-    return all(kill.pod_name is None and not kill.pod_exists for kill in before)
+    # The program is the only evidence. It can be enough if the earlier pods left no other trace.
+    is_untraceable = all(kill.pod_name is None and not kill.pod_exists for kill in before)
+    return is_untraceable and _may_replace(earlier.example, later.example)
+
+
+def _may_replace(old: Incident, new: Incident) -> bool:
+    """Return whether two kills of one program suggest that the new pod replaced the old one."""
+    if any(_SHARED_RUNTIME.fullmatch(_killed_program(kill) or "") for kill in (old, new)):
+        return False
+    return old.event.node == new.event.node and old.qos is new.qos
 
 
 def _is_rollout(earlier: Stage, later: Stage) -> bool:

@@ -212,3 +212,21 @@ def test_limit_is_not_doubled_below_the_earlier_usage_of_its_workload(
     kill = analysis.events[-1]
     assert kill.peak == (None if is_certain is None else (2000 * MIB, is_certain))
     assert ("2.0Gi" in kill.diagnoses[0].advice.explanation) is (is_certain is not None)
+
+
+@pytest.mark.parametrize("name", ["java", "python3.12"])
+@pytest.mark.parametrize(("pod_names", "groups"), [({}, 2), ({B: "a/web"}, 2), (REPLICAS, 1)])
+def test_name_of_a_runtime_alone_does_not_make_two_pods_one_leak(
+    name: str, pod_names: dict[str, str], groups: int
+) -> None:
+    analysis = explain_text(kernel_log(DOUBLED, name), node=KnownNode(pod_names=pod_names))
+
+    assert len(analysis.groups) == groups
+
+
+@pytest.mark.parametrize(("old", "new"), [("/burstable/", "/"), (" w1 ", " w2 ")])
+def test_program_in_another_qos_class_or_on_another_node_is_no_leak(old: str, new: str) -> None:
+    earlier, later = (kernel_log([kill]).replace("] ", "] w1 kernel: ") for kill in DOUBLED)
+
+    assert len(explain_text(earlier + later).groups) == 1
+    assert len(explain_text(earlier + later.replace(old, new)).groups) == 2
