@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import cached_property
-from operator import attrgetter
 from typing import Any, NamedTuple, SupportsIndex
 
 from attrs import evolve, field, frozen
@@ -42,6 +41,7 @@ from memqos.kubelet.feature_gates import (
 )
 from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.kubelet.validation import assume_version
+from memqos.kubelet.validation.cpu_manager import has_cpu_option, reserved_cpu_count
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
     MEMORY_CHECKPOINT,
@@ -82,10 +82,6 @@ from memqos.reporting.rules.kubelet import FLAG_INVALID, NUMA_NODE_LIMIT
 
 #: The name of the check that compares the reservations with the node's memory.
 RESERVATION_FITS = "reservation-fits-machine"
-#: Returns the settings that kubelet's checkpoints depend on.
-_RECORDED = attrgetter(
-    "memory_manager_policy", "reserved_memory", "cpu_manager_policy", "reserved_system_cpus"
-)
 
 
 def _parse_config(config: KubeletConfig | Mapping[str, Any] | str | None) -> KubeletConfig | None:
@@ -366,7 +362,23 @@ def known_hardware(inputs: ValidationInput) -> Hardware:
 def is_draft(inputs: ValidationInput) -> bool:
     """Return whether the node's own configuration has other policies or reservations."""
     own, config = inputs.coverage.own_config, inputs.config
-    return own is not None and config is not None and _RECORDED(own) != _RECORDED(config)
+    if own is None or config is None:
+        return False
+    return _recorded_settings(own) != _recorded_settings(config)
+
+
+def _recorded_settings(config: KubeletConfig) -> list[object]:
+    """Return the settings that kubelet's checkpoints depend on."""
+    settings: list[object] = [
+        config.memory_manager_policy,
+        config.reserved_memory,
+        config.cpu_manager_policy,
+        config.reserved_system_cpus,
+        has_cpu_option(config, "strict-cpu-reservation"),
+    ]
+    if config.cpu_manager_policy == "static" and not config.reserved_system_cpus:
+        settings.append(reserved_cpu_count(config))  # kubelet then chooses that many CPUs.
+    return settings
 
 
 def is_existing_node(inputs: ValidationInput) -> bool:
