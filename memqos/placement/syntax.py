@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from memqos.base.distributions import BOTTLEROCKET, TALOS
 from memqos.kubelet.sources.field_names import flag_spelling
-from memqos.kubelet.sources.flags import accepts_empty_value, flag_name, format_flag
+from memqos.kubelet.sources.flags import flag_name, format_flags
 from memqos.placement.precedence import KUBELET_FLAGS
 from memqos.reporting.advice import KERNEL_COMMAND_LINE, NODE, Edit
 
@@ -43,7 +43,7 @@ def edit_lines(edit: Edit) -> list[str]:
     if edit.target == _TALOS_FLAGS:
         return [_extra_args_line(name, value) for name, value in edit.fields.items()]
     if edit.as_flags:
-        return [_flag_line(edit.flag_prefix, name, value) for name, value in edit.fields.items()]
+        return _flag_lines(edit)
     # Bottlerocket's TOML is used only if it has a key for every field, and none is removed.
     has_keys = all(name in _BOTTLEROCKET_FIELDS and value for name, value in edit.fields.items())
     if edit.target == BOTTLEROCKET.place and has_keys:
@@ -65,14 +65,20 @@ def _bottlerocket_line(field: str, value: Any) -> str:
 
 
 def _extra_args_line(field: str, value: object) -> str:
-    """Format an entry of Talos' ``extraArgs``, a map of strings whose keys have no dashes."""
-    flag, text = format_flag(field, value).split("=", 1)
-    if value is None and not accepts_empty_value(field):
-        return f"(remove {flag})"
-    return f"{flag}: {json.dumps(text)}"
+    """Format an entry of Talos' ``extraArgs``, whose keys have no dashes."""
+    name = flag_name(field)
+    texts = [flag.removeprefix(f"{name}=") for flag in format_flags(field, value)]
+    if not texts:
+        return f"(remove {name})"
+    is_repeated = len(texts) > 1
+    return f"{name}: {json.dumps(texts if is_repeated else texts[0])}"
 
 
-def _flag_line(prefix: str, field: str, value: object) -> str:
-    if value is None and not accepts_empty_value(field):
-        return f"(remove {prefix}{flag_name(field)})"
-    return prefix + format_flag(field, value)
+def _flag_lines(edit: Edit) -> list[str]:
+    lines = []
+    for field, value in edit.fields.items():
+        if flags := format_flags(field, value):
+            lines += [edit.flag_prefix + flag for flag in flags]
+        else:
+            lines.append(f"(remove {edit.flag_prefix}{flag_name(field)})")
+    return lines

@@ -200,10 +200,9 @@ def flag_name(field: str) -> str | None:
     return next((name for name, spec in FLAGS.items() if spec.field == field), None)
 
 
-def accepts_empty_value(field: str) -> bool:
-    """Return whether an empty flag resets a field. Otherwise, the flag must be removed."""
+def _takes_one_option(field: str) -> bool:
     name = flag_name(field)
-    return name is None or FLAGS[name].parse is not parse_single_option
+    return name is not None and FLAGS[name].parse is parse_single_option
 
 
 def flag_form(name: str) -> str:
@@ -218,6 +217,13 @@ def how_to_set(path: str) -> str:
     if is_kubelet_flag(flag) and flag not in REMOVED_FLAGS:
         return f"To set {path}, use the flag --{flag} instead"
     return f"Remove the flag, and set {path} in kubelet's configuration file instead"
+
+
+def format_flags(field: str, value: Any) -> list[str]:
+    """Return each ``NAME=VALUE`` that a field needs, or none if its flag must be removed."""
+    if _takes_one_option(field):
+        return [format_flag(field, {name: text}) for name, text in (value or {}).items()]
+    return [format_flag(field, value)]
 
 
 def format_flag(field: str, value: Any) -> str:
