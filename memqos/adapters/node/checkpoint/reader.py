@@ -7,7 +7,9 @@ then be a mere laptop, so `Origin` decides which of its facts still apply.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
+from pathlib import Path
 from typing import NamedTuple
 
 from memqos.adapters.fs.files import MAX_INPUT_BYTES
@@ -167,7 +169,7 @@ def read_node_inputs(
     if options.checkpoint is None:
         source = _read_own_source(host, kubelet, options, given_root_dir)
     else:
-        source = _read_named_source(host, options.checkpoint, options.machine_info)
+        source = _read_named_source(host, options.checkpoint, options.machine_info, given_root_dir)
     file, origin = source.file, source.origin
     image, image_note = read_kernel_image(host, options.iomem, is_remote=origin.is_remote)
 
@@ -229,7 +231,9 @@ def _read_own_source(
     return _Source(file, root_dir, origin)
 
 
-def _read_named_source(host: Host, path: str, machine_info: str | None) -> _Source:
+def _read_named_source(
+    host: Host, path: str, machine_info: str | None, given_root_dir: str | None
+) -> _Source:
     """Read the checkpoint or the kubelet log that the user passed."""
     from memqos.adapters.node.checkpoint import named_input  # noqa: PLC0415 - slow
 
@@ -238,7 +242,21 @@ def _read_named_source(host: Host, path: str, machine_info: str | None) -> _Sour
     if not is_log:
         _require_checkpoint_size(file)
     origin = find_origin(host, path, machine_info, is_log=is_log)
-    return _Source(file, DEFAULT_ROOT_DIR, origin, log)
+    if origin.is_remote and given_root_dir is None:  # This machine's flags do not apply.
+        return _Source(file, DEFAULT_ROOT_DIR, origin, log)
+    try:
+        root_dir = find_root_dir(host, given_root_dir)
+    except (HostIOError, InputError):  # Naming the checkpoint is the way around such an error.
+        root_dir = _directory_on_node(host, path) or DEFAULT_ROOT_DIR
+    return _Source(file, root_dir, origin, log)
+
+
+def _directory_on_node(host: Host, path: str) -> str | None:
+    """Return the node's own name for a file's directory, if it is inside another root."""
+    directory, root = Path(os.path.abspath(path)).parent, Path(os.path.abspath(host.root))
+    if host.is_local or root not in directory.parents:
+        return None
+    return f"/{directory.relative_to(root)}"
 
 
 def _require_checkpoint_size(file: CheckpointFile) -> None:

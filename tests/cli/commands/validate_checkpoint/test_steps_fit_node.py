@@ -31,3 +31,16 @@ def test_draft_that_reserves_more_cpus_is_installed_before_the_start(tmp_path: P
         return len(result.json["findings"][0]["advice"]["steps"])
 
     assert count_steps("1500m") == count_steps("900m") + 1
+
+
+@pytest.mark.parametrize("root_dir", ["/data/kubelet", "data/kubelet"], ids=["known", "relative"])
+def test_reset_of_a_named_checkpoint_stays_in_its_directory(root_dir: str, tmp_path: Path) -> None:
+    root = copy_node("reset-names-the-default-directory/node", tmp_path)
+    flags = root / "etc/default/kubelet"
+    flags.write_text(flags.read_text().replace("/data/kubelet", root_dir))
+
+    result = memqos(
+        "validate-checkpoint", root / "data/kubelet/memory_manager_state", "--root", root
+    )
+
+    assert "mv /data/kubelet/memory_manager_state" in result.out
