@@ -33,6 +33,7 @@ from memqos.kubelet.sources.repeated_keys import merge_members, repeated_key_not
 
 
 _HEADER: Final = {"apiVersion": API_VERSION, "kind": KIND}
+_KUBECONFIG_KIND: Final = "Config"
 #: The errors on which kubelet exits. Any other InputError means only that memqos cannot read on.
 _KUBELET_REJECTIONS: Final = (DuplicateKeyError, JSONSyntaxError, YAMLKeyError, YAMLSyntaxError)
 
@@ -60,7 +61,7 @@ def parse_node_file(
     except InputError as error:
         raise error.locate(source=file) from None
     body = document.data if isinstance(document.data, dict) else {}
-    if is_guessed and (body.get("kind") == "Config" or "kubeletconfig" in body):
+    if is_guessed and (body.get("kind") == _KUBECONFIG_KIND or "kubeletconfig" in body):
         return evolve(parse_fragment(data, file), unread=())
     header_keys = {name: _header_keys(body, name, is_drop_in=is_drop_in) for name in _HEADER}
     skipped = [key for keys in header_keys.values() for key in keys]
@@ -115,6 +116,15 @@ def _require_exact_names(drop_in: Document, file: str) -> None:
         if name != key:
             message = f"kubelet may apply {key} in a drop-in despite its spelling. Write {name}"
             raise InputError(message, source=file, line=drop_in.locate(f"$.{key}"))
+
+
+def is_kubeconfig(data: bytes) -> bool:
+    """Return whether a file holds the address and the credentials for an API server."""
+    try:
+        bodies = [document.data for document in parse_documents(data, "")]
+    except InputError:
+        return False
+    return any(isinstance(body, dict) and body.get("kind") == _KUBECONFIG_KIND for body in bodies)
 
 
 def mentions_header(data: bytes) -> bool:

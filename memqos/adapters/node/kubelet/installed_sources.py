@@ -36,6 +36,7 @@ from memqos.kubelet.sources.flags import FLAGS, Flags, has_flag
 from memqos.kubelet.sources.fragment import SETTINGS_HINT
 from memqos.kubelet.sources.kubeadm import KUBEADM_CONFIG_FILE, NO_CONFIG_FLAG, runs_without_config
 from memqos.kubelet.sources.launchers import Service, k0s_flags, may_be_leftover
+from memqos.kubelet.sources.node_file import is_kubeconfig
 from memqos.kubelet.sources.node_sources import NodeSources
 from memqos.kubelet.sources.overrides import Overrides
 from memqos.kubelet.sources.rancher import RANCHER_LAUNCHERS, rancher_config_path
@@ -48,6 +49,8 @@ class _DefaultLocation(NamedTuple):
     drop_in_directory: str = ""
 
 
+#: OpenShift keeps kubelet's configuration at the path that kubeadm uses for the kubeconfig.
+_OPENSHIFT_FILE = "etc/kubernetes/kubelet.conf"
 #: Where each installer keeps kubelet's configuration. The first location that exists is used.
 _DEFAULT_LOCATIONS = (
     _DefaultLocation("kubelet", KUBEADM_CONFIG_FILE),
@@ -55,7 +58,7 @@ _DEFAULT_LOCATIONS = (
         "kubelet", "etc/kubernetes/kubelet/config.json", "etc/kubernetes/kubelet/config.json.d"
     ),
     _DefaultLocation("kubelet", "etc/kubernetes/kubelet/kubelet-config.json"),  # Amazon Linux 2
-    _DefaultLocation("kubelet", "etc/kubernetes/kubelet.conf"),  # OpenShift
+    _DefaultLocation("kubelet", _OPENSHIFT_FILE),
     _DefaultLocation("kubelet", "etc/kubernetes/kubelet.yaml"),  # Talos
     _DefaultLocation("rke2", RKE2.flags_file),
     _DefaultLocation("k3s", K3S.flags_file),
@@ -161,6 +164,8 @@ def _read_location(host: Host, location: _DefaultLocation) -> NodeSources | None
     if location.launcher in RANCHER_LAUNCHERS:  # Their unit can choose another file.
         return _read_rancher_location(host, location.launcher)
     if not host.has_file(location.file):
+        return None
+    if location.file == _OPENSHIFT_FILE and is_kubeconfig(host.read(location.file)):
         return None
     if location.launcher == "microk8s":
         sources = _read_microk8s_location(host, location.file)
