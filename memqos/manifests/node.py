@@ -328,7 +328,7 @@ def select_nodes(
 def merge_node_facts(base: NodeFacts, *overrides: NodeFacts) -> NodeFacts:
     """Merge node facts. Fields that are set in later arguments take precedence.
 
-    A field that has its default value counts as not set.
+    A field that has its default value counts as not set, except for a known cgroup version.
     Another amount of memory or hugepages discards the allocatable memory that a Node reported.
 
     Raises:
@@ -337,6 +337,8 @@ def merge_node_facts(base: NodeFacts, *overrides: NodeFacts) -> NodeFacts:
     facts = base
     for override in overrides:
         changes = asdict(override, filter=lambda field, value: value != field.default)
+        if override.knows_cgroup_version:
+            changes["cgroup_version"] = override.cgroup_version
         merged = evolve(facts, **changes)
         if _capacity_without_hugepages(merged) != _capacity_without_hugepages(facts):
             merged = evolve(merged, allocatable_bytes=override.allocatable_bytes)
