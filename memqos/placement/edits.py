@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from attrs import evolve
 
 from memqos.base.distributions import UPSTREAM
-from memqos.placement.places import PlacedEdit, choose_places, places_without_files
+from memqos.placement.places import PlacedEdit, choose_places, describe_place, places_without_files
 from memqos.placement.platforms import (
     K0S_PLACE,
     RANCHER_PLACE,
@@ -101,13 +101,9 @@ def _cautions(edited: Collection[str], steps: Sequence[Step], site: Site) -> Ite
 
 def _describe_edit(placed: PlacedEdit, site: Site) -> str:
     """Name the place, with the platform's hints, or with the node's path for a copied file."""
-    place, file = placed.edit.target, placed.file
     if hints := " ".join(placed.hints):
-        return f"Set these values in {place}. {hints}"
-    copy_root = site.files.copy_root if site.files else None
-    if file and copy_root and file.startswith(copy_root):
-        place += f" (on the node, /{file.removeprefix(copy_root)})"
-    return introduce_edit(place, file=file)
+        return f"Set these values in {placed.edit.target}. {hints}"
+    return introduce_edit(describe_place(placed, site), file=placed.file)
 
 
 def introduce_edit(place: str, *, file: str | None = None) -> str:

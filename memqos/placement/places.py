@@ -64,6 +64,15 @@ def places_without_files(fields: Mapping[str, object], site: Site) -> list[Place
     return placed
 
 
+def describe_place(placed: PlacedEdit, site: Site) -> str:
+    """Return the target of an edit, with the node's own path if memqos read a copy of the file."""
+    target, file = placed.edit.target, placed.file
+    copy_root = site.files.copy_root if site.files else None
+    if file and copy_root and file.startswith(copy_root):
+        return f"{target} (on the node, /{file.removeprefix(copy_root)})"
+    return target
+
+
 def _is_platform_input(files: ConfigFiles) -> bool:
     """Return whether the user passed a platform's own settings, such as a Talos patch."""
     if files.content is None or not files.is_given:

@@ -19,7 +19,7 @@ from memqos.base.distributions import BOTTLEROCKET, TALOS, UPSTREAM, Distributio
 from memqos.base.wording import join_words
 from memqos.kubelet.config import with_source
 from memqos.kubelet.sources.flags import flag_name
-from memqos.placement.places import choose_places
+from memqos.placement.places import PlacedEdit, choose_places, describe_place
 from memqos.placement.precedence import KUBELET_FLAGS
 from memqos.placement.site import Site
 from memqos.placement.syntax import edit_lines
@@ -38,7 +38,7 @@ def place_undo(advice: Advice, site: Site) -> Advice:
     site = _site_for_undo(site)
     edits = _edits_by_place(undo.fields, site)
     steps = [step for edit in edits for step in _value_steps(edit, site)]
-    named_target = edits[0].target if len(edits) == 1 else None
+    named_target = edits[0].edit.target if len(edits) == 1 else None
     steps += [_place_sentence(step, site, named_target) for step in undo.steps]
     placed = evolve(undo, fields={}, steps=tuple(steps))
     # The explanation quotes the undo, followed by the advice for a change that was meant.
@@ -58,17 +58,19 @@ def _site_for_undo(site: Site) -> Site:
     return site
 
 
-def _edits_by_place(fields: Mapping[str, object], site: Site) -> list[Edit]:
+def _edits_by_place(fields: Mapping[str, object], site: Site) -> list[PlacedEdit]:
     """Return one edit for each place in which some of the fields take effect."""
-    edits: dict[str, Edit] = {}
+    edits: dict[str, PlacedEdit] = {}
     for name, value in fields.items():
-        for edit in _locate_field(name, value, site):
-            earlier = edits.get(edit.target, edit)
-            edits[edit.target] = evolve(edit, fields={**earlier.fields, **edit.fields})
+        for placed in _locate_field(name, value, site):
+            edit = placed.edit
+            if earlier := edits.get(edit.target):
+                edit = evolve(edit, fields={**earlier.edit.fields, **edit.fields})
+            edits[edit.target] = placed._replace(edit=edit)
     return list(edits.values())
 
 
-def _locate_field(name: str, value: object, site: Site) -> list[Edit]:
+def _locate_field(name: str, value: object, site: Site) -> list[PlacedEdit]:
     """Return the edits that restore one field to an earlier value.
 
     Unlike `place_edits`, this adds no other field, and names the file of a flag if it is known.
@@ -81,23 +83,30 @@ def _locate_field(name: str, value: object, site: Site) -> list[Edit]:
         # to the flags, and the one that has this flag overrides the others, so use that one.
         site = evolve(site, files=evolve(files, main=flag_location.file))
     places = choose_places({name: value}, site)
-    return [_with_flag_file(placed.edit, flag_location, site.distribution) for placed in places]
+    return [_with_flag_file(placed, flag_location, site.distribution) for placed in places]
 
 
-def _with_flag_file(edit: Edit, location: Location | None, distribution: Distribution) -> Edit:
+def _with_flag_file(
+    placed: PlacedEdit, location: Location | None, distribution: Distribution
+) -> PlacedEdit:
     """Aim an edit of kubelet's flags at the file that has them, if that is known."""
+    edit = placed.edit
     if edit.target != KUBELET_FLAGS:
-        return edit
+        return placed
+    file = location.file if location else None
     if distribution.flags_file:  # k3s and RKE2 take flags without their dashes.
-        target = f"kubelet-arg of {location.file}" if location else distribution.place
-        return evolve(edit, target=target, flag_prefix="")
-    return evolve(edit, target=f"{KUBELET_FLAGS} in {location.file}") if location else edit
+        target = f"kubelet-arg of {file}" if file else distribution.place
+        edit = evolve(edit, target=target, flag_prefix="")
+    elif file:
+        edit = evolve(edit, target=f"{KUBELET_FLAGS} in {file}")
+    return PlacedEdit(edit, file)
 
 
-def _value_steps(edit: Edit, site: Site) -> Iterator[UndoStep]:
+def _value_steps(placed: PlacedEdit, site: Site) -> Iterator[UndoStep]:
     """Yield the step with the lines to paste, and then the platform's hints for them."""
+    edit = placed.edit
     # A later --reserved-memory does not replace an earlier one, so appending is not enough.
-    text = f"In {_describe_place(edit, site)}, add or replace:"
+    text = f"In {_describe_place(placed, site)}, add or replace:"
     if site.distribution == TALOS:
         yield from _talos_steps(text, edit)
     else:
@@ -132,11 +141,11 @@ def _place_sentence(step: UndoStep, site: Site, named_target: str | None) -> Und
     # Only the places are needed. `_locate_field` returns every file that sets a map, but for a
     # string only the one that takes effect, so a string stands in for each unknown value.
     edits = _edits_by_place(dict.fromkeys(step.settings, ""), site)
-    for edit in edits:
-        for name in edit.fields:
-            text = text.replace(name, _spell(name, edit, site))
-    for edit in edits:
-        place = _describe_place(edit, site)
+    for placed in edits:
+        for name in placed.edit.fields:
+            text = text.replace(name, _spell(name, placed.edit, site))
+    for placed in edits:
+        edit, place = placed.edit, _describe_place(placed, site)
         if len(edits) > 1:
             names = join_words([_spell(name, edit, site) for name in edit.fields])
             text += f" The place for {names} is {place}."
@@ -157,11 +166,7 @@ def _spell(field: str, edit: Edit, site: Site) -> str:
     return field
 
 
-def _describe_place(edit: Edit, site: Site) -> str:
-    """Return the target of an edit, with the node's own path if memqos read a copy of the file."""
-    if site.distribution == TALOS and edit.as_flags:
+def _describe_place(placed: PlacedEdit, site: Site) -> str:
+    if site.distribution == TALOS and placed.edit.as_flags:
         return f"kubelet's extraArgs in {TALOS.place}"
-    root = site.files.copy_root if site.files else None
-    if root and root in edit.target:
-        return f"{edit.target} (on the node, /{edit.target.partition(root)[2]})"
-    return edit.target
+    return describe_place(placed, site)

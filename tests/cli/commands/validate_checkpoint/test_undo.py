@@ -93,3 +93,14 @@ def test_reservation_restores_the_file_of_the_node_and_not_the_one_that_was_pass
 
     assert nodes.CONFIG in undo
     assert "draft.yaml" not in undo
+
+
+def test_name_of_a_snapshot_does_not_change_its_undo(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    memqos("snapshot", "--root", stopped_node(tmp_path / "node", nodes.k3s, WRONG_FLAGS), "copy")
+    shutil.copytree("copy", "k3s")
+
+    assert "/etc/rancher/k3s/config.yaml" in printed_undo("k3s")
+    assert printed_undo("k3s") == printed_undo("copy")
