@@ -22,7 +22,11 @@ from memqos.memory_manager.remediation.cpu_changes import changed_cpu_policy, re
 from memqos.memory_manager.remediation.numa_split import configured_reservations, nonzero_amounts
 from memqos.memory_manager.remediation.partial_remedies import remaining_remedies
 from memqos.memory_manager.remediation.remedy import Remedy
-from memqos.memory_manager.startup.prediction import predict_startup, startup_uncertainty
+from memqos.memory_manager.startup.prediction import (
+    depends_on_machine,
+    predict_startup,
+    startup_uncertainty,
+)
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map
 from memqos.reporting.advice import UndoStep
@@ -208,6 +212,7 @@ def _check_again(restored: ValidationInput) -> tuple[Remedy, ...] | None:
         result.unchecked
         or restored.config is None
         or restored.coverage.missing_inputs
+        or (depends_on_machine(result) and not restored.coverage.machine_known)
         or startup_uncertainty(restored)
         or (start and start.is_uncertain)
     )

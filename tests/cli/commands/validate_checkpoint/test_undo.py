@@ -104,3 +104,13 @@ def test_name_of_a_snapshot_does_not_change_its_undo(
 
     assert "/etc/rancher/k3s/config.yaml" in printed_undo("k3s")
     assert printed_undo("k3s") == printed_undo("copy")
+
+
+def test_undo_predicts_nothing_without_the_numa_nodes(tmp_path: Path) -> None:
+    root = stopped_node(tmp_path, nodes.kubeadm_deb, WRONG_FLAGS)
+    shutil.rmtree(root / "sys")
+
+    undo = printed_undo(root)
+
+    assert "--memory-manager-policy=Static" in undo
+    assert not re.search(r"will\s+(not\s+)?start", undo)
