@@ -249,6 +249,7 @@ def oversized_error(config: KubeletConfig, capacity_bytes: int | None) -> Findin
         rules.RESERVATION_EXCEEDS_CAPACITY,
         message,
         memory_fields(config, dict.fromkeys(large, 0)),
+        setting=max(large, key=lambda name: large[name], default=None),
         instruction=f"Lower the memory in {names} to what this node needs.",
     )
 

@@ -224,7 +224,7 @@ def confirm_rejections(
     source, needs = config.source, MissingInput.COMPLETE_KUBELET_CONFIG
     errors, skipped, uncertainties = [], [], []
     unknown_settings = tuple(new_values(config, minor_version))
-    for error in (_name_flags(rejection, source) for rejection in rejections):
+    for error in (name_flags(rejection, source) for rejection in rejections):
         if (error.setting or "").startswith(unknown_settings):
             continue
         unless = error.unless if isinstance(error, _Rejection) else ()
@@ -242,7 +242,7 @@ def confirm_rejections(
     return Report(findings=errors, skipped=skipped, unchecked=uncertainties)
 
 
-def _name_flags(error: Finding, source: ConfigSource) -> Finding:
+def name_flags(error: Finding, source: ConfigSource) -> Finding:
     """Make an instruction name the flag, its file and its form, if a flag has the mistake."""
     names = [name for name in placeholder_fields(error) if name in source.flag_fields]
     flags = {name: flag for name in names if (flag := flag_name(name))}

@@ -27,6 +27,7 @@ from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FI
 from memqos.kubelet.validation.rejections import (
     combine_edits,
     has_placeholder_memory,
+    name_flags,
     with_corrections,
 )
 from memqos.kubelet.validation.review import ANY_HARDWARE, Hardware, Review, review_config
@@ -72,7 +73,7 @@ def setting_errors(
     config = review.corrected.with_fields(fields or {})
     config = with_excess_removed(config, hardware.capacity_bytes, hardware.hugepages, total)
     oversized = oversized_error(config, hardware.capacity_bytes)
-    return [*errors, oversized] if oversized else errors
+    return [*errors, name_flags(oversized, config.source)] if oversized else errors
 
 
 def _review(inputs: ValidationInput, hardware: Hardware) -> Review:

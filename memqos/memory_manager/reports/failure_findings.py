@@ -2,23 +2,29 @@
 
 The Memory Manager's failures share one remedy. The *other* failures, such as those of the CPU
 Manager or of swap, each have their own. Two details need the node's configuration, which a log
-lacks, so `failure_findings` adds them afterward: the flags behind a wrong total of reserved
-memory, and the names of rejected feature gates.
+lacks, so `failure_findings` adds them afterward: the flags behind a wrong or excessive
+reservation, and the names of rejected feature gates.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from itertools import groupby
 from typing import Literal
 
 from attrs import evolve
 
 from memqos.base.wording import clause, sentence
+from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import effective_gates
 from memqos.kubelet.gate_repairs import describe_gate_repairs
-from memqos.kubelet.validation.memory_manager import total_flags, with_total_sources
+from memqos.kubelet.validation.memory_manager import (
+    oversized_error,
+    total_flags,
+    with_total_sources,
+)
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.policy.result import ValidationResult
@@ -35,7 +41,12 @@ from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules import memory_manager as rules
-from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING, FLAG_INVALID, GATE_INVALID
+from memqos.reporting.rules.kubelet import (
+    CONFIG_DIR_MISSING,
+    FLAG_INVALID,
+    GATE_INVALID,
+    RESERVATION_EXCEEDS_CAPACITY,
+)
 
 
 # memqos words these errors itself, unless it has read them in kubelet's log.
@@ -55,6 +66,7 @@ def failure_findings(
             key = (finding.code, finding.message, finding.location)
             distinct[key] = _with_source_of_total(finding, failure.result, node.changes)
     findings = [*distinct.values(), *_other_findings(inputs, result, node)]
+    findings = [_with_source_of_excess(finding, inputs) for finding in findings]
     return _with_gate_repair(findings, inputs, node.access)
 
 
@@ -149,6 +161,23 @@ def _with_source_of_total(finding: Finding, result: ValidationResult, changes: C
         # If no flag has a known line, the finding is later located by its setting, as usual.
         return evolve(finding, message=message, location=_first_reservation_flag(config))
     return evolve(finding, message=message)
+
+
+def _with_source_of_excess(finding: Finding, inputs: ValidationInput) -> Finding:
+    """If more is reserved than the node has, point at the field or the flag that is to blame."""
+    if finding.rule is not RESERVATION_EXCEEDS_CAPACITY:
+        return finding
+    config, setting = inputs.resolved.config, finding.setting
+    names_reservation = setting in ("systemReserved", "kubeReserved")  # as an excess of CPUs does
+    if not names_reservation:
+        with suppress(InputError):  # A malformed quantity has its own finding.
+            if oversized := oversized_error(config, inputs.machine.capacity_bytes):
+                setting = oversized.setting
+    # Without the line of a flag, the finding is later located by its setting, as usual.
+    location = config.source.flag_locations.get(setting or "")
+    return evolve(
+        finding, setting=setting, location=location if location and location.line else None
+    )
 
 
 def _first_reservation_flag(config: KubeletConfig) -> Location | None:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import installations as nodes
 from tests.support.cases import CASES
 from tests.support.program import memqos
 
@@ -44,3 +45,32 @@ def test_reset_of_a_named_checkpoint_stays_in_its_directory(root_dir: str, tmp_p
     )
 
     assert "mv /data/kubelet/memory_manager_state" in result.out
+
+
+@pytest.mark.parametrize(
+    ("flag", "field", "file"),
+    [
+        ("--kube-reserved=memory=900Gi", "", "etc/default/kubelet"),
+        ("--eviction-hard=memory.available<900Gi", "", "etc/default/kubelet"),
+        ("--kube-reserved=memory=900Gi", "systemReserved: {memory: 3Gi}", "etc/default/kubelet"),
+        (
+            "--kube-reserved=memory=3Gi",
+            "systemReserved: {memory: 900Gi}",
+            "var/lib/kubelet/config.yaml",
+        ),
+    ],
+)
+@pytest.mark.parametrize("policy", ["None", "Static"])
+def test_excess_points_to_the_largest_reservation(
+    flag: str, field: str, file: str, policy: str, tmp_path: Path
+) -> None:
+    flags = [f"--memory-manager-policy={policy}", "--reserved-memory=0:memory=1Gi", flag]
+    edit = nodes.Edit("excess", starts=False, flags=flags)
+    root = nodes.write_node(tmp_path, nodes.kubeadm_deb, edit, is_running=False)
+    config = root / nodes.CONFIG
+    config.write_text(f"{config.read_text()}{field}\n")
+
+    findings = memqos("validate-checkpoint", "--root", root, "-ojson").json["findings"]
+
+    (excess,) = (item for item in findings if item["code"] == "reservation-exceeds-capacity")
+    assert excess["location"]["file"] == str(root / file)
