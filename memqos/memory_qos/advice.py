@@ -7,10 +7,10 @@ import re
 from attrs import evolve
 
 from memqos.cgroup.paths import MOUNT, find_pod
+from memqos.kubelet.validation.node import TALOS_CGROUP_V2, UNIFIED_HIERARCHY
 from memqos.manifests.names import is_object_name, node_argument
 from memqos.memory_qos.model import KERNEL_DEFAULTS
 from memqos.reporting.advice import (
-    KERNEL_COMMAND_LINE,
     KUBELET_CONFIGURATION,
     Advice,
     Command,
@@ -30,12 +30,6 @@ CLEARS_OOM_GROUP = CommonCaution(
     "the container."
 )
 
-_UNIFIED_HIERARCHY = Edit(KERNEL_COMMAND_LINE, {"systemd.unified_cgroup_hierarchy": 1})
-# Source: the release notes of Talos 1.10.
-_TALOS_CGROUP_V2 = Step(
-    "Upgrade to Talos 1.10 or later, which boots only with cgroup v2. If Talos runs in a "
-    "container, switch the container's host to cgroup v2 instead."
-)
 # Matches "/system.slice/rke2-agent.service", and captures the last unit.
 _UNIT = re.compile(r"/(?:[^/]+\.slice/)*(\w[\w:@.\\-]*\.(?:slice|scope|service))")
 # Matches "docker-0123456789ab.scope".
@@ -56,7 +50,7 @@ def configure(explanation: str, /, *side_effects: str, **fields: object) -> Advi
 def enable_cgroup_v2(node: str | None) -> Advice:
     """Build the fix for a node that uses cgroup v1."""
     reboot = Step(
-        "Reboot with this kernel parameter:", edit=_UNIFIED_HIERARCHY, on_talos=_TALOS_CGROUP_V2
+        "Reboot with this kernel parameter:", edit=UNIFIED_HIERARCHY, on_talos=TALOS_CGROUP_V2
     )
     advice = while_drained("Switch the node to cgroup v2.", node, reboot)
     effect = (

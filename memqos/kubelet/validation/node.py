@@ -12,8 +12,24 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.allocatable import enforceable_keys
 from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
 from memqos.kubelet.validation.rejections import reject
+from memqos.reporting.advice import KERNEL_COMMAND_LINE, Edit, Step
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import kubelet as rules
+
+
+#: The kernel parameter that selects cgroup v2.
+UNIFIED_HIERARCHY = Edit(KERNEL_COMMAND_LINE, {"systemd.unified_cgroup_hierarchy": 1})
+#: Source: the release notes of Talos 1.10.
+TALOS_CGROUP_V2 = Step(
+    "Upgrade to Talos 1.10 or later, which boots only with cgroup v2. If Talos runs in a "
+    "container, switch the container's host to cgroup v2 instead."
+)
+#: The alternative to a setting that keeps a node on cgroup v1.
+SWITCH_TO_CGROUP_V2 = Step(
+    "To switch to cgroup v2 instead, drain the node and reboot it with this kernel parameter:",
+    edit=UNIFIED_HIERARCHY,
+    on_talos=Step(f"You can instead switch to cgroup v2. {TALOS_CGROUP_V2.description}"),
+)
 
 
 def active_swap_error(config: KubeletConfig) -> Finding | None:

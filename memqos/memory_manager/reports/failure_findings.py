@@ -42,6 +42,7 @@ from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules import memory_manager as rules
 from memqos.reporting.rules.kubelet import (
+    CGROUP_V1_REFUSED,
     CONFIG_DIR_MISSING,
     FLAG_INVALID,
     GATE_INVALID,
@@ -203,7 +204,11 @@ def _other_findings(
         for failure in failures:
             finding = evolve(failure, message=sentence(failure.message), location=location)
             # The remedy's explanation would only repeat the message.
-            yield node.with_remedy(finding, remedy, explains=False)
+            finding = node.with_remedy(finding, remedy, explains=False)
+            if failure.rule is CGROUP_V1_REFUSED:  # The remedy has only the change of a setting.
+                advice = evolve(finding.advice, alternative=failure.advice.alternative)
+                finding = evolve(finding, advice=advice)
+            yield finding
 
 
 def _with_gate_repair(

@@ -25,6 +25,7 @@ from memqos.kubelet.validation.cpu_manager import (
     unreserved_cpu_errors,
 )
 from memqos.kubelet.validation.node import (
+    SWITCH_TO_CGROUP_V2,
     active_swap_error,
     cgroup_v1_errors,
     requires_cgroup_v2,
@@ -101,6 +102,7 @@ def check_cgroup_version(
         CGROUP_V1_REFUSED,
         "the node uses cgroup v1, but failCgroupV1 is true",
         {"failCgroupV1": False},
+        alternative=SWITCH_TO_CGROUP_V2,
         side_effects=(
             (
                 "The node will stay on cgroup v1, which is deprecated and does not support Memory "

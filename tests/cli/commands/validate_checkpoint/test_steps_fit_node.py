@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from memqos.adapters.node.records import HIERARCHY_RECORD
 from tests.support import installations as nodes
 from tests.support.cases import CASES
 from tests.support.program import memqos
@@ -74,3 +75,13 @@ def test_excess_points_to_the_largest_reservation(
 
     (excess,) = (item for item in findings if item["code"] == "reservation-exceeds-capacity")
     assert excess["location"]["file"] == str(root / file)
+
+
+def test_cgroup_v1_gets_both_of_its_fixes(tmp_path: Path) -> None:
+    root = copy_node("advised-flag-joins-options/right", tmp_path)
+    (root / HIERARCHY_RECORD).write_text("1\n")
+
+    result = memqos("validate-checkpoint", "--root", root, "--kubelet-version", "1.35")
+
+    assert "failCgroupV1: false" in result.out
+    assert "systemd.unified_cgroup_hierarchy=1" in result.out
