@@ -17,7 +17,7 @@ from memqos.kubelet.config import eviction_threshold_bytes
 
 
 #: Source: Go's ``strconv.ParseBool``.
-_BOOLEANS: Final = {
+GO_BOOLEANS: Final = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
     **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
 }
@@ -26,9 +26,9 @@ _MAX_INT32: Final = 2**31 - 1
 
 def parse_boolean(text: str) -> bool:
     """Parse ``true``, ``false`` or another spelling that Go accepts."""
-    if text not in _BOOLEANS:
+    if text not in GO_BOOLEANS:
         raise InputError("the value must be true or false")
-    return _BOOLEANS[text]
+    return GO_BOOLEANS[text]
 
 
 def parse_list(text: str) -> list[str]:
@@ -68,9 +68,9 @@ def parse_gates(text: str) -> dict[str, bool]:
     """Parse feature gates such as ``MemoryQoS=true,NodeSwap=false``."""
     gates = _parse_pairs(text, "GATE=true|false")
     for name, value in gates.items():
-        if value not in _BOOLEANS:
+        if value not in GO_BOOLEANS:
             raise InputError(f"{name} must be true or false")
-    return {name: _BOOLEANS[value] for name, value in gates.items()}
+    return {name: GO_BOOLEANS[value] for name, value in gates.items()}
 
 
 def parse_reserved_memory(text: str) -> list[dict[str, Any]]:

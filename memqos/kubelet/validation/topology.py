@@ -10,6 +10,7 @@ from memqos.base.versions import NEWEST_KUBELET, Feature, kubelet_has
 from memqos.base.wording import sentence
 from memqos.errors import redact
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.sources.flag_values import GO_BOOLEANS
 from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES, TOPOLOGY_SCOPES
 from memqos.kubelet.validation.rejections import describe_entries, reject, reject_choice
 from memqos.reporting.findings import Finding
@@ -26,7 +27,6 @@ _LIMIT_OPTION = "max-allowable-numa-nodes"
 _STRATEGY_OPTION = "numa-allocation-strategy"
 _WEIGHTS_OPTION = "numa-score-weights"
 _OPTION_FORM = f'{_CLOSEST_OPTION}: "true" or {_LIMIT_OPTION}: "16"'
-_GO_BOOLEAN = "[01tTfF]|true|True|TRUE|false|False|FALSE"
 # Matches "a.io/gpu", but not "gpu" or a name in the kubernetes.io domain.
 _EXTENDED_RESOURCE = r"(?!requests\.|.*kubernetes\.io/)[a-z0-9][a-z0-9.-]*/[A-Za-z0-9][\w.-]*"
 _SCORED_RESOURCE = f"cpu|memory|hugepages-.*|{_EXTENDED_RESOURCE}"
@@ -126,7 +126,7 @@ def _option_problem(
     if name == _LIMIT_OPTION and kubelet_has(minor_version, Feature.NUMA_LIMIT_OPTION):
         return None
     if name == _CLOSEST_OPTION:
-        return None if re.fullmatch(_GO_BOOLEAN, value) else f"{name} must be true or false"
+        return None if value in GO_BOOLEANS else f"{name} must be true or false"
     if minor_version > NEWEST_KUBELET:
         return None
     is_alpha = name in (_STRATEGY_OPTION, _WEIGHTS_OPTION)
