@@ -115,6 +115,17 @@ REMOVED_FLAGS = {
     "containerd": 37,
 }
 
+#: The CPU Manager's policy options, and the stage that each has from a minor version on.
+#: Source: pkg/kubelet/cm/cpumanager/policy_options.go of each release since 1.26.
+CPU_OPTIONS = {
+    "align-by-socket": {26: "alpha"},
+    "distribute-cpus-across-cores": {31: "alpha"},
+    "distribute-cpus-across-numa": {26: "alpha", 33: "beta"},
+    "full-pcpus-only": {26: "beta", 33: "stable"},
+    "prefer-align-cpus-by-uncorecache": {32: "alpha", 34: "beta", 36: "stable"},
+    "strict-cpu-reservation": {32: "alpha", 33: "beta", 35: "stable"},
+}
+
 #: The version that is assumed when the real one is unknown.
 DEFAULT_KUBELET = 37
 NEWEST_KUBELET = max(_KUBELET_VERSIONS)
@@ -179,6 +190,12 @@ def first_kubelet(feature: Feature) -> int:
 def kubelet_has(minor: int, feature: Feature) -> bool:
     """Return whether a kubelet minor version has a feature. None has it until a row lists it."""
     return feature in _INTRODUCED_IN and minor >= _INTRODUCED_IN[feature]
+
+
+def cpu_option_stage(name: str, minor: int) -> str | None:
+    """Return the stage of one of the `CPU_OPTIONS`, or None if a version has no such option."""
+    reached = [stage for since, stage in CPU_OPTIONS.get(name, {}).items() if since <= minor]
+    return reached[-1] if reached else None
 
 
 def may_have_kep_6232(minor: int | None) -> bool:

@@ -1,30 +1,31 @@
-"""Validate the CPU Manager's policy and reserved CPUs."""
+"""Validate the CPU Manager's policy, options and reserved CPUs."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from memqos.base.quantity import Quantity, parse_exact_quantity
-from memqos.base.versions import NEWEST_KUBELET
-from memqos.base.wording import intended_name, nearest
-from memqos.errors import InputError
+from memqos.base.versions import CPU_OPTIONS, NEWEST_KUBELET, cpu_option_stage
+from memqos.base.wording import intended_name, join_words, nearest
+from memqos.errors import InputError, redact
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import RESERVABLE, KubeletConfig, with_source
+from memqos.kubelet.feature_gates import gate_error, resolve_gates
+from memqos.kubelet.sources.flag_values import GO_BOOLEANS
 from memqos.kubelet.validation.choices import CPU_POLICIES
-from memqos.kubelet.validation.rejections import RESERVED_CPU, reject, reject_choice
+from memqos.kubelet.validation.rejections import (
+    RESERVED_CPU,
+    describe_entries,
+    reject,
+    reject_choice,
+)
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import kubelet as rules
 
 
-#: Source: ``policy_options.go`` in kubelet's CPU Manager.
-_OPTIONS = (
-    "align-by-socket",
-    "distribute-cpus-across-cores",
-    "distribute-cpus-across-numa",
-    "full-pcpus-only",
-    "prefer-align-cpus-by-uncorecache",
-    "strict-cpu-reservation",
-)
+_OPTIONS_FIELD = "cpuManagerPolicyOptions"
+_OPTIONS_GATE = "CPUManagerPolicyOptions"
+_GATE_OF_STAGE = {"alpha": "CPUManagerPolicyAlphaOptions", "beta": "CPUManagerPolicyBetaOptions"}
 _LIST_CPUS = 'Set reservedSystemCPUs to a list of online CPUs, in a form such as "0-1,4".'
 
 
@@ -40,7 +41,7 @@ def cpu_manager_errors(
         yield reject(
             rules.MANAGER_POLICY_INVALID,
             "cpuManagerPolicyOptions can be set only if cpuManagerPolicy is static",
-            {"cpuManagerPolicyOptions": None},
+            {_OPTIONS_FIELD: None},
             unless=("cpuManagerPolicy",),
         )
     try:
@@ -84,25 +85,83 @@ def cpu_manager_errors(
 
 
 def cpu_option_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
-    """Yield an error for each name in ``cpuManagerPolicyOptions`` that misspells a known one."""
-    if _intended_policy(config) != "static" or minor_version > NEWEST_KUBELET:
-        return
+    """Yield the errors in the names, values and feature gates of ``cpuManagerPolicyOptions``.
+
+    Source: ``NewStaticPolicyOptions`` in kubelet's CPU Manager.
+    """
     options = config.cpu_manager_policy_options
-    known = {
-        name: nearest(name.lower().replace("_", "-"), _OPTIONS, 0.8) or name for name in options
+    if not options or _intended_policy(config) != "static":
+        return
+    if minor_version <= NEWEST_KUBELET:  # A newer kubelet can have other options and stages.
+        yield from _option_name_errors(options, minor_version)
+        yield from _option_gate_errors(config, minor_version)
+    yield from _option_value_errors(options)
+
+
+def _option_name_errors(options: Mapping[str, str], minor_version: int) -> Iterator[Finding]:
+    nearest_names = {
+        name: nearest(name.lower().replace("_", "-"), CPU_OPTIONS, 0.8) or name for name in options
     }
-    renamed = {known[name]: value for name, value in options.items()}
-    for name, similar in known.items():
-        if name != similar:
-            is_evident = len(renamed) == len(options) and nearest(name.lower(), [similar], 0.9)
-            yield reject(
-                rules.MANAGER_POLICY_INVALID,
-                f'cpuManagerPolicyOptions has the unknown option "{name}"',
-                {"cpuManagerPolicyOptions": renamed},
-                instruction=None
-                if is_evident
-                else f'Replace "{name}" with an option such as {similar}.',
+    corrected = {
+        similar: options[name]
+        for name, similar in nearest_names.items()
+        if cpu_option_stage(similar, minor_version)
+    }
+    for name, similar in nearest_names.items():
+        if name in corrected:
+            continue
+        if similar not in corrected:
+            instruction = (
+                f'Remove "{redact(name)}", which kubelet 1.{minor_version} does not have.'
             )
+        elif len(corrected) == len(options) and nearest(name.lower(), [similar], 0.9):
+            instruction = None  # The intended name is evident, and the edit drops no option.
+        else:
+            instruction = f'Replace "{name}" with an option such as {similar}.'
+        message = f'{_OPTIONS_FIELD} has the unknown option "{redact(name)}"'
+        yield reject(
+            rules.MANAGER_POLICY_INVALID,
+            message,
+            {_OPTIONS_FIELD: corrected},
+            instruction=instruction,
+        )
+
+
+def _option_gate_errors(config: KubeletConfig, minor_version: int) -> Iterator[Finding]:
+    gates = config.feature_gates
+    enabled = resolve_gates(gates, minor_version).on
+    options_by_gate: dict[str, list[str]] = {}
+    for name in config.cpu_manager_policy_options:
+        gate = _GATE_OF_STAGE.get(cpu_option_stage(name, minor_version) or "")
+        if gate and gate not in enabled:
+            options_by_gate.setdefault(gate, []).append(name)
+    # A version that has locked or removed this gate rejects the entry itself.
+    if gates.get(_OPTIONS_GATE) is False and not gate_error(
+        _OPTIONS_GATE, minor_version, value=False
+    ):
+        options_by_gate[_OPTIONS_GATE] = ["any option"]
+
+    for gate, names in options_by_gate.items():
+        yield reject(
+            rules.MANAGER_POLICY_INVALID,
+            f"{_OPTIONS_FIELD} can have {join_words(names)} only with the feature gate {gate}",
+            {"featureGates": {**gates, **dict.fromkeys(options_by_gate, True)}},
+            setting=_OPTIONS_FIELD,
+            unless=(f"featureGates.{gate}",),
+        )
+
+
+def _option_value_errors(options: Mapping[str, str]) -> Iterator[Finding]:
+    invalid = [
+        name for name in options if name in CPU_OPTIONS and options[name] not in GO_BOOLEANS
+    ]
+    if invalid:
+        yield reject(
+            rules.MANAGER_POLICY_INVALID,
+            f"{_OPTIONS_FIELD} is invalid. {join_words(invalid)} must be true or false",
+            {_OPTIONS_FIELD: {name: options[name] for name in options if name not in invalid}},
+            instruction=describe_entries(_OPTIONS_FIELD, invalid, f'{invalid[0]}: "true"'),
+        )
 
 
 def unreserved_cpu_errors(config: KubeletConfig) -> Iterator[Finding]:
@@ -143,7 +202,7 @@ def _intended_policy(config: KubeletConfig) -> str | None:
 
 def has_cpu_option(config: KubeletConfig, name: str) -> bool:
     """Return whether an entry of ``cpuManagerPolicyOptions`` is true, as Go parses a boolean."""
-    return config.cpu_manager_policy_options.get(name, "").lower() in ("1", "t", "true")
+    return GO_BOOLEANS.get(config.cpu_manager_policy_options.get(name, ""), False)
 
 
 def reserved_cpu_count(config: KubeletConfig) -> int | None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from memqos.base.versions import NEWEST_KUBELET
 from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_errors,
     cpu_option_errors,
@@ -74,13 +75,59 @@ def test_reservations_must_fit_the_cpus_unless_a_list_overrides_them(
         ("full-pcpu-only", 34, [{"cpuManagerPolicyOptions": {"full-pcpus-only": "true"}}]),
         ("distribute-cpus-across", 34, [{}]),
         ("distribute-cpus-across", 99, []),
-        ("distribute-cpus-across-cores", 34, []),
-        ("scale-delay-time", 34, []),
+        ("strict-cpu-reservation", 31, [{}]),
+        ("scale-delay-time", 34, [{}]),
     ],
 )
-def test_only_an_option_that_resembles_a_known_one_is_rejected(
+def test_unknown_option_gets_an_edit_only_if_it_is_misspelled(
     name: str, minor_version: int, expected: list[object]
 ) -> None:
     config = config_of({"cpuManagerPolicy": "static", "cpuManagerPolicyOptions": {name: "true"}})
 
     assert corrections(cpu_option_errors(config, minor_version)) == expected
+
+
+ALPHA, BETA = "CPUManagerPolicyAlphaOptions", "CPUManagerPolicyBetaOptions"
+
+
+@pytest.mark.parametrize(
+    ("name", "minor_version", "gates", "needed"),
+    [
+        ("align-by-socket", 38, {}, ALPHA),
+        ("align-by-socket", 38, {ALPHA: True}, None),
+        ("align-by-socket", 34, {"AllAlpha": True}, None),
+        ("align-by-socket", NEWEST_KUBELET + 1, {}, None),
+        ("distribute-cpus-across-cores", 31, {}, ALPHA),
+        ("distribute-cpus-across-numa", 32, {}, ALPHA),
+        ("distribute-cpus-across-numa", 33, {}, None),
+        ("distribute-cpus-across-numa", 38, {BETA: False}, BETA),
+        ("full-pcpus-only", 32, {BETA: False}, BETA),
+        ("full-pcpus-only", 33, {BETA: False}, None),
+        ("full-pcpus-only", 32, {"CPUManagerPolicyOptions": False}, "CPUManagerPolicyOptions"),
+        ("prefer-align-cpus-by-uncorecache", 33, {}, ALPHA),
+        ("prefer-align-cpus-by-uncorecache", 35, {BETA: False}, BETA),
+        ("prefer-align-cpus-by-uncorecache", 36, {BETA: False}, None),
+        ("strict-cpu-reservation", 32, {}, ALPHA),
+        ("strict-cpu-reservation", 34, {BETA: False}, BETA),
+        ("strict-cpu-reservation", 35, {BETA: False}, None),
+    ],
+)
+def test_option_needs_the_gate_of_its_stage_even_if_it_is_false(
+    name: str, minor_version: int, gates: dict[str, bool], needed: str | None
+) -> None:
+    fields = {"cpuManagerPolicyOptions": {name: "false"}, "featureGates": gates}
+    config = config_of({"cpuManagerPolicy": "static", **fields})
+
+    edits = corrections(cpu_option_errors(config, minor_version))
+
+    assert edits == ([{"featureGates": {needed: True}}] if needed else [])
+
+
+@pytest.mark.parametrize(
+    ("text", "is_valid"), [("T", True), ("0", True), ("tRUE", False), ("", False)]
+)
+def test_value_of_an_option_must_be_a_go_boolean(text: str, is_valid: bool) -> None:
+    options = {"full-pcpus-only": text}
+    config = config_of({"cpuManagerPolicy": "static", "cpuManagerPolicyOptions": options})
+
+    assert corrections(cpu_option_errors(config, 34)) == ([] if is_valid else [{}])
