@@ -41,10 +41,11 @@ def place_reservation(advice: Advice, change: ReservationChange, site: Site) -> 
     text = advice.explanation
     if may_be_static(site.config) and value is None:
         start = text.rfind(". ", 0, text.rfind("Reserved")) + 1  # The sentence with the change.
+        form = '"memory.available<SIZE"' if setting == "evictionHard" else "memory=SIZE"
         text = (
             f"{text[:start]} If the Memory Manager's policy is Static, change a reservation only "
             f"by following the steps that 'memqos reserve-memory --{flag_name(setting)} "
-            f"memory=SIZE' prints for this node. {text[start:].lstrip()}"
+            f"{form}' prints for this node. {text[start:].lstrip()}"
         )
         effects.append(STATIC_CAUTION)
     elif may_be_static(site.config):  # An edit of this setting alone would stop kubelet.

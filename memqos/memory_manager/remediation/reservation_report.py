@@ -19,6 +19,7 @@ from memqos.kubelet.gate_repairs import describe_gate_repairs
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.choices import new_values
+from memqos.kubelet.validation.millibytes import millibyte_warnings
 from memqos.kubelet.validation.rejections import state_caution, uncertain_refusal
 from memqos.kubelet.validation.review import review_config
 from memqos.memory_manager.policy.numa_admission import Admission
@@ -65,6 +66,8 @@ _NO_HUGEPAGES = Note(
 )
 _AVOID_BLOCKERS = "Run the pod on another node, or after the blocking pods have ended."
 _REQUEST_LESS = "Request less memory, or run the pod on a node with more memory per NUMA node."
+#: This advises no edit, because one reservation alone must not change under the Static policy.
+_PASS_UNIT = fix("Run memqos again with the unit that you meant, such as Mi.")
 _STALE = Note("kubelet will fail at its next start; run memqos validate-checkpoint")
 
 
@@ -78,6 +81,7 @@ def report_reservation(
     """Return the report of a `ReservationPlan`. `version_doubt` is from `find_version_doubt`."""
     findings = [
         *_rejections(reservation, admission),
+        *(evolve(typo, advice=_PASS_UNIT) for typo in millibyte_warnings(reservation.config)),
         *default_access(inputs).talos.flag_warnings(),
     ]
     unchecked = [version_doubt] if version_doubt else []

@@ -15,6 +15,7 @@ from attrs import evolve
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.sources.command_line import flag_setting
 from memqos.kubelet.validation import misspellings
+from memqos.kubelet.validation.millibytes import millibyte_warnings
 from memqos.kubelet.validation.next_start import explain_failures, new_value, report_next_start
 from memqos.kubelet.validation.rejections import state_caution
 from memqos.memory_manager.policy.result import ValidationResult
@@ -138,11 +139,12 @@ def place_validation(draft: CheckpointValidation, site: Site) -> CheckpointValid
 
 
 def _setting_warnings(inputs: ValidationInput, node: NodeContext) -> Iterator[Finding]:
-    """Yield the warnings about misspelled fields, and about flags that were passed for Talos."""
+    """Yield the warnings about mistyped settings, and about flags that were passed for Talos."""
     if inputs.config is not None:
         yield from misspellings(
             inputs.config, inputs.minor_version, is_node=is_existing_node(inputs)
         )
+        yield from millibyte_warnings(inputs.config)
     yield from node.access.talos.flag_warnings(node.names.flags if node.names else ())
 
 

@@ -18,6 +18,7 @@ from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.sources.loader import ConfigInput, as_config
 from memqos.kubelet.validation import misspellings
+from memqos.kubelet.validation.millibytes import millibyte_warnings
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeFacts, merge_node_facts
 from memqos.manifests.pod import Pod, ignore_false_mirrors
@@ -194,10 +195,10 @@ def draft_audit(
 
     # The rest is the same for all three kinds of audit.
     config_notes = (*source_notes(settings.kubelet, node.minor_version), *audit.config.notes)
-    misspelled_fields = misspellings(settings.kubelet, is_node=True)
+    typos = (*misspellings(settings.kubelet, is_node=True), *millibyte_warnings(settings.kubelet))
     return evolve(
         audit,
-        report=Report(notes=config_notes) + audit.report + Report(findings=misspelled_fields),
+        report=Report(notes=config_notes) + audit.report + Report(findings=typos),
         effective=effective_protection(reading, node.page_size, reclaim_root),
         reclaim_root=reclaim_root,
         page_size=node.page_size,

@@ -104,6 +104,8 @@ def _errors_of_current_config(current: Plan) -> Iterator[Finding]:
     for finding in current.report.findings:
         if finding.rule is kubelet_rules.UNKNOWN_KUBELET_FIELD:
             continue  # `_report_with_assumptions` covers the misspelled fields.
+        if finding.rule is kubelet_rules.RESERVATION_IN_MILLIBYTES:
+            continue  # kubelet accepts it.
         yield evolve(
             finding,
             message=f"With the current configuration, {finding.message}",

@@ -29,7 +29,7 @@ from memqos.placement.site import ConfigFiles, site_of
 from memqos.placement.steps import place_finding
 from memqos.reporting.findings import Finding, Report
 from memqos.reporting.rules import memory_qos as rules
-from memqos.reporting.rules.kubelet import UNKNOWN_KUBELET_FIELD
+from memqos.reporting.rules.kubelet import RESERVATION_IN_MILLIBYTES, UNKNOWN_KUBELET_FIELD
 from memqos.reporting.suppressions import Suppressions, suppress_for_pods
 
 
@@ -200,9 +200,10 @@ def _checked_codes(plan: Plan) -> set[str]:
     unchecked = {rule for check in skipped for rule in rules.COVERED_RULES.get(check, ())}
     if plan.changes is None:
         unchecked |= rules.PREVIEW_RULES
+    typo_rules = {UNKNOWN_KUBELET_FIELD, RESERVATION_IN_MILLIBYTES}
     if DEFAULTS_ASSUMED in plan.report.notes:
-        unchecked.add(UNKNOWN_KUBELET_FIELD)
-    return {rule.code for rule in {*rules.PLAN, UNKNOWN_KUBELET_FIELD} - unchecked} - skipped
+        unchecked |= typo_rules
+    return {rule.code for rule in {*rules.PLAN, *typo_rules} - unchecked} - skipped
 
 
 def _order_preview(plan: Plan) -> Plan:

@@ -17,6 +17,7 @@ from memqos.cgroup.drivers import Driver
 from memqos.errors import InputError
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
 from memqos.kubelet.validation import misspellings
+from memqos.kubelet.validation.millibytes import millibyte_warnings
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import known_minor_version, source_notes
@@ -91,9 +92,10 @@ def draft_plan(
     if not pods:
         plan = _allow_for_no_pods(plan, has_manifests=has_manifests)
 
+    typos = (*misspellings(node_config, minor_version), *millibyte_warnings(node_config))
     findings = [
         complete_config_finding(finding, plan, pods, colocated=colocated)
-        for finding in (*plan.report.findings, *misspellings(node_config, minor_version))
+        for finding in (*plan.report.findings, *typos)
     ]
     notes = _assumptions(plan, requested_version, has_config=config is not None)
     report = evolve(plan.report, findings=findings, notes=notes)

@@ -18,8 +18,8 @@ REJECTED = RuleGroup(
     page="kubelet-config",
     title="Kubelet: rejected configurations",
     introduction="kubelet does not start with these configurations. `memqos plan-cgroups` and "
-    "`memqos validate-checkpoint` report them and exit with code 1. The exception is "
-    "`unknown-kubelet-field`, which does not stop kubelet.",
+    "`memqos validate-checkpoint` report them and exit with code 1. The exceptions are "
+    "`unknown-kubelet-field` and `reservation-in-millibytes`, which do not stop kubelet.",
 )
 
 RESERVATION_EXCEEDS_CAPACITY = REJECTED.add(
@@ -355,6 +355,17 @@ UNKNOWN_KUBELET_FIELD = REJECTED.add(
     example="`memoryThrotlingFactor: 0.9` together with `maxPods: 110`",
     correction="`memoryThrottlingFactor: 0.9` together with `maxPods: 110`",
     source="https://kubernetes.io/docs/reference/config-api/kubelet-config.v1beta1/",
+)
+RESERVATION_IN_MILLIBYTES = REJECTED.add(
+    "reservation-in-millibytes",
+    severity=Severity.WARNING,
+    summary="A memory reservation or eviction threshold is in millibytes.",
+    cause="The suffix `m` means thousandths of a byte. kubelet accepts it, and then keeps almost "
+    "no memory from the pods.",
+    fix="Write the size with a unit such as `Mi`.",
+    example="`kubeReserved: {memory: 512m}`",
+    correction="`kubeReserved: {memory: 512Mi}`",
+    source="https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/",
 )
 
 PROCESS = RuleGroup(

@@ -1,0 +1,54 @@
+"""Warn about memory that is reserved with the unit of a CPU, as in ``memory: 512m``.
+
+kubelet accepts such a quantity, but it means half of a byte.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from attrs import evolve
+
+from memqos.base.quantity import parse_exact_quantity
+from memqos.errors import InputError
+from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig
+from memqos.kubelet.sources.flags import flag_name
+from memqos.reporting.advice import ReservationChange, fix
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules.kubelet import RESERVATION_IN_MILLIBYTES
+
+
+#: Kubernetes itself writes a large size in millibytes if it has a fraction, as 1.1Gi does.
+_MIN_PLAUSIBLE_BYTES = 1 << 20
+
+
+def millibyte_warnings(config: KubeletConfig) -> Iterator[Finding]:
+    """Yield a warning for each reservation or eviction threshold in ``m`` that is below 1Mi."""
+    quantities = {
+        "systemReserved": config.system_reserved.get("memory"),
+        "kubeReserved": config.kube_reserved.get("memory"),
+        "evictionHard": config.memory_available,
+        "evictionSoft": config.eviction_soft.get(MEMORY_AVAILABLE),
+    }
+    for setting, text in quantities.items():
+        if not text or not _has_mistaken_unit(text):
+            continue
+        name = f"--{flag_name(setting)}" if setting in config.source.flag_fields else setting
+        advice = fix(f"Write the memory in {name} with the unit that you meant, such as Mi.")
+        # A soft threshold changes neither allocatable memory nor the total of reservedMemory.
+        change = setting if setting == "evictionSoft" else ReservationChange(setting)
+        yield Finding(
+            rule=RESERVATION_IN_MILLIBYTES,
+            message=f"The memory in {name} is {text}. The suffix m means thousandths of a byte, "
+            "so this setting keeps almost no memory from the pods.",
+            summary=f"the memory in {name} is in millibytes",
+            advice=evolve(advice, setting=change),
+            setting=setting,
+        )
+
+
+def _has_mistaken_unit(text: str) -> bool:
+    try:
+        return text.endswith("m") and 0 < parse_exact_quantity(text).value < _MIN_PLAUSIBLE_BYTES
+    except InputError:  # A malformed quantity has its own finding.
+        return False
