@@ -26,6 +26,7 @@ from memqos.placement.precedence import (
     LocatedEdit,
     fields_to_set_as_flags,
     file_and_flag_edits,
+    flags_in,
     locate_edits,
 )
 from memqos.placement.site import ConfigFiles, Site
@@ -115,6 +116,6 @@ def _platform_places(edit: Edit, distribution: Distribution) -> Iterator[PlacedE
     # With a `flags_key`, the place already mentions flags, as in "spec.kubelet.flags of ...".
     must_mention_flags = edit.as_flags and not distribution.flags_key
     for place, fields in by_place.items():
-        target = f"{KUBELET_FLAGS} in {place}" if must_mention_flags else place
+        target = flags_in(place) if must_mention_flags else place
         hints = hints_for(fields, distribution)
         yield PlacedEdit(evolve(edit, target=target, fields=fields), hints=hints)

@@ -29,6 +29,11 @@ class LocatedEdit(NamedTuple):
     file: str | None
 
 
+def flags_in(place: str) -> str:
+    """Return the `Edit.target` of the flags in a file or in a platform's settings."""
+    return f"{KUBELET_FLAGS} in {place}"
+
+
 def locate_edits(
     fields: Mapping[str, object], sources: ConfigFragment | None, main_file: str
 ) -> list[LocatedEdit]:

@@ -8,11 +8,10 @@ from typing import Any, Final
 from memqos.base.distributions import BOTTLEROCKET, TALOS
 from memqos.kubelet.sources.field_names import flag_spelling
 from memqos.kubelet.sources.flags import flag_name, format_flags
-from memqos.placement.precedence import KUBELET_FLAGS
+from memqos.placement.precedence import flags_in
 from memqos.reporting.advice import KERNEL_COMMAND_LINE, NODE, Edit
 
 
-_TALOS_FLAGS: Final = f"{KUBELET_FLAGS} in {TALOS.place}"
 # The settings of Bottlerocket that hold a field's value. Most have the name of kubelet's flag.
 _BOTTLEROCKET_FIELDS: Final = (
     "systemReserved",
@@ -40,7 +39,7 @@ def edit_lines(edit: Edit) -> list[str]:
         return []
     if edit.target == KERNEL_COMMAND_LINE:
         return [f"{name}={value}" for name, value in edit.fields.items()]
-    if edit.target == _TALOS_FLAGS:
+    if edit.target == flags_in(TALOS.place):
         return [_extra_args_line(name, value) for name, value in edit.fields.items()]
     if edit.as_flags:
         return _flag_lines(edit)

@@ -20,7 +20,7 @@ from memqos.base.wording import join_words
 from memqos.kubelet.config import with_source
 from memqos.kubelet.sources.flags import flag_name
 from memqos.placement.places import PlacedEdit, choose_places, describe_place
-from memqos.placement.precedence import KUBELET_FLAGS
+from memqos.placement.precedence import KUBELET_FLAGS, flags_in
 from memqos.placement.site import Site
 from memqos.placement.syntax import edit_lines
 from memqos.reporting.advice import Advice, Edit, UndoStep
@@ -98,7 +98,7 @@ def _with_flag_file(
         target = f"kubelet-arg of {file}" if file else distribution.place
         edit = evolve(edit, target=target, flag_prefix="")
     elif file:
-        edit = evolve(edit, target=f"{KUBELET_FLAGS} in {file}")
+        edit = evolve(edit, target=flags_in(file))
     return PlacedEdit(edit, file)
 
 
