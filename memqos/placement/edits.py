@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from attrs import evolve
 
-from memqos.base.distributions import UPSTREAM
+from memqos.base.distributions import TALOS, UPSTREAM
 from memqos.placement.places import PlacedEdit, choose_places, describe_place, places_without_files
 from memqos.placement.platforms import (
     K0S_PLACE,
@@ -103,10 +103,13 @@ def _describe_edit(placed: PlacedEdit, site: Site) -> str:
     """Name the place, with the platform's hints, or with the node's path for a copied file."""
     if hints := " ".join(placed.hints):
         return f"Set these values in {placed.edit.target}. {hints}"
-    return introduce_edit(describe_place(placed, site), file=placed.file)
+    # Talos takes no null, so the operator must delete such a field instead of setting it.
+    deletes_field = site.distribution == TALOS and None in placed.edit.fields.values()
+    verb = "Edit" if deletes_field else "Set in"
+    return introduce_edit(describe_place(placed, site), file=placed.file, verb=verb)
 
 
-def introduce_edit(place: str, *, file: str | None = None) -> str:
+def introduce_edit(place: str, *, file: str | None = None, verb: str = "Set in") -> str:
     """Return the line above an edit. Edits are YAML, which kubelet rejects in a JSON file."""
     syntax = ", converted to JSON" if file and file.endswith(".json") else ""
-    return f"Set in {place}{syntax}:"
+    return f"{verb} {place}{syntax}:"

@@ -56,8 +56,6 @@ def _as_patch(step: Step) -> Step:
     if step.edit is None:
         return step
     fields, description = step.edit.fields, step.description
-    if None in fields.values():  # A patch that sets a field to null fails.
-        description = description.replace("Set in", "Edit", 1)
     lists = [name for name, value in fields.items() if isinstance(value, list)]
     if lists and not step.edit.as_flags:
         description = (
@@ -65,4 +63,5 @@ def _as_patch(step: Step) -> Step:
             "this edit with 'talosctl patch'. To apply it later, use 'talosctl edit "
             "machineconfig', or merge the edited files again and use 'talosctl apply-config'. "
         ) + description
+    # A patch that sets a field to null fails.
     return evolve(step, description=description, edit=evolve(step.edit, accepts_null=False))
