@@ -20,6 +20,7 @@ from memqos.kubelet.reservation_repairs import (
 from memqos.kubelet.reservations import allocatable_reservation, capacity_errors, unknown_total
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.validation.choices import MEMORY_POLICIES
+from memqos.kubelet.validation.millibytes import ask_for_unit, sizes_in_millibytes
 from memqos.kubelet.validation.rejections import (
     POOL_ASSUMPTION,
     REPORTS,
@@ -207,10 +208,10 @@ def total_errors(
 
     corrected = with_excess_removed(config, capacity_bytes, hugepages)
     instruction, effects = None, []
-    if too_much_memory := oversized_error(config, capacity_bytes):
-        # No total can be advised until the operator has chosen a smaller reservation.
-        fields = placeholder_fields(too_much_memory)
-        instruction = f"{too_much_memory.advice.explanation} Then run memqos again."
+    if unclear_size := unclear_size_error(config, capacity_bytes):
+        # No total can be advised until the operator has chosen another size.
+        fields = placeholder_fields(unclear_size)
+        instruction = f"{unclear_size.advice.explanation} Then run memqos again."
     else:
         if checks_static_policy and (static_error or excess):
             corrected = _with_matching_totals(corrected, capacity_bytes, hugepages, numa_nodes)
@@ -236,6 +237,22 @@ def total_errors(
             effects,
             instruction=instruction,
         )
+
+
+def unclear_size_error(config: KubeletConfig, capacity_bytes: int | None) -> Finding | None:
+    """Blame a rejected total on a size that cannot have been meant, if there is one."""
+    if oversized := oversized_error(config, capacity_bytes):
+        return oversized
+    # Making reservedMemory match a size such as 512m would hide that typo.
+    typos = [name for name in sizes_in_millibytes(config) if name != "evictionSoft"]
+    if not typos or config.memory_manager_policy != "Static":
+        return None
+    return reject(
+        rules.RESERVED_MEMORY_INVALID,
+        f"the memory in {join_words(typos)} is in millibytes",
+        memory_fields(config, dict.fromkeys(typos, 0)),
+        instruction=ask_for_unit(join_words(typos)),
+    )
 
 
 def oversized_error(config: KubeletConfig, capacity_bytes: int | None) -> Finding | None:

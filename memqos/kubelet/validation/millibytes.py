@@ -24,17 +24,8 @@ _MIN_PLAUSIBLE_BYTES = 1 << 20
 
 def millibyte_warnings(config: KubeletConfig) -> Iterator[Finding]:
     """Yield a warning for each reservation or eviction threshold in ``m`` that is below 1Mi."""
-    quantities = {
-        "systemReserved": config.system_reserved.get("memory"),
-        "kubeReserved": config.kube_reserved.get("memory"),
-        "evictionHard": config.memory_available,
-        "evictionSoft": config.eviction_soft.get(MEMORY_AVAILABLE),
-    }
-    for setting, text in quantities.items():
-        if not text or not _has_mistaken_unit(text):
-            continue
+    for setting, text in sizes_in_millibytes(config).items():
         name = f"--{flag_name(setting)}" if setting in config.source.flag_fields else setting
-        advice = fix(f"Write the memory in {name} with the unit that you meant, such as Mi.")
         # A soft threshold changes neither allocatable memory nor the total of reservedMemory.
         change = setting if setting == "evictionSoft" else ReservationChange(setting)
         yield Finding(
@@ -42,9 +33,25 @@ def millibyte_warnings(config: KubeletConfig) -> Iterator[Finding]:
             message=f"The memory in {name} is {text}. The suffix m means thousandths of a byte, "
             "so this setting keeps almost no memory from the pods.",
             summary=f"the memory in {name} is in millibytes",
-            advice=evolve(advice, setting=change),
+            advice=evolve(fix(ask_for_unit(name)), setting=change),
             setting=setting,
         )
+
+
+def sizes_in_millibytes(config: KubeletConfig) -> dict[str, str]:
+    """Return each quantity that has this mistake, by its KubeletConfiguration field."""
+    quantities = {
+        "systemReserved": config.system_reserved.get("memory"),
+        "kubeReserved": config.kube_reserved.get("memory"),
+        "evictionHard": config.memory_available,
+        "evictionSoft": config.eviction_soft.get(MEMORY_AVAILABLE),
+    }
+    return {name: text for name, text in quantities.items() if text and _has_mistaken_unit(text)}
+
+
+def ask_for_unit(settings: str) -> str:
+    """Return the instruction for these settings. Only the operator knows the intended size."""
+    return f"Write the memory in {settings} with the unit that you meant, such as Mi."
 
 
 def _has_mistaken_unit(text: str) -> bool:

@@ -22,7 +22,7 @@ from memqos.kubelet.reservation_repairs import (
     without_reservation,
 )
 from memqos.kubelet.reservations import reserved_hugepages
-from memqos.kubelet.validation.memory_manager import oversized_error, total_errors
+from memqos.kubelet.validation.memory_manager import total_errors, unclear_size_error
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
 from memqos.kubelet.validation.rejections import (
     combine_edits,
@@ -62,7 +62,7 @@ def setting_errors(
 ) -> list[Finding]:
     """Return the `Review.setting_errors` of the configuration on this node.
 
-    They include any `oversized_error` that neither the new `fields` nor the checkpoint resolves.
+    They include any `unclear_size_error` that neither `fields` nor the checkpoint resolves.
     """
     hardware = known_hardware(inputs)
     review = _review(inputs, hardware)
@@ -72,8 +72,8 @@ def setting_errors(
     total = recorded_total(recorded_reservations(inputs.resolved.loaded))
     config = review.corrected.with_fields(fields or {})
     config = with_excess_removed(config, hardware.capacity_bytes, hardware.hugepages, total)
-    oversized = oversized_error(config, hardware.capacity_bytes)
-    return [*errors, name_flags(oversized, config.source)] if oversized else errors
+    unclear_size = unclear_size_error(config, hardware.capacity_bytes)
+    return [*errors, name_flags(unclear_size, config.source)] if unclear_size else errors
 
 
 def _review(inputs: ValidationInput, hardware: Hardware) -> Review:

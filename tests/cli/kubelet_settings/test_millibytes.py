@@ -51,3 +51,16 @@ def test_only_a_tiny_size_in_millibytes_is_reported(
     line: str, settings: list[str], tmp_path: Path
 ) -> None:
     assert warned_settings(line, tmp_path, "validate-checkpoint") == settings
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups"])
+def test_no_edit_makes_reserved_memory_match_the_typo(command: str, tmp_path: Path) -> None:
+    config = tmp_path / "kubelet.yaml"
+    config.write_text(
+        "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\nkubeReserved: {memory: 512m}\n"
+        "reservedMemory: [{numaNode: 0, limits: {memory: 612Mi}}]\n"
+    )
+
+    error, _ = memqos(command, "--kubelet-config", config, "-ojson").json["findings"]
+
+    assert (error["code"], error["advice"]["steps"]) == ("reserved-memory-invalid", [])
