@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Hashable, Iterable, Iterator, Sequence
 from itertools import chain
 
 from memqos.formats.log_entries import Entry, EntryReader
@@ -48,6 +48,7 @@ def shorten_log(pieces: Iterable[str], wanted_lines: WantedLines) -> str:
             kept = set(run)
         else:
             kept = {run[0], run[-1], *wanted_lines(run), *_sample_times(run, sampled_times)}
+            kept |= headers_before(kept, run)
         lines = [entry.line if entry in kept else "\n" for entry in run]
         shortened.append("".join(lines) + text_after)
     return "".join(shortened)
@@ -80,6 +81,21 @@ def _sample_times(run: Sequence[Entry], sampled_times: set[str]) -> Iterator[Ent
         if entry.time not in sampled_times:
             sampled_times.add(entry.time)
             yield entry
+
+
+def headers_before(chosen: Container[Entry], entries: Iterable[Entry]) -> set[Entry]:
+    """For each chosen line that lacks a klog header, return the last line before it with one.
+
+    A parser can take such a line for the rest of a message, which must remain the same message.
+    """
+    headers = set()
+    last_with_header = None
+    for entry in entries:
+        if entry.klog_pid:
+            last_with_header = entry
+        elif last_with_header and entry in chosen:
+            headers.add(last_with_header)
+    return headers
 
 
 def lines_with(patterns: Iterable[str], entries: Sequence[Entry]) -> Iterator[Entry]:

@@ -12,7 +12,7 @@ from collections.abc import Hashable, Iterator, Sequence
 from memqos.formats.log_entries import Entry
 from memqos.formats.log_envelope import LAUNCHERS, RUNS_KUBELET, USERSPACE
 from memqos.formats.log_fragments import split_record
-from memqos.formats.long_logs import ends_of_each, lines_with
+from memqos.formats.long_logs import ends_of_each, headers_before, lines_with
 from memqos.memory_manager.log_parsing.patterns import STARTUP_MESSAGE
 
 
@@ -37,7 +37,9 @@ def lines_about_starts(run: Sequence[Entry]) -> Iterator[Entry]:
 
     kubelets = kubelet_programs(run)
     kubelet_lines = [entry for entry in run if not entry.program or entry.program in kubelets]
-    yield from _lines_without_header(kubelet_lines)
+    free_text = set(filter(_is_free_text, kubelet_lines))
+    yield from free_text
+    yield from headers_before(free_text, kubelet_lines)
 
     klog_lines = [entry for entry in kubelet_lines if entry.klog_pid]
     yield from ends_of_each(_writer_and_startup_message, klog_lines)
@@ -50,19 +52,9 @@ def kubelet_programs(run: Sequence[Entry]) -> set[str]:
     return names.intersection((USERSPACE, *LAUNCHERS)) | set(filter(RUNS_KUBELET.search, names))
 
 
-def _lines_without_header(entries: Sequence[Entry]) -> Iterator[Entry]:
-    """Yield each line without a klog header, and the last line before it that has one.
-
-    That line decides whether the parser trusts the text, or takes it for the output of a pod.
-    """
-    last_with_header = None
-    for entry in entries:
-        if entry.klog_pid:
-            last_with_header = entry
-        elif not _DEPRECATED_FLAG.match(entry.message):
-            yield entry
-            if last_with_header:
-                yield last_with_header
+def _is_free_text(entry: Entry) -> bool:
+    """Return whether a line lacks a klog header, so that any part of it can be an error."""
+    return not entry.klog_pid and not _DEPRECATED_FLAG.match(entry.message)
 
 
 def _lines_around_restarts(entries: Sequence[Entry]) -> Iterator[Entry]:

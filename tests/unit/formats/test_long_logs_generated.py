@@ -179,3 +179,11 @@ def test_shortened_crash_loop_still_shows_its_failure_to_explain_oom() -> None:
     text = "".join(make_crash_loop(100_000)) + "".join(journal(["worker-1 kernel: up"] * 9))
 
     assert shows_failed_start(shorten_log([text], lines_about_kills))
+
+
+def test_line_of_another_program_does_not_continue_an_earlier_startup_message() -> None:
+    lines = [*start(9, *[ROUTINE] * 500, 'a.go:1] "Started kubelet"', ROUTINE, ROUTINE)]
+    lines += ["w7 app[8]: up", f"w7 app[8]: AdmissionError {ERROR}"]
+    lines += start(9, *[ROUTINE] * 500)
+
+    assert_same_start("".join(journal(lines)))
