@@ -360,6 +360,15 @@ def limit_bytes_of(pod: Pod, container: str | None) -> int | None:
     return to_bytes(pod_limit(pod)) if limits_declared(pod) else None
 
 
+def unlimited_containers(pod: Pod) -> list[Container]:
+    """Return the containers without a memory limit, except ephemeral ones, which can have none."""
+    return [
+        container
+        for container in pod.containers
+        if not container.limits.memory and container.role is not ContainerRole.EPHEMERAL
+    ]
+
+
 def limits_declared(
     pod: Pod, *, minor_version: int = DEFAULT_KUBELET, pod_level: bool = True
 ) -> bool:
@@ -371,8 +380,7 @@ def limits_declared(
     if pod_level and pod.limits is not None and pod.limits.memory:
         return True
     if kubelet_has(minor_version, Feature.INIT_LIMITS_REQUIRED):
-        containers = [item for item in pod.containers if item.role is not ContainerRole.EPHEMERAL]
-        return all(container.limits.memory for container in containers)
+        return not unlimited_containers(pod)
     sidecars = 0
     for container in pod.containers:
         limit = container.limits.memory or 0

@@ -18,12 +18,13 @@ from memqos.core.expression import OOMClass
 from memqos.core.victim import Candidate, Eligibility, ScoredCandidate, score_candidate
 from memqos.errors import InputError
 from memqos.manifests.pod import (
-    ContainerRole,
+    Container,
     Pod,
     limits_declared,
     pod_limit,
     qos_class,
     to_bytes,
+    unlimited_containers,
     workload_of,
 )
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
@@ -294,20 +295,12 @@ def _evaluate_pod(
     return evolve(result, reason=f"class {oom_class.label} scores {scored.score:g}")
 
 
-def _unlimited_containers(pod: Pod) -> list[str]:
-    return [
-        container.name
-        for container in pod.containers
-        if not container.limits.memory and container.role is not ContainerRole.EPHEMERAL
-    ]
-
-
 def _has_container_limit(pod: Pod) -> bool:
     return any(container.limits.memory for container in pod.containers)
 
 
 def _why_unlimited(pod: Pod, qos: QOSClass) -> str:
-    missing = _unlimited_containers(pod)
+    missing = unlimited_containers(pod)
     if not _has_container_limit(pod):
         return "no container has a memory limit"
     if qos is QOSClass.BEST_EFFORT:
@@ -316,7 +309,8 @@ def _why_unlimited(pod: Pod, qos: QOSClass) -> str:
     return f"there is no memory limit on {_name_containers(missing)}"
 
 
-def _name_containers(names: Sequence[str]) -> str:
+def _name_containers(containers: Sequence[Container]) -> str:
+    names = [container.name for container in containers]
     if not names:
         return "the pod"
     return f"{'container' if len(names) == 1 else 'containers'} {join_words(names)}"
@@ -342,7 +336,7 @@ def component_limit(names: Iterable[str]) -> str | None:
 
 
 def _with_remedy(result: KillablePod, pod: Pod, config: OOMConfig) -> KillablePod:
-    missing = _unlimited_containers(pod)
+    missing = unlimited_containers(pod)
     field = control_plane_limit(pod)
     place = f"with {field}" if field else f"on {_name_containers(missing)}"
     ignores_limits = result.oom_class is OOMClass.BESTEFFORT and _has_container_limit(pod)

@@ -14,7 +14,7 @@ from memqos.base.wording import counted
 from memqos.cgroup.paths import TALOS_WORKLOADS, is_below
 from memqos.errors import MissingDependencyError
 from memqos.formats.talos import talosctl
-from memqos.manifests.pod import ContainerRole, Pod, qos_class
+from memqos.manifests.pod import ContainerRole, Pod, qos_class, unlimited_containers
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.memory_qos.sizing import raise_request
 from memqos.oom.config import OOMConfig, parse_oom_config
@@ -369,8 +369,7 @@ def _choice_by_manifest(pod: Pod) -> str:
         return _BEST_EFFORT
     unlimited = ", ".join(
         f"{'' if container.role is ContainerRole.APP else 'init '}container {container.name}"
-        for container in pod.containers
-        if not container.limits.memory and container.role is not ContainerRole.EPHEMERAL
+        for container in unlimited_containers(pod)
     )
     return (
         "By default, Talos can kill this pod, because it is Burstable and has no memory limit "
