@@ -13,12 +13,10 @@ from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.triage.postmortem.causes.accounting import Consumer, MemoryKind
 from memqos.triage.postmortem.causes.incident import Incident
+from memqos.triage.postmortem.causes.shares import POSSIBLE_SHARE
 from memqos.triage.postmortem.events import KillOutcome
 
 
-#: The shares of the memory above which a consumer is the cause, or a possible cause.
-CERTAIN_SHARE = 0.5
-POSSIBLE_SHARE = 0.3
 # A process that maps this share of all shared memory is its user.
 _MAPPED_SHARE = 0.9
 

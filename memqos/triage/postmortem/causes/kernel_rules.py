@@ -19,7 +19,6 @@ from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.causes.estimates import (
-    POSSIBLE_SHARE,
     find_suspect,
     missing_statistics,
     private_bytes,
@@ -48,7 +47,7 @@ from memqos.triage.postmortem.causes.remedies.processes import (
     stop_unkillable,
 )
 from memqos.triage.postmortem.causes.remedies.shortages import free_numa_nodes, usage_above_request
-from memqos.triage.postmortem.causes.shares import as_possible
+from memqos.triage.postmortem.causes.shares import POSSIBLE_SHARE, as_possible
 from memqos.triage.postmortem.causes.status_rules import diagnose_termination
 from memqos.triage.postmortem.events import RUNC_PREFIX, KillCause, KillOutcome
 

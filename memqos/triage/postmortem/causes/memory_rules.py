@@ -16,11 +16,7 @@ from memqos.reporting.advice import Advice, AdviceType
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.causes.accounting import MemoryKind
-from memqos.triage.postmortem.causes.estimates import (
-    CERTAIN_SHARE,
-    shared_memory_bytes,
-    shared_memory_user,
-)
+from memqos.triage.postmortem.causes.estimates import shared_memory_bytes, shared_memory_user
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.causes.remedies.files import (
     SHRINK_HOST_TMPFS,
@@ -36,7 +32,7 @@ from memqos.triage.postmortem.causes.remedies.kernel_memory import (
     find_sockets,
 )
 from memqos.triage.postmortem.causes.remedies.processes import raise_limit_unless
-from memqos.triage.postmortem.causes.shares import as_possible, diagnose_share
+from memqos.triage.postmortem.causes.shares import CERTAIN_SHARE, as_possible, diagnose_share
 from memqos.triage.postmortem.events import KillCause
 
 

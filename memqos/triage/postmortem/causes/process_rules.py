@@ -12,12 +12,10 @@ from typing import NamedTuple
 
 from memqos.base.quantity import format_bytes
 from memqos.reporting.advice import Advice
-from memqos.reporting.findings import Finding
+from memqos.reporting.findings import Finding, Rule
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.causes.accounting import Consumer
 from memqos.triage.postmortem.causes.estimates import (
-    CERTAIN_SHARE,
-    POSSIBLE_SHARE,
     find_suspect,
     lacks_tasks,
     lacks_user_counters,
@@ -27,7 +25,12 @@ from memqos.triage.postmortem.causes.estimates import (
 from memqos.triage.postmortem.causes.incident import Incident, diagnosis, is_certain
 from memqos.triage.postmortem.causes.remedies.processes import limit_other_process, resize_victim
 from memqos.triage.postmortem.causes.remedies.shortages import reduce_overcommitment
-from memqos.triage.postmortem.causes.shares import diagnose_process, diagnose_share
+from memqos.triage.postmortem.causes.shares import (
+    CERTAIN_SHARE,
+    POSSIBLE_SHARE,
+    as_possible,
+    diagnose_share,
+)
 from memqos.triage.postmortem.events import KillCause, KilledProcess
 
 
@@ -230,3 +233,29 @@ def _victim_filled_limit(incident: Incident, advice: Advice) -> Finding | None:
     holder = f"Process {victim.name}"
     detail = "This is the sum of its anonymous and shared memory."
     return diagnose_share(incident, rules.PROCESS_MEMORY, sum(parts), holder, advice, detail)
+
+
+def diagnose_process(
+    incident: Incident, rule: Rule, process: Consumer, advice: Advice, detail: str = ""
+) -> Finding | None:
+    """Return a diagnosis if one process used a large share of the memory.
+
+    The message gives the logged RSS. Because that includes shared pages, the process's private
+    memory must pass the thresholds too.
+    """
+    private_share = incident.memory.share(private_bytes(incident, process))
+    if private_share <= POSSIBLE_SHARE:
+        return None
+
+    holder = f"Process {process.name}"
+    if process.count > 1:
+        holder = f"The largest of {process.count} {process.name} processes"
+    size_text = f"{format_bytes(process.rss_bytes)} RSS"
+    if process.swap_bytes:
+        size_text += f" and {format_bytes(process.swap_bytes)} of swap"
+    finding = diagnose_share(
+        incident, rule, process.size_bytes, holder, advice, detail, size_text=size_text
+    )
+    if finding and private_share <= CERTAIN_SHARE:
+        return as_possible(finding)
+    return finding

@@ -11,10 +11,13 @@ from attrs import evolve
 from memqos.base.quantity import format_bytes
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Evidence, Finding, Rule
-from memqos.triage.postmortem.causes.accounting import Consumer
-from memqos.triage.postmortem.causes.estimates import CERTAIN_SHARE, POSSIBLE_SHARE, private_bytes
 from memqos.triage.postmortem.causes.incident import Incident, diagnosis
 from memqos.triage.postmortem.events import KillCause
+
+
+#: The shares of the memory above which a consumer is the cause, or a possible cause.
+CERTAIN_SHARE = 0.5
+POSSIBLE_SHARE = 0.3
 
 
 def diagnose_share(
@@ -45,32 +48,6 @@ def diagnose_share(
     finding = diagnosis(rule, message, advice, certain=has_total and share > CERTAIN_SHARE)
     numbers: Evidence = {"bytes": size_bytes, "percent": percent if has_total else None}
     return evolve(finding, evidence={**finding.evidence, **numbers})
-
-
-def diagnose_process(
-    incident: Incident, rule: Rule, process: Consumer, advice: Advice, detail: str = ""
-) -> Finding | None:
-    """Return a diagnosis if one process used a large share of the memory.
-
-    The message gives the logged RSS. Because that includes shared pages, the process's private
-    memory must pass the thresholds too.
-    """
-    private_share = incident.memory.share(private_bytes(incident, process))
-    if private_share <= POSSIBLE_SHARE:
-        return None
-
-    holder = f"Process {process.name}"
-    if process.count > 1:
-        holder = f"The largest of {process.count} {process.name} processes"
-    size_text = f"{format_bytes(process.rss_bytes)} RSS"
-    if process.swap_bytes:
-        size_text += f" and {format_bytes(process.swap_bytes)} of swap"
-    finding = diagnose_share(
-        incident, rule, process.size_bytes, holder, advice, detail, size_text=size_text
-    )
-    if finding and private_share <= CERTAIN_SHARE:
-        return as_possible(finding)
-    return finding
 
 
 def as_possible(finding: Finding) -> Finding:

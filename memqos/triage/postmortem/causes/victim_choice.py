@@ -7,13 +7,13 @@ The kernel kills the process with the highest score. The score is approximately
 from __future__ import annotations
 
 from memqos.triage.postmortem.causes.accounting import Consumer
-from memqos.triage.postmortem.causes.estimates import POSSIBLE_SHARE
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.causes.process_rules import (
     assign_blame,
     largest_next_victim,
     was_spared_by_score,
 )
+from memqos.triage.postmortem.causes.shares import POSSIBLE_SHARE
 
 
 def explain_victim_choice(incident: Incident) -> str | None:
