@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from memqos.base.quantity import format_bytes
+from memqos.triage.postmortem.causes.blame import explain_victim_choice
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.causes.status_rules import describe_termination
-from memqos.triage.postmortem.causes.victim_choice import explain_victim_choice
 from memqos.triage.postmortem.events import KillCause, Killer, KillOutcome
 
 

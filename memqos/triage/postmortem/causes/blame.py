@@ -1,7 +1,8 @@
-"""Identify what a kernel OOM kill is blamed on, so that other events can be linked to it.
+"""Decide what a kernel OOM kill is blamed on, and explain why that need not be the victim.
 
-That need not be the victim. A *process* is identified by its PID. A *program* is the same across
-restarts, and is identified by its cgroup or by its name.
+`assign_blame` chooses among the results of `process_rules`. Other events are then linked to the
+blamed *process*, which is identified by its PID, or to its *program*, which is the same across
+restarts and is identified by its cgroup or by its name.
 """
 
 from __future__ import annotations
@@ -11,11 +12,51 @@ from typing import NamedTuple
 
 from attrs import evolve
 
+from memqos.reporting.findings import Finding
 from memqos.triage.postmortem.causes.accounting import Consumer
 from memqos.triage.postmortem.causes.estimates import find_suspect, private_bytes
 from memqos.triage.postmortem.causes.incident import Incident, is_certain
-from memqos.triage.postmortem.causes.process_rules import assign_blame, largest_next_victim
+from memqos.triage.postmortem.causes.process_rules import (
+    diagnose_bystander,
+    diagnose_bystander_by_next_kill,
+    diagnose_other_filled_node,
+    diagnose_overcommitted,
+    diagnose_victim_filled_node,
+    largest_next_victim,
+    was_spared_by_score,
+)
+from memqos.triage.postmortem.causes.shares import POSSIBLE_SHARE
 from memqos.triage.postmortem.events import KillCause, KilledProcess
+
+
+class Blame(NamedTuple):
+    """The result of each rule about whose memory caused a kill. Several can apply."""
+
+    bystander: Finding | None
+    bystander_by_next_kill: Finding | None = None
+    victim_filled_node: Finding | None = None
+    other_filled_node: Finding | None = None
+    overcommitted: Finding | None = None
+
+    @property
+    def is_on_other_process(self) -> bool:
+        """Whether the suspect in the task table is blamed, and is not the victim."""
+        return bool(self.bystander or self.other_filled_node)
+
+
+def assign_blame(incident: Incident) -> Blame:
+    """Compare the victim with the other processes. This decides which rule overrides which."""
+    bystander = diagnose_bystander(incident)
+    if not incident.is_shared:
+        return Blame(bystander)
+
+    by_next_kill = diagnose_bystander_by_next_kill(incident)
+    victim_filled = None if by_next_kill else diagnose_victim_filled_node(incident)
+    # Both of these rules blame the suspect, so one finding is enough.
+    other_filled = None if bystander else diagnose_other_filled_node(incident)
+    has_single_culprit = bystander or victim_filled or other_filled
+    overcommitted = None if has_single_culprit else diagnose_overcommitted(incident)
+    return Blame(bystander, by_next_kill, victim_filled, other_filled, overcommitted)
 
 
 class Program(NamedTuple):
@@ -81,3 +122,46 @@ def _program_by_name(incident: Incident, process: Consumer) -> Program:
     return Program(
         incident.event.node, name=process.name, oom_score_adj=process.oom_score_adj or 0
     )
+
+
+def explain_victim_choice(incident: Incident) -> str | None:
+    """Return a sentence about the kernel's choice, or None if the choice is not surprising.
+
+    The kernel kills the process with the highest score (oom_badness in mm/oom_kill.c), which is
+    approximately ``RSS + swap + page tables + total memory * oom_score_adj / 1000``.
+    """
+    victim = incident.memory.victim
+    if victim is None or not _is_surprising(incident, victim):
+        return None
+    qualifier = "probably " if incident.memory.total_bytes is None else ""
+    return (
+        f"That process {qualifier}did not use most of the memory, but the kernel chose it "
+        f"because {_reason_for_choice(incident, victim)}."
+    )
+
+
+def _is_surprising(incident: Incident, victim: Consumer) -> bool:
+    """Return whether the victim was small beside another process, or beside the whole node."""
+    memory, blame = incident.memory, assign_blame(incident)
+    if blame.bystander or blame.bystander_by_next_kill:
+        return True
+    if blame.overcommitted and victim == memory.consumers[0]:
+        return False  # All processes were small, and the kernel chose the largest.
+    # A victim that is a small part of the node can still have filled a NUMA node.
+    if not incident.is_shared or incident.event.numa_nodes is not None or not memory.total_bytes:
+        return False
+    # The victim may be one of many workers, so assume that they share no pages.
+    max_bytes = max(victim.count * victim.size_bytes, memory.group_bytes)
+    return memory.share(max_bytes) <= POSSIBLE_SHARE
+
+
+def _reason_for_choice(incident: Incident, victim: Consumer) -> str:
+    consumers = incident.memory.consumers
+    largest = consumers[0] if consumers else largest_next_victim(incident)
+    if largest == victim:
+        return "no other process was larger"
+    if largest is None or not was_spared_by_score(largest, victim):
+        return "it had the highest OOM score"
+    if (victim.oom_score_adj or 0) > 0:
+        return f"its oom_score_adj of {victim.oom_score_adj} gave it the highest OOM score"
+    return f"an oom_score_adj of {largest.oom_score_adj} protected process {largest.name}"

@@ -18,6 +18,7 @@ from memqos.manifests.pod import pod_request, to_bytes
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import postmortem as rules
+from memqos.triage.postmortem.causes.blame import Blame, assign_blame
 from memqos.triage.postmortem.causes.estimates import (
     find_suspect,
     missing_statistics,
@@ -31,12 +32,7 @@ from memqos.triage.postmortem.causes.memory_rules import (
     diagnose_tmpfs,
     diagnose_unaccounted,
 )
-from memqos.triage.postmortem.causes.process_rules import (
-    Blame,
-    assign_blame,
-    blamed_group_bytes,
-    diagnose_own_limit,
-)
+from memqos.triage.postmortem.causes.process_rules import blamed_group_bytes, diagnose_own_limit
 from memqos.triage.postmortem.causes.remedies.evidence import COLLECT_STATISTICS, collect_log
 from memqos.triage.postmortem.causes.remedies.processes import (
     CAP_JVM_HEAP,

@@ -1,14 +1,12 @@
-"""Decide whether the victim, another process, or all processes together used up the memory.
+"""Detect that the victim, another process, or all processes together used up the memory.
 
 The kernel chooses its victim by a score that oom_score_adj can dominate, so the victim can be a
 *bystander*: a small process that died for a large one. The *suspect* is the process with the most
 private memory. In a *shortage* (`Incident.is_shared`), the node or all pods together ran out of
-memory, rather than one workload at its own limit.
+memory, rather than one workload at its own limit. `blame` chooses among these rules.
 """
 
 from __future__ import annotations
-
-from typing import NamedTuple
 
 from memqos.base.quantity import format_bytes
 from memqos.reporting.advice import Advice
@@ -40,37 +38,7 @@ _BYSTANDER_RATIO = 2
 _LARGE_PROCESS_BYTES = 1 << 30
 
 
-class Blame(NamedTuple):
-    """The result of each rule about whose memory caused a kill. Several can apply."""
-
-    bystander: Finding | None
-    bystander_by_next_kill: Finding | None = None
-    victim_filled_node: Finding | None = None
-    other_filled_node: Finding | None = None
-    overcommitted: Finding | None = None
-
-    @property
-    def is_on_other_process(self) -> bool:
-        """Whether the suspect in the task table is blamed, and is not the victim."""
-        return bool(self.bystander or self.other_filled_node)
-
-
-def assign_blame(incident: Incident) -> Blame:
-    """Compare the victim with the other processes. This decides which rule overrides which."""
-    bystander = _bystander(incident)
-    if not incident.is_shared:
-        return Blame(bystander)
-
-    by_next_kill = _bystander_by_next_kill(incident)
-    victim_filled = None if by_next_kill else _victim_filled_node(incident)
-    # Both of these rules blame the suspect, so one finding is enough.
-    other_filled = None if bystander else _other_filled_node(incident)
-    has_single_culprit = bystander or victim_filled or other_filled
-    overcommitted = None if has_single_culprit else _overcommitted(incident)
-    return Blame(bystander, by_next_kill, victim_filled, other_filled, overcommitted)
-
-
-def _bystander(incident: Incident) -> Finding | None:
+def diagnose_bystander(incident: Incident) -> Finding | None:
     """Detect a victim that was much smaller than a process in another container."""
     if incident.cause is KillCause.CONTAINER_LIMIT:
         return None
@@ -97,7 +65,7 @@ def was_spared_by_score(rival: Consumer | KilledProcess, victim: Consumer) -> bo
     return rival.oom_score_adj < victim.oom_score_adj
 
 
-def _bystander_by_next_kill(incident: Incident) -> Finding | None:
+def diagnose_bystander_by_next_kill(incident: Incident) -> Finding | None:
     """Detect a victim that probably did not cause the memory shortage.
 
     The evidence is that the kernel killed a much larger process soon afterward. This rule applies
@@ -124,7 +92,7 @@ def largest_next_victim(incident: Incident) -> KilledProcess | None:
     return max(victims, key=lambda process: process.rss_bytes, default=None)
 
 
-def _victim_filled_node(incident: Incident) -> Finding | None:
+def diagnose_victim_filled_node(incident: Incident) -> Finding | None:
     """Detect a victim that caused the shortage itself."""
     victim = incident.memory.victim
     if victim is None:
@@ -174,7 +142,7 @@ def blamed_group_bytes(incident: Incident) -> int:
     return 0
 
 
-def _other_filled_node(incident: Incident) -> Finding | None:
+def diagnose_other_filled_node(incident: Incident) -> Finding | None:
     """Detect a suspect that caused the shortage, if the victim is large too, or is not named."""
     victim, suspect = incident.memory.victim, find_suspect(incident)
     if suspect is None or suspect == victim:
@@ -186,7 +154,7 @@ def _other_filled_node(incident: Incident) -> Finding | None:
     return finding
 
 
-def _overcommitted(incident: Incident) -> Finding | None:
+def diagnose_overcommitted(incident: Incident) -> Finding | None:
     """Detect a node whose memory was exhausted by many processes rather than by one."""
     event = incident.event
     # If only some NUMA nodes were full, the task table omits the processes bound to others.
