@@ -14,10 +14,10 @@ from memqos.errors import InputError
 from memqos.formats.fields import lookup
 from memqos.kubelet.sources.distribution_formats import (
     EKS_RESERVATIONS,
-    Field,
     is_foreign,
     parse_rancher_arguments,
 )
+from memqos.kubelet.sources.document_fields import Field
 from memqos.kubelet.sources.fragment import ConfigFragment
 
 

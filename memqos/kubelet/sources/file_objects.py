@@ -19,14 +19,11 @@ from memqos.formats import fields
 from memqos.formats.documents import Document
 from memqos.formats.talos import installer_tag
 from memqos.kubelet.sources.clusters import stated_version, tool_defaults
-from memqos.kubelet.sources.distribution_formats import (
-    Field,
-    extract,
-    require_one_pool,
-    unrelated_talos_patch,
-)
+from memqos.kubelet.sources.distribution_formats import extract, require_one_pool
+from memqos.kubelet.sources.document_fields import Field
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.merging import apply_overlay, reserialize
+from memqos.kubelet.sources.talos_formats import unrelated_talos_patch
 
 
 #: The ConfigMap keys of kubeadm and k0s, and common file names.

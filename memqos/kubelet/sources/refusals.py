@@ -14,9 +14,9 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.api_fields import UnknownFieldError, has_known_field, unknown_fields
 from memqos.formats.documents import Document
-from memqos.kubelet.sources.distribution_formats import RefusedSettingError
 from memqos.kubelet.sources.flags import FlagError
 from memqos.kubelet.sources.fragment import CONFIGZ_HINT, KIND, SETTINGS_HINT
+from memqos.kubelet.sources.hidden_settings import RefusedSettingError
 from memqos.kubelet.sources.talos_patch import TalosPatchError
 from memqos.kubelet.sources.unread import first_setting
 
