@@ -21,7 +21,7 @@ from memqos.cgroup.tree import CgroupTree, TreeFiles
 from memqos.core.victim import Candidate, ScoredCandidate, select_victim
 from memqos.errors import InputError
 from memqos.oom.config import OOMConfig
-from memqos.oom.config_loader import RANKING_FIELD
+from memqos.oom.config_fields import RANKING_FIELD
 from memqos.oom.layout import (
     Layout,
     children,

@@ -32,18 +32,16 @@ from memqos.core.expression import CompiledExpression, compile_ranking, compile_
 from memqos.core.policy import DEFAULT_RANKING, OOMPolicy, TalosRules
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.oom.config_loader import (
+from memqos.oom.config_fields import (
     EXPRESSIONS,
     FIELDS,
     KIND,
     RANKING_FIELD,
     TRIGGER_FIELD,
-    TalosFile,
     apply_patches,
-    load_patches,
-    load_source,
     set_expressions,
 )
+from memqos.oom.config_loader import TalosFile, load_patches, load_source
 from memqos.oom.talos_versions import talos_rules, upgrade_target, version_notes
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Evidence, Finding, Note, Report

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
@@ -19,7 +20,6 @@ from memqos.core.expression import (
 )
 from memqos.errors import InputError
 from memqos.oom.config import ConfigError, OOMConfig, UnsupportedExpressionError, parse_oom_config
-from memqos.oom.config_loader import field_lines
 from memqos.oom.lint import lint_config
 from memqos.reporting.findings import Finding, Location, Report
 from memqos.reporting.serialize import document
@@ -134,9 +134,19 @@ def _field_locations(names: Sequence[str], texts: Iterable[object]) -> dict[str 
     for name, text in zip(names, texts):
         data = text.encode("utf-8", "surrogatepass") if isinstance(text, str) else text
         if isinstance(data, bytes):
-            for key, line in field_lines(data).items():
+            for key, line in _field_lines(data).items():
                 locations[key] = Location(name, line)
     return locations
+
+
+def _field_lines(source: bytes) -> dict[str, int]:
+    """Return the 1-based line of each key that occurs only once in YAML or JSON text."""
+    lines: dict[str, list[int]] = {}
+    for number, line in enumerate(source.split(b"\n"), start=1):
+        # `kind:` at the start of a line, or `{"kind":` and `, "kind":` in JSON.
+        for key in re.finditer(rb'(?:^|[{,])\s*"?(\w+)"?:', line):
+            lines.setdefault(key[1].decode(), []).append(number)
+    return {key: numbers[0] for key, numbers in lines.items() if len(numbers) == 1}
 
 
 def expression_names() -> dict[str, Any]:

@@ -29,7 +29,7 @@ from memqos.manifests.pod import (
 )
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig, ranking_notes
-from memqos.oom.config_loader import RANKING_FIELD
+from memqos.oom.config_fields import RANKING_FIELD
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.talos_versions import FIXED_1_13, upgrade_target
 from memqos.reporting.advice import fix

@@ -15,7 +15,7 @@ from memqos.core.policy import DEFAULT_RANKING, TalosRules
 from memqos.core.victim import Candidate, ScoredCandidate, score_candidate
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig
-from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
+from memqos.oom.config_fields import RANKING_FIELD, TRIGGER_FIELD
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.talos_versions import upgrade_target
 from memqos.oom.variables import Variables

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 
 from memqos.oom.config import OOMConfig
-from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
+from memqos.oom.config_fields import RANKING_FIELD, TRIGGER_FIELD
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import oom as rules
 

@@ -13,7 +13,7 @@ from memqos.adapters.oom.reader import RecordingLimits
 from memqos.adapters.oom.replay import replay_file
 from memqos.errors import InputError
 from memqos.oom.candidates import Guards
-from memqos.oom.config_loader import TRIGGER_FIELD
+from memqos.oom.config_fields import TRIGGER_FIELD
 from memqos.oom.recording import replay
 from memqos.oom.replay_results import NO_CANDIDATES, ActionsResult
 from memqos_cli.options.common import (
