@@ -201,7 +201,7 @@ def examine_node(
         suppressions=suppressions,
     )
     if audit is not None:
-        kills = lower_cured_evictions(kills, audit, pods or ())
+        kills = lower_cured_evictions(kills, audit)
     if inputs is not None:
         kills = evolve(kills, report=place(kills.report, inputs.site))
     areas = (startup, reboot, cgroups, kills)

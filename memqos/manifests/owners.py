@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from memqos.formats import fields
@@ -24,6 +24,19 @@ _TEMPLATE_HASH = rf"-{_RANDOM}{{6,10}}"  # the end of web-5d8f7c9b6d
 _SCHEDULED_MINUTE = r"-(?!20)[0-9]{8}"
 # What follows "web" in web-5d8f7c9b6d-x2x7k, web-29345678-x2x7k, web-x2x7k and web-0.
 _POD_SUFFIX = re.compile(rf"(?:(?:{_TEMPLATE_HASH}|{_SCHEDULED_MINUTE})?-{_RANDOM}{{5}}|-[0-9]+)$")
+# The same suffixes, by the kind of workload whose pods have them.
+_POD_SUFFIX_BY_KIND = {
+    "Deployment": rf"{_TEMPLATE_HASH}-{_RANDOM}{{5}}",
+    "Rollout": rf"{_TEMPLATE_HASH}-{_RANDOM}{{5}}",
+    "CronJob": rf"{_SCHEDULED_MINUTE}-{_RANDOM}{{5}}",
+    "ReplicaSet": rf"-{_RANDOM}{{5}}",
+    "DaemonSet": rf"-{_RANDOM}{{5}}",
+    "Job": rf"-{_RANDOM}{{5}}",
+    "StatefulSet": "-[0-9]+",
+}
+#: The workloads that make all of their pods from one template. The pods of an operator or a
+#: workflow can be unrelated, and each static pod has its own file.
+REPLICATING_KINDS = frozenset(_POD_SUFFIX_BY_KIND)
 
 
 class Owner(NamedTuple):
@@ -81,6 +94,13 @@ def owner_of(metadata: Mapping[str, object]) -> Owner:
         if is_generated or fields.lookup(labels, "pod-template-hash") == suffix:
             return Owner("Deployment", stem)
     return Owner(kind, name)
+
+
+def possible_owners(pod_name: str) -> Iterator[Owner]:
+    """Yield the workloads that could have generated a pod's name."""
+    for kind, suffix in _POD_SUFFIX_BY_KIND.items():
+        if match := re.search(f"{suffix}$", pod_name):
+            yield Owner(kind, pod_name[: match.start()])
 
 
 def workload_name(pod: str, owner: str | None = None) -> str:

@@ -154,6 +154,8 @@ class Pod:
         is_at_admission: Whether it has the status that a validating webhook sees: no scheduler
             or kubelet has handled it, although it has a UID and the API server's defaults.
         is_being_deleted: Whether it has a ``deletionTimestamp``, so that its cgroups may be gone.
+        created: ``metadata.creationTimestamp`` in seconds since the epoch, or None.
+        runs_or_succeeded: Whether it has succeeded, or is running without a crashed container.
         critical: Whether the pod is static or has system priority. Such pods never swap.
         priority: ``spec.priority``, which the API server sets from the priority class.
         resize: An unfinished in-place resize, or None. During a resize, the requests and limits
@@ -194,6 +196,8 @@ class Pod:
     active: bool = True
     is_at_admission: bool = False
     is_being_deleted: bool = False
+    created: float | None = None
+    runs_or_succeeded: bool = False
     critical: bool = False
     priority: int = 0
     resize: Resize | None = None
@@ -231,10 +235,11 @@ _IDENTITY = {
     "owner",
     "node",
     "uid",
+    "created",
     "container_ids",
     "ended_ids",
 }
-#: Returns a key that is equal for pods that differ only in their names, IDs and nodes.
+#: Returns a key that is equal for pods that differ only in their names, IDs, ages and nodes.
 without_identity = attrgetter(*(item.name for item in fields(Pod) if item.name not in _IDENTITY))
 
 
@@ -350,6 +355,14 @@ def pod_limit(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
     if pod_level and pod.limits is not None and pod.limits.memory is not None:
         total = pod.limits.memory
     return total + (pod.overhead.memory or 0) if total else 0
+
+
+def request_bytes_of(pod: Pod, container: str | None) -> int:
+    """Return a container's memory request, or the pod's if it has one or no container is named."""
+    has_pod_level_request = pod.requests is not None and pod.requests.memory
+    if container is None or has_pod_level_request:
+        return to_bytes(pod_request(pod))
+    return sum(to_bytes(item.requests.memory) for item in pod.containers if item.name == container)
 
 
 def limit_bytes_of(pod: Pod, container: str | None) -> int | None:

@@ -14,6 +14,7 @@ from memqos.base.quantity import is_hugepages
 from memqos.base.wording import nearest
 from memqos.errors import InputError, RequestAboveLimitError, UnrenderedError
 from memqos.formats import fields
+from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.affinity import ANY_NODE, NodeTerms, parse_node_affinity
 from memqos.manifests.jvm import max_ram_percentage
 from memqos.manifests.names import parse_name
@@ -102,6 +103,7 @@ def parse_pod(
     namespace, name = namespace_of(metadata, path), name_of(metadata, path)
     node = _optional_name(spec.get("nodeName"), f"{path}.spec.nodeName")
     priority = spec.get("priority")
+    created = metadata.get("creationTimestamp")
 
     status_path = f"{path}.status"
     dra = _dra_memory(status, status_path)
@@ -132,6 +134,8 @@ def parse_pod(
         ),
         active=status.get("phase") not in ("Succeeded", "Failed") and not _is_for_windows(spec),
         is_being_deleted=metadata.get("deletionTimestamp") is not None,
+        created=parse_timestamp(created) if isinstance(created, str) else None,
+        runs_or_succeeded=_runs_or_succeeded(status, status_path),
         critical=_is_critical(spec, annotations),
         priority=priority if isinstance(priority, int) else 0,
         hugepage_requests=_hugepages(resources.requests),
@@ -286,6 +290,18 @@ def _is_at_admission(status: Mapping[str, object], path: str) -> bool:
         return False
     conditions = fields.items(status.get("conditions"), f"{path}.conditions")
     return all(fields.lookup(item, "reason") == "SchedulingGated" for item in conditions)
+
+
+def _runs_or_succeeded(status: Mapping[str, object], path: str) -> bool:
+    if status.get("phase") != "Running":
+        return status.get("phase") == "Succeeded"
+    # A pod in a crash loop stays in the Running phase.
+    for name in ("containerStatuses", "initContainerStatuses"):
+        for entry in fields.items(status.get(name), f"{path}.{name}"):
+            state = fields.lookup(entry, "state")
+            if fields.lookup(state, "waiting") or fields.lookup(state, "terminated", "exitCode"):
+                return False
+    return True
 
 
 def _container_ids(

@@ -15,10 +15,21 @@ from attrs import evolve, frozen
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import MAX_INT64, NANO, bytes_quantity, format_bytes
 from memqos.manifests.names import is_object_name, is_pod_reference
-from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, pod_limit, to_bytes
+from memqos.manifests.pod import (
+    Container,
+    ContainerRole,
+    Pod,
+    Resources,
+    limit_bytes_of,
+    limits_declared,
+    pod_limit,
+    request_bytes_of,
+    to_bytes,
+)
+from memqos.manifests.replicas import NO_REPLICAS, FixProgress, Replicas
 from memqos.memory_qos.advice import change_unit
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
-from memqos.reporting.advice import Advice, fix
+from memqos.reporting.advice import Advice, FixState, fix
 from memqos.reporting.rules.postmortem import MEMORY_MAX_CAUTION
 
 
@@ -50,7 +61,7 @@ class ReachedLimit:
         is_pod_cgroup: Whether that was the cgroup of a whole pod.
         pod: The pod's ``namespace/name``.
         manifest: The pod, if an input has its spec.
-        replacement: A current pod of the same workload, if that pod has ended.
+        replicas: The current pods of its workload, which may already have larger sizes.
         qos: The pod's QoS class.
         container: The name of the container that needs more memory.
         unnamed: How to describe the container if its name is unknown.
@@ -63,7 +74,7 @@ class ReachedLimit:
     is_pod_cgroup: bool = False
     pod: str | None = None
     manifest: Pod | None = None
-    replacement: Pod | None = None
+    replicas: Replicas = NO_REPLICAS
     qos: QOSClass | None = None
     container: str | None = None
     unnamed: str = "the container"
@@ -131,12 +142,39 @@ class ReachedLimit:
         subject = f"container {self.container}" if self.container else self.unnamed
         return f"resources.limits.memory of {subject}"
 
+    def size_in(self, replica: Pod) -> int:
+        """Return this limit in another pod of the workload, in bytes.
+
+        The result is `MAX_INT64` if that pod has no such limit, and 0 if it lacks the container.
+        """
+        if self.edits_pod_level or (self.is_pod_cgroup and self.container is None):
+            if not limits_declared(replica):
+                return MAX_INT64
+            return to_bytes(pod_limit(replica) - (replica.overhead.memory or 0))
+        names = self._possible_containers(replica)
+        if not names or not names <= {item.name for item in replica.containers}:
+            return 0
+        return min(limit_bytes_of(replica, name) or MAX_INT64 for name in names)
+
+    def _possible_containers(self, replica: Pod) -> set[str]:
+        """Return the names of the containers whose limit this can be."""
+        if self.container:
+            return {self.container}
+        if self.manifest is None:
+            return {item.name for item in replica.containers}
+        return {
+            item.name
+            for item in self.manifest.containers
+            if to_bytes(item.limits.memory) == self.size_bytes
+        }
+
 
 def double_limit(limit: ReachedLimit) -> Advice:
     """Advise twice the limit that was reached, unless that is too little or does not fit.
 
     The explanation starts with an imperative, so that `only_if` can add a condition. The advice
-    has an edit if the names of the pod and the container are known.
+    has an edit if the names of the pod and the container are known, and the workload does not
+    have such a limit yet.
     """
     if limit.spec and limit.spec.role is ContainerRole.EPHEMERAL and not limit.edits_pod_level:
         return edit_memory(
@@ -147,7 +185,8 @@ def double_limit(limit: ReachedLimit) -> Advice:
         )
     current = limit.stated_bytes
     if limit.peak and current < limit.peak.size_bytes:
-        return _raise_limit(limit, _explain_earlier_peak(limit.field, limit.peak), None)
+        advice = _raise_limit(limit, _explain_earlier_peak(limit.field, limit.peak), None)
+        return unless_limit_is_raised(advice, limit, limit.peak.size_bytes)
     if limit.size_bytes is None:
         explanation = f"Raise {limit.field} to twice its value, as a starting point."
         return _raise_limit(limit, explanation, None)
@@ -159,6 +198,37 @@ def double_limit(limit: ReachedLimit) -> Advice:
             f"Check whether the problem continues, because {limit.field} has already been raised "
             f"to {format_bytes(current)}."
         )
+    limit = _remaining_limit(limit, size)
+    return unless_limit_is_raised(_set_limit(limit, size), limit, size)
+
+
+def _remaining_limit(limit: ReachedLimit, size: int) -> ReachedLimit:
+    """Return the container's limit if the workload has raised only the equal pod-level limit."""
+    if limit.manifest is None or not 0 < limit.container_bytes == limit.pod_level_bytes:
+        return limit
+    progress = limit.replicas.progress(lambda pod: limit.size_in(pod) >= size)
+    if progress is None or progress.state is FixState.LOWERED:
+        return limit
+    manifest = evolve(limit.manifest, requests=progress.pod.requests, limits=progress.pod.limits)
+    return evolve(limit, manifest=manifest, is_pod_cgroup=False)
+
+
+def unless_limit_is_raised(advice: Advice, limit: ReachedLimit, size: int) -> Advice:
+    """Adapt a fix that raises a limit to `size` bytes, if a current pod has at least that."""
+    # If the victim's own spec lacks the limit that it reached, a missing limit shows no change.
+    is_unstated = limit.manifest is not None and limit.size_in(limit.manifest) == MAX_INT64
+    highest = MAX_INT64 - 1 if is_unstated else MAX_INT64
+    # The request in such a fix only keeps the QoS class, so the limit alone decides.
+    progress = limit.replicas.progress(lambda pod: size <= limit.size_in(pod) <= highest)
+    if progress is None:
+        return advice
+    now = limit.size_in(progress.pod)
+    change = f"a limit of {format_bytes(now)}" if now < MAX_INT64 else "no memory limit"
+    return with_progress(advice, progress, change)
+
+
+def _set_limit(limit: ReachedLimit, size: int) -> Advice:
+    """Advise a limit of `size` bytes, if the node and the pod-level limit leave room for it."""
     if limit.node_bytes is not None and _total_bytes(limit, size) > limit.node_bytes:
         return fix(
             "Reduce the workload's memory usage, or move it to a larger node. This node can "
@@ -188,19 +258,54 @@ def raise_request(limit: ReachedLimit, explanation: str, usage_bytes: int | None
         effects.append("The pod will no longer be BestEffort.")
     elif limit.qos is None:
         effects.append("The pod's QoS class might change.")
-    container, sizes = _edited_container(limit), {}
+    container, sizes, progress = _edited_container(limit), {}, None
     has_pod_level = limit.manifest and (limit.manifest.requests or limit.manifest.limits)
     if usage_bytes and container and not has_pod_level:
         # The request must not exceed the workload's limit, which may have changed since the event.
-        newest = evolve(limit, manifest=limit.replacement or limit.manifest)
+        newest = evolve(limit, manifest=limit.replicas.newest or limit.manifest)
         highest_request = newest.container_bytes or MAX_INT64
         # Round up, because kubelet evicts a pod early even if it is only just above its request.
         size = min(_round_up_to_mib(usage_bytes), highest_request)
-        if size - to_bytes(container.requests.memory) >= _MIB:
+        request = to_bytes(container.requests.memory)
+        if size - request >= _MIB:
             sizes[memory_field(container)] = size
             if size >= usage_bytes:
                 explanation += " The recorded usage is a starting point for the request."
-    return evolve(_edit(limit, explanation, sizes, effects), raises_request=True)
+        # A StatefulSet reuses the name of an evicted pod, so this can be its successor.
+        is_larger_successor = limit.manifest and limit.manifest.active and request >= usage_bytes
+        if sizes or is_larger_successor:
+            progress = limit.replicas.progress(
+                lambda pod: request_bytes_of(pod, limit.container) >= size
+            )
+    advice = evolve(_edit(limit, explanation, sizes, effects), raises_request=True)
+    return with_progress(advice, progress, "a higher request") if progress else advice
+
+
+def with_progress(advice: Advice, progress: FixProgress, change: str) -> Advice:
+    """Adapt a fix that some pods already have. `change` is a phrase like "a limit of 2Gi"."""
+    pod = f"pod {progress.pod.namespace}/{progress.pod.name}"
+    if progress.state is FixState.APPLIED:
+        advice = fix(
+            "Check whether the problem continues, because the workload's current pods already "
+            f"have {change}."
+        )
+    elif progress.state is FixState.NOT_RUNNING:
+        advice = fix(
+            f"Find out why {pod} is not running, so that the rollout can finish. That pod already "
+            f"has {change}."
+        )
+    elif progress.state is FixState.PARTLY_APPLIED:
+        advice = fix(
+            "Finish the rollout, or find out why it is stuck. Only some of the workload's pods "
+            f"already have {change}, such as {pod}."
+        )
+    else:  # A stuck rollout looks the same once all of its old pods have been recreated.
+        advice = evolve(
+            advice,
+            explanation=f"{advice.explanation} The older {pod} has {change}. If a rollout of "
+            "that size is stuck, finish it instead.",
+        )
+    return evolve(advice, fix_state=progress.state)
 
 
 def limit_daemon(advice: Advice) -> Advice:
@@ -270,11 +375,11 @@ def _raise_limit(limit: ReachedLimit, explanation: str, size: int | None) -> Adv
             "A doubled limit will double the JVM's heap too, because the container sets "
             f"-XX:MaxRAMPercentage={percent:g}."
         )
-    sizes = dict.fromkeys(_limit_fields(limit), size) if size else {}
+    sizes = dict.fromkeys(limit_fields(limit), size) if size else {}
     return evolve(_edit(limit, explanation, sizes, effects), raises_request=limit.edits_request)
 
 
-def _limit_fields(limit: ReachedLimit) -> list[str]:
+def limit_fields(limit: ReachedLimit) -> list[str]:
     """Return the fields that get the new limit, or none if they cannot be identified."""
     container = None if limit.edits_pod_level else _edited_container(limit)
     if container is None and not limit.edits_pod_level:

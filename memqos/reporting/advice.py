@@ -44,6 +44,22 @@ class AdviceType(StrEnum):
     NO_ACTION = "no-action"
 
 
+class FixState(StrEnum):
+    """How far a new request or limit has got in the current pods of a workload.
+
+    Attributes:
+        APPLIED: All of them have it, and at least one runs or has succeeded.
+        NOT_RUNNING: All of them have it, but none runs or has succeeded.
+        PARTLY_APPLIED: Only some of them have it.
+        LOWERED: Only pods from before the victim's sizes have it, so it was probably taken back.
+    """
+
+    APPLIED = "applied"
+    NOT_RUNNING = "not-running"
+    PARTLY_APPLIED = "partly-applied"
+    LOWERED = "lowered"
+
+
 @frozen
 class Command:
     """A command to run. ``str(command)`` quotes it for a POSIX shell.
@@ -310,7 +326,7 @@ class Advice:
         alternative: Another remedy, to use instead. `steps` and `side_effects` do not apply to it.
         setting: The kubelet field that `explanation` says to change, until the advice is placed.
         raises_request: Whether it advises a higher memory request, with or without an edit.
-        container: The container whose request to raise, if the finding can be about several.
+        fix_state: How far the workload has got with this fix; None if no current pod has it.
         condition: What a person must confirm first, as a sentence, or None. A program must not run
             the steps or apply the edits while it is set.
         undo: The start of `explanation`, if that offers to restore earlier settings instead.
@@ -326,7 +342,7 @@ class Advice:
     alternative: Step | None = None
     setting: str | ReservationChange | None = field(default=None, repr=False)
     raises_request: bool = field(default=False, repr=False)
-    container: str | None = field(default=None, repr=False, kw_only=True)
+    fix_state: FixState | None = field(default=None, repr=False, kw_only=True)
     condition: str | None = None
     undo: Undo | None = field(default=None, repr=False)
     rejected_edit: Edit | None = field(default=None, repr=False)

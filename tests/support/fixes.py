@@ -1,4 +1,4 @@
-"""Read the fixes in the JSON output of the Memory Manager's commands."""
+"""Read the fixes in the JSON output of the commands."""
 
 from typing import Any
 
@@ -21,3 +21,16 @@ def first_fix(document: dict[str, Any]) -> dict[str, Any]:
 def other_failures(document: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the findings that do not come from the Memory Manager."""
     return [finding for finding in document["findings"] if "reason" not in finding["evidence"]]
+
+
+def kind_of_size_advice(advice: dict[str, Any]) -> str:
+    """Classify the JSON advice for a request or limit. Only its words tell some kinds apart."""
+    text = advice["explanation"].lower()
+    if advice["fields"]:
+        return "lowered" if "the older pod" in text else "edit"
+    kinds = {
+        "current pods already": "applied",
+        "is not running": "not-running",
+        "finish the rollout": "partly",
+    }
+    return next((kind for phrase, kind in kinds.items() if phrase in text), text)

@@ -17,6 +17,7 @@ from memqos.cgroup.paths import parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat, parse_size
 from memqos.manifests.pod import Pod, is_resizing
+from memqos.manifests.replicas import Workloads
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import (
     BURSTABLE,
@@ -138,6 +139,7 @@ class AuditedNode:
         claims: The total protection of a cgroup's children in bytes, by (path, file name).
         protected: The effective protection under node-wide pressure, by path.
         pods: The listed pods, by ``Kind/namespace/name``.
+        workloads: The listed pods of all nodes, by workload.
         has_usable_config: Whether the values can be compared with the plan's configuration.
         is_resizing: Whether a resize is in progress. kubelet updates kubepods and the QoS class
             cgroups before the pod's cgroup. Their protection can therefore be temporarily smaller
@@ -152,6 +154,7 @@ class AuditedNode:
     claims: Counter[tuple[str, str]]
     protected: Mapping[str, EffectiveProtection]
     pods: Mapping[str, Pod]
+    workloads: Workloads
     has_usable_config: bool
     is_resizing: bool
 
@@ -213,8 +216,12 @@ def audited_node(
     pods: Iterable[Pod],
     *,
     has_usable_config: bool,
+    pod_list: Iterable[Pod] = (),
 ) -> AuditedNode:
-    """Index the cgroups and calculate their effective protection."""
+    """Index the cgroups and calculate their effective protection.
+
+    `pods` are those of this node, and `pod_list` also has their replicas on other nodes.
+    """
     all_cgroups = tuple(cgroups)
     pods = tuple(pods)
     children: dict[str, list[AuditedCgroup]] = {}
@@ -243,6 +250,7 @@ def audited_node(
         plan=plan,
         cgroups=all_cgroups,
         pods={pod.path: pod for pod in pods},
+        workloads=Workloads(pod_list),
         has_usable_config=has_usable_config,
         is_resizing=any(map(is_resizing, pods)),
         by_path={cgroup.path: cgroup for cgroup in all_cgroups},

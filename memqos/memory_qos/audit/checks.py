@@ -123,7 +123,15 @@ def _pair_with_expected_values(survey: Survey, plan: Plan) -> tuple[AuditedNode,
         sandboxed = [pod for pod in pods if is_sandboxed(pod, identities)]
         cgroups = expect_plan(tree, identities, plan, pods, sandboxed)
         notes = skipped_pod_notes(survey, sandboxed)
-    return audited_node(tree, plan, cgroups, pods, has_usable_config=has_usable_config), notes
+    node = audited_node(
+        tree,
+        plan,
+        cgroups,
+        pods,
+        has_usable_config=has_usable_config,
+        pod_list=survey.pod_list or (),
+    )
+    return node, notes
 
 
 def cgroup_findings(node: AuditedNode, names: CgroupNames) -> Iterator[Finding]:

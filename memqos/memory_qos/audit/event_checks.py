@@ -13,12 +13,13 @@ from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod, is_below, parent_of
 from memqos.cgroup.values import MAX
 from memqos.manifests.pod import Pod
+from memqos.manifests.replicas import NO_REPLICAS, Replicas
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup, with_reset
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.memory_qos.plan.pod_edits import edit_memory
-from memqos.memory_qos.sizing import limit_daemon
+from memqos.memory_qos.sizing import ReachedLimit, limit_daemon, unless_limit_is_raised
 from memqos.reporting.advice import Advice, AdviceType, Command, Step, fix, no_action, workaround
 from memqos.reporting.findings import Finding, Rule, Severity, merge_findings
 from memqos.reporting.rules import memory_qos as rules
@@ -434,6 +435,8 @@ def stop_throttling(
     in_kubepods: bool,
     limit: int | None = None,
     manifest: Pod | None = None,
+    container: str | None = None,
+    replicas: Replicas = NO_REPLICAS,
     distribution: Distribution = UPSTREAM,
     is_leftover: bool = False,
     may_leak: bool = False,
@@ -457,6 +460,11 @@ def stop_throttling(
         advice = fix("Clear memory.high, which kubelet does not set.", side_effects=[effect])
         return with_reset(advice, path, "memory.high") if in_kubepods else advice
     lasting = raise_memory_high(manifest, distribution, limit)
+    if limit:
+        reached = ReachedLimit(
+            size_bytes=None, manifest=manifest, container=container, replicas=replicas
+        )
+        lasting = unless_limit_is_raised(lasting, reached, limit)
     if may_leak:  # Throttling holds off the kill that would show a leak.
         leak = "If the container stalls again at a higher limit, look for a memory leak instead."
         lasting = evolve(lasting, explanation=f"{lasting.explanation} {leak}")

@@ -85,6 +85,7 @@ def _measure_throttling(files: CgroupFiles, node: AuditedNode) -> _Throttling | 
 
 def _throttled_finding(throttling: _Throttling, node: AuditedNode) -> Finding:
     cgroup = throttling.cgroup
+    manifest = node.manifest(cgroup)
     return Finding(
         rule=rules.THROTTLED,
         path=cgroup.path,
@@ -98,7 +99,9 @@ def _throttled_finding(throttling: _Throttling, node: AuditedNode) -> Finding:
             cgroup.path,
             in_kubepods=cgroup.qos is not None,
             limit=_limit_for_usage(cgroup, node),
-            manifest=node.manifest(cgroup),
+            manifest=manifest,
+            container=cgroup.container,
+            replicas=node.workloads.replicas_of(manifest),
             distribution=node.plan.config.kubelet.source.distribution,
             is_leftover=kubelet_never_throttles(node),
             may_leak=not throttling.can_reclaim,

@@ -146,11 +146,13 @@ def _diagnose_limit(
     else:
         innermost, pod = in_pod[0], in_pod[-1]
         identity = names.identities[innermost.path]
+        name, manifest = names.pods.get(identity.uid or ""), node.manifest(pod)
         reached = ReachedLimit(
             size_bytes=limited.sizes["memory.max"],
             is_pod_cgroup=limited.kind == "pod",
-            pod=names.pods.get(identity.uid or ""),
-            manifest=node.manifest(pod),
+            pod=name,
+            manifest=manifest,
+            replicas=node.workloads.replicas_of(manifest, name),
             qos=limited.qos,
             container=names.containers.get(identity.container_id or ""),
             node_bytes=allocatable,

@@ -71,6 +71,7 @@ def _without_identity(pod: Pod) -> Pod:
         owner=None,
         node=pod.node and "node",  # For a pod alone, it matters only whether it has a node.
         uid=None,
+        created=None,
         containers=containers,
         container_ids=(),
     )

@@ -1,4 +1,4 @@
-"""Replace the fixes for a workload that are outdated or that contradict each other.
+"""Replace the fixes for a workload that contradict each other.
 
 Each check advises on its own, so the evictions of two replicas can ask for different values of
 one request. The operator can set only one. The fix with the highest precedence therefore stays,
@@ -12,22 +12,19 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import evolve
 
+from memqos.base.quantity import parse_exact_quantity
 from memqos.manifests.owners import workload_name
+from memqos.manifests.replicas import Workloads
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.triage.doctor.urgency import SHORTAGE_RULES, urgency
-from memqos.triage.doctor.workloads import Workloads, advised_nanos
 
 
 if TYPE_CHECKING:
     from memqos.triage.postmortem.causes.incident import Incident
 
 
-_ALREADY_APPLIED = fix(
-    "Check whether the problem continues, because the workload's current pods already have a "
-    "higher request."
-)
 _SEE_OOM_KILL = fix("Apply the fix for this workload's OOM kill at the same limit.")
 
 
@@ -50,11 +47,9 @@ def resolve_conflicts(
     for position, finding, _ in sorted(candidates, key=_precedence, reverse=True):
         if finding.pod is None:
             continue
-        kept = kept_by_workload.setdefault(workloads.find(finding.pod), [])
+        kept = kept_by_workload.setdefault(workloads.find(finding.pod.removeprefix("Pod/")), [])
         reached_limit = workload_name(finding.pod), finding.evidence.get("limit_bytes")
-        if workloads.is_applied(finding):
-            advice[position] = _ALREADY_APPLIED
-        elif finding.rule in SHORTAGE_RULES and reached_limit in outgrown_limits:
+        if finding.rule in SHORTAGE_RULES and reached_limit in outgrown_limits:
             advice[position] = _SEE_OOM_KILL
         elif winner := next((other for other in kept if _contradicts(finding, other)), None):
             advice[position] = _refer_to_winner(finding, winner)
@@ -62,6 +57,19 @@ def resolve_conflicts(
             # Later findings are compared only with the first that advises these sizes, or none.
             kept.append(finding)
     return [(item.finding, advice[item.position]) for item in candidates]
+
+
+def advised_nanos(finding: Finding) -> dict[str, int]:
+    """Return the requests and limits that a fix gives to the finding's pod, by field.
+
+    A field looks like ``containers[app].resources.requests.memory``. Sizes are in 10^-9 bytes.
+    """
+    return {
+        field: parse_exact_quantity(str(value)).nanos
+        for edit in finding.advice.edits
+        if edit.target == finding.pod
+        for field, value in edit.fields.items()
+    }
 
 
 def _list_candidates(findings: Iterable[Finding]) -> list[_Candidate]:

@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING
 from attrs import evolve
 
 from memqos.manifests.pod import Pod, to_bytes
+from memqos.manifests.replicas import Workloads
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, expand_findings
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.postmortem import EVICTION
-from memqos.triage.doctor.conflicts import resolve_conflicts
-from memqos.triage.doctor.workloads import Workloads, advised_nanos
+from memqos.triage.doctor.conflicts import advised_nanos, resolve_conflicts
 
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ def reconcile_fixes(
 
     The first two steps can change whether a fix raises a request, on which the third depends:
 
-    1. Replace the fixes that are outdated or that contradict another one.
+    1. Replace the fixes that contradict another one.
     2. Extend the fix for an eviction to the running pods that its message blames.
     3. Begin a fix with freeing memory if its rollout has no room, or if the daemons are to blame.
     """
@@ -53,9 +53,8 @@ def reconcile_fixes(
     daemons_fix = None
     if _are_daemons_to_blame(memory, recent_kills, is_near_eviction=is_near_eviction):
         daemons_fix = memory.daemons_fix
-    workloads = Workloads(pods, memory.allocatable_bytes)
 
-    for finding, resolved in resolve_conflicts(findings, workloads, recent_kills):
+    for finding, resolved in resolve_conflicts(findings, Workloads(pods), recent_kills):
         blames_running_pods = finding.rule is EVICTION and finding.evidence.get("pods")
         advice = _include_running_pods(resolved) if blames_running_pods else resolved
 

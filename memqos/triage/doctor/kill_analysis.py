@@ -128,8 +128,8 @@ def analyze_kills(
     analysis = evolve(analysis, node_findings=(*analysis.node_findings, *rejections))
     if tree is None:
         return AnalyzedKills(analysis, None, gaps)
-    listed_uids = _listed_uids(node_pods, hidden_pods)
-    return AnalyzedKills(analysis, _current_node(records, tree, names_in_logs, listed_uids), gaps)
+    node = _current_node(records, tree, names_in_logs, node_pods, hidden_pods)
+    return AnalyzedKills(analysis, node, gaps)
 
 
 def _known_node(
@@ -162,7 +162,11 @@ def _known_node(
 
 
 def _current_node(
-    records: KillRecords, tree: CgroupTree, names_in_logs: CgroupNames, listed_uids: set[str]
+    records: KillRecords,
+    tree: CgroupTree,
+    names_in_logs: CgroupNames,
+    node_pods: Sequence[Pod],
+    hidden_pods: Collection[str],
 ) -> CurrentNode:
     """Collect the facts that show whether a victim still exists, and with which limit."""
     from memqos.triage.postmortem.current_node import CurrentNode  # noqa: PLC0415 - slow to import
@@ -172,7 +176,8 @@ def _current_node(
         records.source,
         logged_pods=names_in_logs.pods if records.has_pod_logs else None,
         container_names=names_in_logs.containers,
-        listed_pods=listed_uids,
+        listed_pods=_listed_uids(node_pods, hidden_pods),
+        specs=node_pods,
         is_live=records.is_live,
     )
 

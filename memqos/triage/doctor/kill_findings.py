@@ -66,15 +66,16 @@ def _date_groups(
     analysis: OOMAnalysis, node: CurrentNode | None, read_time: ReadTime
 ) -> list[_DatedGroup]:
     """Split the groups by what has changed. Return the latest first, and undated ones last."""
+    from memqos.triage.postmortem import comparison  # noqa: PLC0415 - slow to import
+
     with_changes: Iterable[tuple[KillGroup, ChangeSinceKill | None]]
     if node is None:
         with_changes = [(kills, None) for kills in analysis.groups]
     else:
-        from memqos.triage.postmortem.comparison import split_by_change  # noqa: PLC0415 - slow
-
-        with_changes = split_by_change(analysis, node, read_time.age_of, RECENT_SECONDS)
+        with_changes = comparison.split_by_change(analysis, node, read_time.age_of, RECENT_SECONDS)
     groups = []
-    for kills, change in with_changes:
+    for kills, change_on_node in with_changes:
+        change = comparison.with_applied_fix(kills, change_on_node)
         # A kill after the node's snapshot has a negative age, and counts as just now.
         ages = [max(0.0, age) for age in map(read_time.age_of, kills.events) if age is not None]
         groups.append(_DatedGroup(kills, change, min(ages, default=None)))

@@ -6,14 +6,14 @@ so the area's summary must claim no more than the sources that were read can sho
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from attrs import evolve
 
 from memqos.base.wording import counted, sentence
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.reporting.advice import MissingInput
+from memqos.reporting.advice import FixState, MissingInput
 from memqos.reporting.findings import Report, expand_findings
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.postmortem import EVICTION
@@ -22,11 +22,9 @@ from memqos.triage.doctor.areas import Area, AreaName, Omission, as_warning, fin
 from memqos.triage.doctor.kill_analysis import NO_KERNEL_LOG, was_log_read, were_statuses_read
 from memqos.triage.doctor.kill_findings import kill_findings
 from memqos.triage.doctor.kill_times import ReadTime, is_recent
-from memqos.triage.doctor.workloads import Workloads
 
 
 if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.
-    from memqos.manifests.pod import Pod
     from memqos.memory_qos.audit.result import Audit
     from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.current_node import CurrentNode
@@ -136,7 +134,7 @@ def _describe_raised_limits(report: Report) -> Iterator[str]:
         yield f"memqos found {counted(len(distinct) - _LISTED_LIMITS, 'more raised limit')}."
 
 
-def lower_cured_evictions(area: Area, audit: Audit, pods: Sequence[Pod]) -> Area:
+def lower_cured_evictions(area: Area, audit: Audit) -> Area:
     """Make an eviction a warning if its fix is applied, and nothing points to another one."""
     memory = audit.memory
     may_evict_again = (
@@ -146,9 +144,8 @@ def lower_cured_evictions(area: Area, audit: Audit, pods: Sequence[Pod]) -> Area
     )
     if may_evict_again or not area.recent_kills:
         return area
-    workloads = Workloads(pods, memory.allocatable_bytes)
-    findings = (
-        as_warning(item) if item.rule is EVICTION and workloads.is_applied(item) else item
-        for item in expand_findings(area.report.findings)
-    )
+    findings = []
+    for finding in expand_findings(area.report.findings):
+        is_cured = finding.rule is EVICTION and finding.advice.fix_state is FixState.APPLIED
+        findings.append(as_warning(finding) if is_cured else finding)
     return evolve(area, report=evolve(area.report, findings=findings))

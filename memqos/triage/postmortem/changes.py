@@ -82,6 +82,13 @@ CAUSE_GONE = ChangeSinceKill(
         "Check that the workload that used the memory now has a limit that fits on the node."
     ),
 )
+REQUEST_CHANGED = ChangeSinceKill(
+    name="request-changed",
+    severity=Severity.WARNING,
+    summary="a workload was OOM-killed, but now has the advised request",
+    predicate="was OOM-killed, but now has the advised request",
+    sentence="The pod has been replaced since then.",
+)
 
 
 def recurring_kills(kill: KillExplanation, series: Series) -> ChangeSinceKill:

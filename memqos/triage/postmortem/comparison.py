@@ -21,11 +21,14 @@ from attrs import evolve
 
 from memqos.cgroup.paths import find_pod
 from memqos.manifests.owners import workload_name
+from memqos.reporting.advice import FixState
 from memqos.reporting.rules.postmortem import PROTECTED_PAGE_CACHE
 from memqos.triage.postmortem.analysis import OOMAnalysis
+from memqos.triage.postmortem.causes.remedies.victim_limit import reached_limit
 from memqos.triage.postmortem.changes import (
     CAUSE_GONE,
     POD_GONE,
+    REQUEST_CHANGED,
     ChangeSinceKill,
     cause_limited,
     limit_identity,
@@ -70,6 +73,30 @@ def split_by_change(
             parts[change, workload].append(evolve(kill, workload=workload) if workload else kill)
         for (change, _), kills in parts.items():
             yield group_events(kills, node.source), change
+
+
+def with_applied_fix(group: KillGroup, change: ChangeSinceKill | None) -> ChangeSinceKill | None:
+    """Replace a change that leaves kills an error, if their pods ended and the fix is applied."""
+    kill = group.example
+    # A missing entry in the pod list does not prove that a pod has ended, but a series does.
+    is_over = change.name == "recurring" if change else kill.has_pod_ended
+    # Whether an eviction is over also depends on the node's memory, which `doctor` checks later.
+    if kill.event.eviction or not (is_over and _is_fixed(group)):
+        return change
+    then = kill.event.limit_bytes
+    now = min(map(reached_limit(kill).size_in, kill.replicas.current))
+    if kill.is_own_limit and then and now > then:
+        return limit_raised(kill, then, now)
+    return REQUEST_CHANGED
+
+
+def _is_fixed(group: KillGroup) -> bool:
+    if any(kill.pod_exists and not kill.has_pod_ended for kill in group.events):
+        return False
+    # An earlier kill whose pod or container has lost its name cannot be compared with a spec.
+    named = [kill for kill in group.events if kill.pod_name and kill.has_container_name]
+    states = {kill.diagnoses[0].advice.fix_state for kill in (*named, group.example)}
+    return states == {FixState.APPLIED}
 
 
 class _Comparison:

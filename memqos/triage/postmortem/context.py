@@ -12,7 +12,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from attrs import evolve
 
 from memqos.cgroup.paths import find_pod
-from memqos.manifests.pod import Pod, limits_declared, workload_of
+from memqos.manifests.pod import Pod
+from memqos.manifests.replicas import Workloads
 from memqos.reporting.advice import Advice
 from memqos.triage.postmortem.causes.accounting import account_memory
 from memqos.triage.postmortem.causes.blame import blamed_programs, victim_program
@@ -40,6 +41,7 @@ def build_incidents(
     pods: Iterable[Pod] | None,
     node: KnownNode,
     min_equals_max: Mapping[str, Advice | None],
+    pods_in_log: Iterable[Pod],
 ) -> list[Incident]:
     """Return one incident for each event, in the same order. `pods` is None without a pod list."""
     # The kernel identifies a pod by its UID, and kubelet by its name.
@@ -60,7 +62,8 @@ def build_incidents(
         incidents = list(add_guaranteed_pods(incidents, pods_by_id.values()))
     if node.capacity_bytes is None:
         incidents = _add_logged_capacity(incidents)
-    incidents = _add_replacements(incidents, pods_by_id.values())
+    workloads = Workloads([*pods_in_log, *pods_by_id.values()])
+    incidents = [_add_replicas(incident, workloads) for incident in incidents]
 
     # Then compare the events. These passes can use those facts, but not each other's results.
     incidents = _mark_blamed(incidents)
@@ -153,21 +156,9 @@ def _add_logged_capacity(incidents: list[Incident]) -> list[Incident]:
     ]
 
 
-def _add_replacements(incidents: list[Incident], pods: Iterable[Pod]) -> list[Incident]:
-    """Give each pod that has ended a current pod of its workload, whose limits can be newer."""
-    victim_pods = [item.manifest or item.event.manifest for item in incidents]
-    active = [pod for pod in (*pods, *victim_pods) if pod and pod.active]
-    # During a rollout, a pod without limits sorts last and wins, because it may be the newer one.
-    active.sort(key=limits_declared, reverse=True)
-    by_workload = {workload_of(pod): pod for pod in active}
-
-    result = []
-    for incident, pod in zip(incidents, victim_pods):
-        if pod and not pod.active:
-            result.append(evolve(incident, replacement=by_workload.get(workload_of(pod))))
-        else:
-            result.append(incident)
-    return result
+def _add_replicas(incident: Incident, workloads: Workloads) -> Incident:
+    victim = incident.manifest or incident.event.manifest
+    return evolve(incident, replicas=workloads.replicas_of(victim, incident.pod_name))
 
 
 def _mark_blamed(incidents: list[Incident]) -> list[Incident]:

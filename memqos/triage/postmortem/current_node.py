@@ -12,8 +12,7 @@ from memqos.cgroup.paths import find_pod, is_kubepods
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_size
 from memqos.manifests.owners import workload_name
-from memqos.manifests.pod import Pod
-from memqos.triage.postmortem.causes.remedies.victim_limit import declared_limit
+from memqos.manifests.pod import Pod, limit_bytes_of
 from memqos.triage.postmortem.culprits import Culprit
 from memqos.triage.postmortem.events import KillCause
 from memqos.triage.postmortem.explanations import KillExplanation
@@ -34,6 +33,7 @@ class CurrentNode:
         logged_pods: The pod UIDs in /var/log/pods, or None if it was not read.
         container_names: The names in /var/log/containers, by container ID.
         listed_pods: The UIDs of the node's pods in the pod list.
+        specs: Those pods, whose container IDs name their cgroups.
         is_live: False for a snapshot or a mounted node with a separate log, which can be newer.
     """
 
@@ -45,11 +45,13 @@ class CurrentNode:
         container_names: Mapping[str, str],
         *,
         listed_pods: Collection[str] = (),
+        specs: Sequence[Pod] = (),
         is_live: bool,
     ) -> None:
         self.source = source
         self.is_live = is_live
         self._container_names = container_names
+        self._specs = {pod.uid: pod for pod in specs}
         # The paths of a subtree are not those in the kernel log.
         self._cgroups = {} if tree.is_subtree else {item.path: item for item in tree.cgroups}
         self._pods: dict[str, dict[str, CgroupFiles]] = {}  # by UID
@@ -110,14 +112,17 @@ class CurrentNode:
     def _replica_limits(self, kill: KillExplanation, container: str | None) -> Iterator[int]:
         """Yield a container's limit in each current pod of a workload, or MAX if none is known."""
         pod = kill.manifest
-        if pod and not pod.active:  # Its replacement can be on another node, so read the spec.
-            yield declared_limit(kill, container) or MAX
+        if kill.has_pod_ended:  # Its replicas can be on other nodes, so read their specs.
+            for replica in kill.replicas.current:
+                yield limit_bytes_of(replica, container) or MAX
+        if pod and not pod.active and not kill.replicas.current:  # Nothing shows a change.
+            yield limit_bytes_of(pod, container) or MAX
         workload = workload_name(kill.pod_name or kill.pod or "")
         for uid, in_pod in self._pods.items():
             if pod and pod.is_being_deleted and uid == pod.uid:
                 continue  # kubelet restarts no container in a pod that is being deleted.
             if workload_name(kill.node.pod_names.get(uid, uid)) == workload:
-                cgroups = self._container_cgroups(in_pod, container, kill.replacement or pod)
+                cgroups = self._container_cgroups(in_pod, container, self._specs.get(uid))
                 yield _lowest_limit([in_pod.get(_POD_ITSELF), *cgroups]) or MAX
 
     def _pod_of(self, kill: KillExplanation) -> _PodCgroups:

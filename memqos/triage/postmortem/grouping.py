@@ -13,10 +13,12 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.manifests.owners import workload_name
+from memqos.memory_qos.sizing import limit_fields
 from memqos.reporting.findings import Evidence, Finding, Location
 from memqos.reporting.rules.postmortem import PROCESS_MEMORY, TMPFS
 from memqos.triage.postmortem.causes.incident import uncertainty_label
 from memqos.triage.postmortem.causes.leaks import Stage, as_possible_leak, find_rising_limits
+from memqos.triage.postmortem.causes.remedies.victim_limit import reached_limit
 from memqos.triage.postmortem.causes.talos_memory import (
     fired_on_node_pressure,
     suggests_unprotected_runtime,
@@ -164,13 +166,16 @@ def _split_by_edit(kills: Sequence[KillExplanation]) -> Iterable[list[KillExplan
 
 
 def _edited_limit(kill: KillExplanation) -> _EditedLimit | None:
-    """Return the limit that the advice for the main cause edits, if it has an edit."""
-    edits = kill.diagnoses[0].advice.edits
-    if not (kill.is_own_limit and kill.pod_name and edits):
+    """Return the limit that the fix for the main cause edits, or that a replica already has."""
+    advice = kill.diagnoses[0].advice
+    fields = [field for edit in advice.edits for field in edit.fields]
+    if advice.fix_state and not fields:
+        fields = limit_fields(reached_limit(kill))
+    if not (kill.is_own_limit and kill.pod_name and fields):
         return None
     workload = kill.workload if is_named_by_kubernetes(kill) else workload_name(kill.pod_name)
     # The path of a field names its container, as in containers[app].resources.limits.memory.
-    return _EditedLimit(workload, field=next(iter(edits[0].fields)))
+    return _EditedLimit(workload, field=fields[0])
 
 
 def group_events(events: Iterable[KillExplanation], source: str) -> KillGroup:

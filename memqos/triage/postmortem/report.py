@@ -123,7 +123,7 @@ def explain_log(
         evolve(event, distribution=_site(event.distribution, node).distribution)
         for event in log.events
     ]
-    incidents = build_incidents(events, pods, node, min_equals_max or {})
+    incidents = build_incidents(events, pods, node, min_equals_max or {}, log.replicas)
     diagnoses = [_diagnose(incident) for incident in incidents]
     explained = [_explain(incident, report) for incident, report in zip(incidents, diagnoses)]
     kills, groups = group_kills(with_distinct_names(explained), source)

@@ -13,6 +13,7 @@ from memqos.cgroup.paths import find_pod
 from memqos.formats.timestamps import parse_log_time
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod, pod_request, to_bytes
+from memqos.manifests.replicas import NO_REPLICAS, Replicas
 from memqos.memory_qos.sizing import Peak
 from memqos.placement.site import Site
 from memqos.reporting.advice import Advice
@@ -118,7 +119,7 @@ class Incident:
             container without a limit was OOMKilled with it; see `add_unlimited_victims`.
         peak: The workload's usage at an earlier event, if twice its limit would not hold that.
             If it is not certain, it is the usage of an unnamed pod with the same program.
-        replacement: A current pod of the same workload, if the victim's pod has ended.
+        replicas: The current pods of the victim's workload.
     """
 
     event: OOMEvent
@@ -139,7 +140,7 @@ class Incident:
     guaranteed_pods: Mapping[str, int] = field(factory=dict)
     unlimited_victim: str | None = None
     peak: Peak | None = None
-    replacement: Pod | None = None
+    replicas: Replicas = NO_REPLICAS
 
     @property
     def is_shared(self) -> bool:
@@ -213,6 +214,12 @@ class Incident:
         if self.manifest or self.event.termination:
             return True
         return self.pod in self.node.running_pods  # The kernel identifies a pod by its UID.
+
+    @property
+    def has_pod_ended(self) -> bool:
+        """Whether the pod list shows that the victim's pod has ended or is being deleted."""
+        pod = self.manifest
+        return pod is not None and (pod.is_being_deleted or not pod.active)
 
     @property
     def qos(self) -> QOSClass | None:

@@ -67,7 +67,9 @@ def diagnose_termination(incident: Incident) -> Finding | None:
         return None
     if limit:  # The pod may have been resized since the kill.
         size = format_bytes(limit) if limit >= 1024 else counted(limit, "byte")
-        evidence += f" The current limit is {size}."
+        has_larger_replica = advice is not None and advice.fix_state is not None
+        subject = "The limit in this pod" if has_larger_replica else "The current limit"
+        evidence += f" {subject} is {size}."
     return diagnosis(rule, evidence, advice, certain=False)
 
 

@@ -37,6 +37,7 @@ from memqos.triage.postmortem.causes.remedies.shortages import (
     fit_pod_to_node,
     lower_limit_clause,
     may_fill_node,
+    unless_resized,
 )
 from memqos.triage.postmortem.causes.remedies.victim_limit import declared_limit, reached_limit
 from memqos.triage.postmortem.causes.talos_memory import (
@@ -169,7 +170,7 @@ def _diagnose_eviction(incident: Incident, eviction: Eviction) -> Finding:
                 "BestEffort pods.",
                 raises_request=True,
             )
-        return diagnosis(rules.EVICTION, evidence, advice)
+        return diagnosis(rules.EVICTION, evidence, unless_resized(advice, incident, None))
     if eviction.reason:
         evidence = f"kubelet reports: {eviction.reason}."
         advice = fix("Raise the pod's storage limit, or reduce the data that it writes.")
@@ -201,7 +202,7 @@ def _diagnose_memory_eviction(incident: Incident, eviction: Eviction) -> Finding
         for item in above_request
     ]
     if incident.qos is not QOSClass.GUARANTEED and (runaway := find_runaway(eviction)):
-        advice = evolve(_fit_runaway(runaway, incident), container=runaway.name)
+        advice = unless_resized(_fit_runaway(runaway, incident), incident, runaway.name)
     elif not above_request and incident.qos in (None, QOSClass.BURSTABLE):
         sentences.append("The input does not name any container that exceeded its request.")
         advice = fix(
@@ -211,7 +212,7 @@ def _diagnose_memory_eviction(incident: Incident, eviction: Eviction) -> Finding
         )
     else:
         usage = recorded_bytes(above_request[0].usage) if len(above_request) == 1 else None
-        advice = fit_pod_to_node(incident, usage)
+        advice = unless_resized(fit_pod_to_node(incident, usage), incident, incident.container)
     return diagnosis(rules.EVICTION, " ".join(sentences), advice)
 
 

@@ -23,8 +23,8 @@ from memqos.errors import InputError
 from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.events import EVICTED, OOM_KILLING, SYSTEM_OOM, message_of, reports_pressure
 from memqos.manifests.names import is_object_name, is_pod_reference
-from memqos.manifests.owners import owner_of
-from memqos.manifests.pod import to_bytes
+from memqos.manifests.owners import owner_of, workload_name
+from memqos.manifests.pod import Pod, to_bytes
 from memqos.manifests.pod_spec import SIGKILL_EXIT_CODE, parse_pod
 from memqos.oom.action_log import ActionOutcome, logged_values, parse_action
 from memqos.triage.postmortem.events import Killer, KillOutcome, OOMEvent, TalosAction, Termination
@@ -108,6 +108,19 @@ def has_pods_or_events(documents: Iterable[Mapping[str, Any]]) -> bool:
         elif _mapping(item, "status") and item.get("kind", "Pod") == "Pod":
             return True
     return False
+
+
+def parse_replicas(
+    documents: Iterable[Mapping[str, Any]], events: Iterable[OOMEvent]
+) -> Iterator[Pod]:
+    """Yield the pods that may share a workload with a victim. Parsing all pods would be slow."""
+    workloads = {workload_name(event.pod, event.owner) for event in events if event.pod}
+    for item in _items(documents):
+        metadata = _mapping(item, "metadata")
+        reference, owner = _pod_reference(metadata), owner_of(metadata).name
+        is_related = reference and owner and workload_name(reference, owner) in workloads
+        if is_related and item.get("kind", "Pod") == "Pod" and (pod := _parse_manifest(item)):
+            yield pod
 
 
 def has_pod_history(documents: Iterable[Mapping[str, Any]]) -> bool:
@@ -195,11 +208,15 @@ def _with_manifest(events: list[OOMEvent], pod: Mapping[str, Any]) -> list[OOMEv
     """Add the pod to the events in its status. Parsing is slow, and most pods have no events."""
     if not events:
         return events
-    try:
-        manifest = parse_pod("Pod", pod.get("metadata"), pod.get("spec"), pod.get("status"))
-    except InputError:  # The status of an incomplete pod can still show a kill.
-        return events
+    manifest = _parse_manifest(pod)
     return [evolve(item, manifest=manifest) for item in events]
+
+
+def _parse_manifest(pod: Mapping[str, Any]) -> Pod | None:
+    try:
+        return parse_pod("Pod", pod.get("metadata"), pod.get("spec"), pod.get("status"))
+    except InputError:  # The status of an incomplete pod can still show a kill.
+        return None
 
 
 def _eviction_time(status: Mapping[str, Any]) -> str:

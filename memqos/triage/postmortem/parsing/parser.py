@@ -20,6 +20,7 @@ from memqos.formats.log_documents import Fragment, PlainText
 from memqos.formats.log_envelope import PROBE_EVENT, RUNS_KUBELET, find_api_objects
 from memqos.formats.long_logs import shorten_log
 from memqos.formats.quoted_objects import blank_quoted_objects
+from memqos.manifests.pod import Pod
 from memqos.reporting.advice import MissingInput, MissingInputError, SkippedCheck
 from memqos.triage.postmortem.events import HandlerFailure, Killer, OOMEvent
 from memqos.triage.postmortem.parsing.api_objects import (
@@ -27,6 +28,7 @@ from memqos.triage.postmortem.parsing.api_objects import (
     has_pods_or_events,
     is_api_object,
     parse_api_objects,
+    parse_replicas,
     quotes_kernel,
 )
 from memqos.triage.postmortem.parsing.kernel_log import KernelLogParser
@@ -108,6 +110,8 @@ class ParsedLog:
     distribution: Distribution = UPSTREAM
     #: Whether the kernel's messages are those of a single boot, from its beginning.
     starts_at_boot: bool = False
+    #: The pods in the input that share a workload with a victim.
+    replicas: tuple[Pod, ...] = ()
 
 
 def parse_log(text: str) -> ParsedLog:
@@ -133,6 +137,7 @@ def parse_log(text: str) -> ParsedLog:
     log = evolve(
         log,
         unparsed_lines=log.unparsed_lines + _count_kill_phrases(unparsed),
+        replicas=tuple(parse_replicas(objects, log.events)),
         has_pressure=bool(_PRESSURE_NOTICE.search(text)),
     )
     if log.events or log.failures:

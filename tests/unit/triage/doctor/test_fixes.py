@@ -3,8 +3,7 @@
 import pytest
 from attrs import evolve
 
-from memqos.base.quantity import NANO
-from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
+from memqos.manifests.pod import Pod
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.memory_qos.plan.pod_edits import edit_memory
 from memqos.reporting.advice import Advice, fix
@@ -74,21 +73,6 @@ def test_higher_request_names_the_daemon_only_if_its_excess_is_larger(
 
     assert cause in victim.advice.explanation.partition("Raise")[0]
     assert other == shortage
-
-
-@pytest.mark.parametrize(
-    ("usage", "is_running", "has_edit"),
-    [(127, True, False), (155, True, False), (156, True, True), (127, False, True)],
-)
-def test_evicted_pod_does_not_lower_the_request_of_its_replacement(
-    usage: int, is_running: bool, has_edit: bool
-) -> None:
-    app = Container("app", ContainerRole.APP, Resources(memory=(155 << 20) * NANO))
-    pods = evolve(WEB, active=False), evolve(REPLICA, containers=(app,), active=is_running)
-
-    (advice,) = fixes(eviction(WEB, usage), pods=pods)
-
-    assert bool(advice.edits) is has_edit
 
 
 @pytest.mark.parametrize(

@@ -83,12 +83,13 @@ def with_higher_limit_as_fallback(
     limit = reached_limit(incident)
     in_words_only = double_limit(evolve(limit, pod=None))  # Without a pod, there is no edit.
     fallback = only_if(condition, in_words_only)
-    return edit_memory(
+    advice = edit_memory(
         limit.target,
         f"{remedy} {fallback.explanation}",
         raises_request=fallback.raises_request,
         side_effects=(*cautions, *fallback.side_effects),
     )
+    return evolve(advice, fix_state=fallback.fix_state)
 
 
 def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None) -> Advice:

@@ -10,9 +10,9 @@ from attrs import evolve
 
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import format_bytes
-from memqos.manifests.pod import pod_request, to_bytes
+from memqos.manifests.pod import Pod, limit_bytes_of, pod_request, request_bytes_of, to_bytes
 from memqos.memory_qos.plan.pod_edits import edit_memory
-from memqos.memory_qos.sizing import FEWER_PODS_FIT, raise_request
+from memqos.memory_qos.sizing import FEWER_PODS_FIT, raise_request, with_progress
 from memqos.reporting.advice import Advice, ReservationChange, command_step, fix
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.causes.remedies.victim_limit import declared_limit, reached_limit
@@ -43,6 +43,25 @@ def fit_pod_to_node(incident: Incident, usage_bytes: int | None = None) -> Advic
         # Propose no size, because a request of this usage would exceed the new limit.
         return raise_request(target, explanation, None)
     return raise_request(target, f"{set_request}.", usage_bytes)
+
+
+def unless_resized(advice: Advice, eviction: Incident, container: str | None) -> Advice:
+    """Compare an evicted pod's workload with a fix that raises its request, but names no size.
+
+    A pod has such a fix if it requests more than the evicted one, and its limit fits the node.
+    """
+    evicted, allocatable = eviction.manifest, eviction.node.allocatable_bytes
+    if advice.edits or not (advice.raises_request and evicted and allocatable):
+        return advice
+    old_request = request_bytes_of(evicted, container)
+
+    def is_resized(pod: Pod) -> bool:
+        limit = limit_bytes_of(pod, container)
+        fits_node = limit is not None and limit <= allocatable
+        return fits_node and request_bytes_of(pod, container) > old_request
+
+    progress = eviction.replicas.progress(is_resized)
+    return with_progress(advice, progress, "a higher request") if progress else advice
 
 
 def _is_limit_too_high(incident: Incident, limit_bytes: int, usage_bytes: int | None) -> bool:

@@ -22,7 +22,7 @@ def reached_limit(incident: Incident) -> ReachedLimit:
         is_pod_cgroup=incident.cause is KillCause.POD_LIMIT,
         pod=incident.pod_name,
         manifest=manifest,
-        replacement=incident.replacement,
+        replicas=incident.replicas,
         qos=incident.qos or (qos_class(manifest) if manifest else None),
         container=container,
         unnamed=unnamed,
@@ -56,5 +56,5 @@ def _container_of(process: str) -> str:
 
 def declared_limit(incident: Incident, container: str | None) -> int | None:
     """Return the bytes to which the latest spec limits a container, or else its pod, if any."""
-    pod = incident.replacement or incident.manifest or incident.event.manifest
+    pod = incident.replicas.newest or incident.manifest or incident.event.manifest
     return limit_bytes_of(pod, container) if pod else None

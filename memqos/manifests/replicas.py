@@ -1,0 +1,155 @@
+"""Decide what a workload has now, so that advice never undoes the operator's fix.
+
+A kill, an eviction or a stall happens to one pod, the *victim*, but the operator changes the
+template of its workload. A pod list shows that template only through the pods made from it. The
+newest pod alone proves nothing, because a rollout can get stuck or be rolled back.
+
+A workload's *current* pods are its running and Pending pods, and its newest pod even if that has
+ended. A pod that is being deleted is not current. A pod's *sizes* are all of its memory requests
+and limits.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from typing import NamedTuple
+
+from attrs import frozen
+
+from memqos.manifests.owners import REPLICATING_KINDS, possible_owners, workload_name
+from memqos.manifests.pod import NO_RESOURCES, ContainerRole, Pod, limits_declared, owner_path
+from memqos.reporting.advice import FixState
+
+
+class FixProgress(NamedTuple):
+    """How far a fix has got in a workload, and the newest current pod that has it."""
+
+    state: FixState
+    pod: Pod
+
+
+@frozen
+class Replicas:
+    """The pods of one victim's workload.
+
+    Attributes:
+        current: The current pods, newest first. One pod stands for all that are alike.
+        victim_sizes_since: When the first listed pod with the victim's sizes was created. None if
+            that is unknown, or if no current pod has those sizes.
+    """
+
+    current: tuple[Pod, ...] = ()
+    victim_sizes_since: float | None = None
+
+    def progress(self, has_fix: Callable[[Pod], bool]) -> FixProgress | None:
+        """Compare the workload with a fix. Return None if no current pod has it."""
+        fixed = [pod for pod in self.current if has_fix(pod)]
+        if not fixed:
+            return None
+        if len(fixed) == len(self.current):
+            state = FixState.APPLIED if self.can_run else FixState.NOT_RUNNING
+        elif all(map(self._predates_victim_sizes, fixed)):
+            state = FixState.LOWERED
+        else:
+            state = FixState.PARTLY_APPLIED
+        return FixProgress(state, fixed[0])
+
+    @property
+    def can_run(self) -> bool:
+        """Whether a current pod runs or has succeeded."""
+        return any(pod.runs_or_succeeded for pod in self.current)
+
+    @property
+    def newest(self) -> Pod | None:
+        """The current pod that most likely shows the template."""
+        return next(iter(self.current), None)
+
+    def _predates_victim_sizes(self, pod: Pod) -> bool:
+        if pod.created is None or self.victim_sizes_since is None:
+            return False
+        return pod.created < self.victim_sizes_since
+
+
+NO_REPLICAS = Replicas()
+
+
+class Workloads:
+    """The pods of a list, by workload. If a name is listed twice, the later pod counts."""
+
+    def __init__(self, pods: Iterable[Pod]) -> None:
+        # Nested, because a joined name for each pod of a cluster would take much more memory.
+        self._by_namespace: dict[str, dict[str, Pod]] = defaultdict(dict)
+        for pod in pods:
+            self._by_namespace[pod.namespace][pod.name] = pod
+        self._by_workload: dict[str, list[Pod]] = defaultdict(list)
+        for by_name in self._by_namespace.values():
+            for pod in by_name.values():
+                self._by_workload[_workload_key(pod)].append(pod)
+        self._histories: dict[str, _History] = {}
+
+    def find(self, pod_name: str) -> str:
+        """Return a key that the pod ``namespace/name`` shares with its replicas.
+
+        If the pod is no longer listed, only its generated name ties it to a workload.
+        """
+        namespace, _, name = pod_name.partition("/")
+        if pod := self._by_namespace[namespace].get(name):
+            return _workload_key(pod)
+        keys = [f"{owner.kind}/{namespace}/{owner.name}" for owner in possible_owners(name)]
+        listed = [key for key in keys if key in self._by_workload]
+        return listed[0] if len(listed) == 1 else workload_name(pod_name)
+
+    def replicas_of(self, victim: Pod | None, pod_name: str | None = None) -> Replicas:
+        """Look up the workload of a victim, by its ``namespace/name`` if its spec is unknown."""
+        key = _workload_key(victim) if victim else self.find(pod_name or "")
+        if key not in self._histories:  # A workload can have thousands of evicted pods.
+            self._histories[key] = _read_history(self._by_workload.get(key, ()))
+        current, first_created = self._histories[key]
+        if victim is None:
+            return Replicas(current)
+        # Deleting the victim does not make an earlier run of its CronJob the newest pod.
+        current = tuple(pod for pod in current if pod.active or _time(pod) >= _time(victim))
+        if _sizes(victim) not in map(_sizes, current):
+            return Replicas(current)
+        return Replicas(current, first_created[_sizes(victim)])
+
+
+class _History(NamedTuple):
+    current: tuple[Pod, ...]
+    first_created: dict[Hashable, float | None]  # by sizes; None if such a pod has no timestamp
+
+
+def _read_history(pods: Sequence[Pod]) -> _History:
+    # Of two pods with the same time, one without limits comes first, because it may be the newer.
+    pods = sorted(pods, key=lambda pod: (-_time(pod), limits_declared(pod)))
+    first_created = {_sizes(pod): pod.created for pod in pods}
+
+    remaining = [pod for pod in pods if not pod.is_being_deleted]
+    distinct: dict[Hashable, Pod] = {}
+    for pod in remaining:
+        is_dated = pod.created is not None
+        # Timestamps have whole seconds, so several pods can be the newest.
+        is_newest = is_dated and pod.created == remaining[0].created
+        if pod.active or is_newest:
+            distinct.setdefault((_sizes(pod), pod.active, pod.runs_or_succeeded, is_dated), pod)
+    return _History(tuple(distinct.values()), first_created)
+
+
+def _workload_key(pod: Pod) -> str:
+    return owner_path(pod) if pod.owner_kind in REPLICATING_KINDS else pod.path
+
+
+def _time(pod: Pod) -> float:
+    """Return when a pod was created, for sorting. A pod without a timestamp is the oldest."""
+    return -math.inf if pod.created is None else pod.created
+
+
+def _sizes(pod: Pod) -> Hashable:
+    containers = frozenset(
+        (item.name, item.requests.memory, item.limits.memory)
+        for item in pod.containers
+        if item.role is not ContainerRole.EPHEMERAL  # It is not from the template.
+    )
+    return containers, (pod.requests or NO_RESOURCES).memory, (pod.limits or NO_RESOURCES).memory

@@ -1,0 +1,324 @@
+"""Test the advice for a victim whose workload has changed since, by each route of the pod list."""
+
+import copy
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.support.cases import CASES
+from tests.support.fixes import kind_of_size_advice
+from tests.support.program import memqos
+
+
+# A healthy node that was captured at 10:00 and runs BYSTANDER. Its log has a kill at 256Mi.
+NODE = CASES / "doctor" / "raised-size-is-lowered-again"
+KILLED, BYSTANDER = json.loads((NODE / "pods.json").read_text())["items"]
+EVICTED = json.loads((NODE / "evicted.json").read_text())["items"][0]  # It used 1Gi.
+DAY = KILLED["metadata"]["creationTimestamp"][:10]
+CRASH_LOOP = [{"name": "app", "state": {"waiting": {"reason": "CrashLoopBackOff"}}}]
+Object = dict[str, Any]
+
+
+def sizes(limit: str | None, request: str | None = "64Mi", **cpu: str) -> Object:
+    sections = {"limits": limit, "requests": request}
+    return {name: {"memory": size, **cpu} for name, size in sections.items() if size}
+
+
+def app(limit: str | None, request: str | None = "64Mi", **cpu: str) -> Object:
+    return {"containers": [{"name": "app", "resources": sizes(limit, request, **cpu)}]}
+
+
+def pod(
+    spec: Object,
+    minute: int | None = 50,
+    phase: str = "Running",
+    *,
+    deleted: bool = False,
+    owner: str = "ReplicaSet/web-7c9b6d5f84",
+    namespace: str = "shop",
+    **status: object,
+) -> Object:
+    """Return a pod on another node. `write` gives it a name."""
+    kind, name = owner.split("/")
+    metadata = {
+        "namespace": namespace,
+        "ownerReferences": [{"kind": kind, "name": name, "controller": True}],
+        "creationTimestamp": minute and f"{DAY}T09:{minute}:00Z",
+        "deletionTimestamp": f"{DAY}T09:59:00Z" if deleted else None,
+    }
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": metadata,
+        "spec": {"nodeName": "worker-2", **spec},
+        "status": {"phase": phase, **status},
+    }
+
+
+OLD, NEW = app("256Mi"), app("2Gi")
+
+
+def victim(
+    spec: Object = OLD, minute: int | None = 30, phase: str = "Failed", **facts: Any
+) -> Object:
+    statuses = "initContainerStatuses" if "initContainers" in spec else "containerStatuses"
+    facts = {
+        "owner": "ReplicaSet/web-5d8f7c6b9d",
+        statuses: KILLED["status"]["containerStatuses"],
+        **facts,
+    }
+    result = pod({**spec, "nodeName": "worker-1"}, minute, phase, **facts)
+    result["metadata"]["uid"] = KILLED["metadata"]["uid"]
+    return result
+
+
+def write(directory: Path, objects: list[Object], name: str = "pods.json") -> Path:
+    items = copy.deepcopy(objects)
+    for index, item in enumerate(items):
+        item["metadata"].setdefault("name", f"pod{index}")
+        item["metadata"].setdefault("uid", f"uid{index}")
+    (directory / name).write_text(json.dumps({"apiVersion": "v1", "items": items, "kind": "List"}))
+    return directory / name
+
+
+def advice_of(*arguments: str | Path, code: str = "process-memory") -> Any:
+    findings = memqos(*arguments, "-o", "json").json["findings"]
+    (advice,) = [item["advice"] for item in findings if item["code"] == code]
+    return advice
+
+
+def init(limit: str, main_limit: str = "1Gi") -> Object:
+    main = {"name": "main", "resources": sizes(main_limit)}
+    return {"initContainers": app(limit)["containers"], "containers": [main]}
+
+
+def pod_level(limit: str, container_limit: str | None = None) -> Object:
+    return {**app(container_limit), "resources": sizes(limit)}
+
+
+def run(spec: Object, minute: int, phase: str, **facts: Any) -> Object:
+    return pod(spec, minute, phase, owner=f"Job/web-299770{minute}", **facts)
+
+
+ENDED, RUNNING = victim(), victim(phase="Running")
+DELETED = victim(phase="Running", deleted=True)
+FAILED_RUN = victim(owner="Job/web-29977030")
+GUARANTEED = victim(app("256Mi", "256Mi", cpu="1"))
+KILLS = {
+    "finished": ([ENDED, pod(NEW)], "applied"),
+    "victim-is-deleted": ([DELETED, pod(NEW)], "applied"),
+    "exactly-as-advised": ([ENDED, pod(app("512Mi"))], "applied"),
+    "less-than-advised": ([ENDED, pod(app("511Mi"))], "edit"),
+    "limit-removed": ([ENDED, pod(app(None))], "applied"),
+    "only-the-request-raised": ([ENDED, pod(app("256Mi", "200Mi"))], "edit"),
+    "container-renamed": ([ENDED, pod({"containers": [{"name": "other"}]})], "edit"),
+    "one-of-two-runs": ([ENDED, pod(NEW), pod(NEW, 51, "Pending")], "applied"),
+    "pending": ([ENDED, pod(NEW, 50, "Pending")], "not-running"),
+    "failed": ([ENDED, pod(NEW, 50, "Failed")], "not-running"),
+    "unknown-phase": ([ENDED, pod(NEW, 50, "Unknown")], "not-running"),
+    "crash-loop": ([ENDED, pod(NEW, containerStatuses=CRASH_LOOP)], "not-running"),
+    "victim-still-runs": ([RUNNING, pod(NEW)], "partly"),
+    "old-replica-runs": ([ENDED, pod(NEW), pod(OLD, 31)], "partly"),
+    "old-replica-is-pending": ([ENDED, pod(NEW), pod(OLD, 31, "Pending")], "partly"),
+    "old-replica-is-deleted": ([ENDED, pod(NEW), pod(OLD, 31, deleted=True)], "applied"),
+    "old-replica-is-newest": ([ENDED, pod(NEW), pod(OLD, 51, "Failed")], "partly"),
+    "rolled-back": ([RUNNING, pod(NEW, deleted=True)], "edit"),
+    "lowered": ([RUNNING, pod(NEW, 20)], "lowered"),
+    "lowered-and-ended": ([ENDED, pod(NEW, 20)], "lowered"),
+    "lowering-rolled-back": ([DELETED, pod(NEW, 20)], "applied"),
+    "lowered-and-raised": ([RUNNING, pod(NEW), pod(NEW, 20)], "partly"),
+    "lowered-to-other-sizes": ([ENDED, pod(NEW, 20), pod(app("300Mi"))], "partly"),
+    "victim-was-recreated": ([RUNNING, pod(NEW, 20), pod(OLD, 10, "Failed")], "partly"),
+    "same-second": ([ENDED, pod(NEW, 30)], "partly"),
+    "undated-victim": ([victim(OLD, None, "Running"), pod(NEW, 20)], "partly"),
+    "undated-larger-pod": ([RUNNING, pod(NEW, None)], "partly"),
+    "undated-old-replica": ([RUNNING, pod(NEW, 20), pod(OLD, None)], "partly"),
+    "undated-and-finished": ([victim(OLD, None), pod(NEW, None)], "applied"),
+    "other-namespace": ([ENDED, pod(NEW, namespace="test")], "edit"),
+    "other-kind": ([ENDED, pod(NEW, owner="DaemonSet/web")], "edit"),
+    "next-run-succeeded": ([FAILED_RUN, run(NEW, 50, "Succeeded")], "applied"),
+    "earlier-run-succeeded": ([FAILED_RUN, run(NEW, 20, "Succeeded")], "edit"),
+    "run-lowered-again": (
+        [FAILED_RUN, run(NEW, 40, "Succeeded"), run(OLD, 50, "Running")],
+        "edit",
+    ),
+    "only-an-earlier-run-remains": (
+        [victim(owner="Job/web-29977030", deleted=True), run(NEW, 20, "Succeeded")],
+        "edit",
+    ),
+    "guaranteed": ([GUARANTEED, pod(app("2Gi", "2Gi", cpu="1"))], "applied"),
+    "no-longer-guaranteed": ([GUARANTEED, pod(app("2Gi", "256Mi", cpu="1"))], "applied"),
+    "init-container": ([victim(init("256Mi")), pod(init("2Gi"))], "applied"),
+    "other-container": ([victim(init("256Mi")), pod(init("256Mi", "4Gi"))], "edit"),
+    "pod-level": ([victim(pod_level("256Mi")), pod(pod_level("2Gi"))], "applied"),
+    "moved-to-pod-level": ([ENDED, pod(pod_level("256Mi"))], "edit"),
+    "both-levels": (
+        [victim(pod_level("256Mi", "256Mi")), pod(pod_level("2Gi", "2Gi"))],
+        "applied",
+    ),
+    **{
+        kind: ([victim(owner=f"{kind}/web"), pod(NEW, owner=f"{kind}/web")], "applied")
+        for kind in ("ReplicaSet", "StatefulSet", "DaemonSet", "Job")
+    },
+    **{
+        kind: ([victim(owner=f"{kind}/web"), pod(NEW, owner=f"{kind}/web")], "edit")
+        for kind in ("Workflow", "SparkApplication")
+    },
+}
+
+
+@pytest.mark.parametrize(("pods", "expected"), KILLS.values(), ids=KILLS)
+def test_advice_for_a_kill_follows_the_current_pods(
+    tmp_path: Path, pods: list[Object], expected: str
+) -> None:
+    advice = advice_of("explain-oom", write(tmp_path, pods))
+
+    assert kind_of_size_advice(advice) == expected
+    assert ("shop/pod1" in advice["explanation"]) is (expected not in ("applied", "edit"))
+
+
+@pytest.mark.sweep(keep=5)
+@pytest.mark.parametrize(("pods", "expected"), KILLS.values(), ids=KILLS)
+def test_other_routes_agree_and_doctor_passes_only_an_applied_fix(
+    tmp_path: Path, pods: list[Object], expected: str
+) -> None:
+    file, log = write(tmp_path, [*reversed(pods), BYSTANDER]), NODE / "dmesg.txt"
+    doctor = ("doctor", NODE / "node.tar.gz", "-f", file)
+
+    assert kind_of_size_advice(advice_of("explain-oom", log, "-f", file)) == expected
+    assert (
+        memqos(*doctor).code
+        == memqos(*doctor, "--kernel-log", log).code
+        == int(expected != "applied")
+    )
+
+
+def test_raised_pod_level_limit_leaves_only_the_container_to_edit(tmp_path: Path) -> None:
+    pods = [victim(pod_level("256Mi", "256Mi")), pod(pod_level("2Gi", "256Mi"))]
+
+    advice = advice_of("explain-oom", write(tmp_path, pods))
+
+    assert advice["fields"] == {"containers[app].resources.limits.memory": "512Mi"}
+
+
+def test_unquoted_timestamps_in_yaml_show_that_a_limit_was_lowered(tmp_path: Path) -> None:
+    file = write(tmp_path, [RUNNING, pod(NEW, 20)])
+    file.write_text(yaml.safe_dump(json.loads(file.read_text())).replace("'", ""))
+
+    assert (
+        kind_of_size_advice(advice_of("explain-oom", NODE / "dmesg.txt", "-f", file)) == "lowered"
+    )
+
+
+@pytest.mark.parametrize(
+    ("others", "expected"),
+    [
+        ([pod(app("3Gi", "1Gi"))], "applied"),
+        ([pod(app("3Gi", "1023Mi"))], "edit"),
+        ([pod(app("6Gi", "768Mi"))], "edit"),
+        ([pod(app("900Mi", "900Mi"))], "applied"),
+        ([pod({**app(None), "resources": sizes("3Gi", "2Gi")})], "applied"),
+        ([pod(app("3Gi", "2Gi"), deleted=True)], "edit"),
+        ([pod(app("3Gi", "2Gi"), 50, "Pending")], "not-running"),
+        ([pod(app("3Gi", "2Gi")), pod(app("3Gi", "768Mi"), 51)], "partly"),
+    ],
+)
+def test_advice_for_an_eviction_follows_the_current_pods(
+    tmp_path: Path, others: list[Object], expected: str
+) -> None:
+    file = write(tmp_path, [EVICTED, *others, BYSTANDER])
+
+    for command in (("explain-oom",), ("doctor", NODE / "node.tar.gz", "-f")):
+        assert kind_of_size_advice(advice_of(*command, file, code="eviction")) == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "owner", "expected"),
+    [
+        ("web-5d8f7c6b9d-x2x7k", "ReplicaSet/web-7c9b6d5f84", "applied"),
+        ("web-29977030-x2x7k", "Job/web-29977050", "applied"),
+        ("web-x2x7k", "DaemonSet/web", "applied"),
+        ("web-1", "StatefulSet/web", "applied"),
+        ("pod0", "StatefulSet/web", "applied"),  # The successor has the victim's name.
+        ("web", "ReplicaSet/web-7c9b6d5f84", "edit"),
+        ("web-1", "ReplicaSet/web-7c9b6d5f84", "edit"),
+        ("web-1", "Workflow/web", "edit"),
+    ],
+)
+def test_deleted_victim_belongs_to_the_workload_that_could_have_named_it(
+    tmp_path: Path, name: str, owner: str, expected: str
+) -> None:
+    event = {
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": {},
+        "involvedObject": {"kind": "Pod", "namespace": "shop", "name": name},
+        "reason": "Evicted",
+        "message": EVICTED["status"]["message"],
+    }
+    events = write(tmp_path, [event], "events.json")
+    pods = write(tmp_path, [pod(app("3Gi", "2Gi"), owner=owner)])
+
+    assert (
+        kind_of_size_advice(advice_of("explain-oom", events, "-f", pods, code="eviction"))
+        == expected
+    )
+
+
+@pytest.mark.parametrize(
+    ("replica", "fields", "exit_code"),
+    [
+        (app("256Mi", "230Mi", cpu="1"), None, 0),
+        (
+            app("1000Mi", "1000Mi", cpu="1"),
+            {"containers[app].resources.requests.memory": "900Mi"},
+            1,
+        ),
+    ],
+)
+def test_request_for_protected_cache_follows_the_current_limit(
+    tmp_path: Path, replica: Object, fields: Object | None, exit_code: int
+) -> None:
+    text = (NODE / "dmesg.txt").read_text().replace("/burstable", "")
+    text = text.replace("/" + "01ab" * 16, "", 2)  # The pod's cgroup was full.
+    text = text.replace("] anon 267821056", "] anon 0").replace("] file 0", "] file 267821056")
+    log = tmp_path / "dmesg.txt"
+    log.write_text(text.replace("inactive_file 0", "inactive_file 267821056"))
+    file = write(tmp_path, [GUARANTEED, pod(replica), BYSTANDER])
+
+    assert (
+        advice_of("explain-oom", log, "-f", file, code="protected-page-cache")["fields"] == fields
+    )
+    assert (
+        memqos("doctor", NODE / "node.tar.gz", "--kernel-log", log, "-f", file).code == exit_code
+    )
+
+
+STALLS = [
+    ("request-fix-targets-the-template", "scan", "pressure"),
+    ("stalled-leak-only-gets-more", "feed", "livelock-suspected"),
+]
+
+
+def stalled_pod(case: str, container: str) -> Any:
+    pods = json.loads((CASES / "doctor" / case / "pods.json").read_text())["items"]
+    return next(item for item in pods if item["metadata"]["name"].startswith(container))
+
+
+@pytest.mark.parametrize("command", ["doctor", "audit-cgroups"])
+@pytest.mark.parametrize(("case", "container", "code"), STALLS)
+def test_stall_gets_no_size_below_that_of_a_replica_on_another_node(
+    tmp_path: Path, command: str, case: str, container: str, code: str
+) -> None:
+    spec = {"containers": [{"name": container, "resources": sizes("2Gi")}]}
+    larger = pod(spec, None, owner=f"ReplicaSet/{container}-7c9b6d5f84", namespace="default")
+    file = write(tmp_path, [stalled_pod(case, container), larger])
+
+    advice = advice_of(
+        command, "--root", CASES / "doctor" / case / "node.tar.gz", "-f", file, code=code
+    )
+
+    assert kind_of_size_advice(advice) == "partly"
