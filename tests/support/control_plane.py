@@ -148,10 +148,11 @@ class ControlPlane:
         }
         return json.dumps(config)
 
-    def start_controllers(self) -> None:
-        """Start the scheduler and the controllers that a DaemonSet needs."""
+    def start_controllers(self, *others: str) -> None:
+        """Start the scheduler, the controllers that a DaemonSet needs, and any others."""
         flags = ("--kubeconfig=kubeconfig", "--secure-port=0", "--leader-elect=false")
-        controllers = "--controllers=daemonset,resourcequota,root-ca-cert-publisher"
+        names = ("daemonset", "resourcequota", "root-ca-cert-publisher", *others)
+        controllers = f"--controllers={','.join(names)}"
         self._launch("kube-controller-manager", *flags, controllers, "--root-ca-file=server.crt")
         self._launch("kube-scheduler", *flags)
 
