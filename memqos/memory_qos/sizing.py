@@ -28,7 +28,7 @@ from memqos.manifests.pod import (
 )
 from memqos.manifests.replicas import NO_REPLICAS, FixProgress, Replicas
 from memqos.memory_qos.advice import change_unit
-from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
+from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, with_statefulset_caution
 from memqos.reporting.advice import Advice, FixState, fix
 from memqos.reporting.rules.postmortem import MEMORY_MAX_CAUTION
 
@@ -224,7 +224,10 @@ def unless_limit_is_raised(advice: Advice, limit: ReachedLimit, size: int) -> Ad
         return advice
     now = limit.size_in(progress.pod)
     change = f"a limit of {format_bytes(now)}" if now < MAX_INT64 else "no memory limit"
-    return with_progress(advice, progress, change)
+    advice = with_progress(advice, progress, change)
+    if progress.state is FixState.PARTLY_APPLIED:  # The victim itself can hold up the rollout.
+        return with_statefulset_caution(advice, limit.manifest)
+    return advice
 
 
 def _set_limit(limit: ReachedLimit, size: int) -> Advice:
@@ -243,11 +246,11 @@ def _set_limit(limit: ReachedLimit, size: int) -> Advice:
         "check the usage afterward."
     )
     if not limit.edits_pod_level and 0 < limit.pod_level_bytes < size:
-        return edit_memory(
-            limit.target,
-            f"{explanation} First raise the pod-level limit of "
-            f"{format_bytes(limit.pod_level_bytes)}, which no container's limit may exceed.",
+        explanation += (
+            f" First raise the pod-level limit of {format_bytes(limit.pod_level_bytes)}, which no "
+            "container's limit may exceed."
         )
+        return _edit(limit, explanation, {}, ())
     return _raise_limit(limit, explanation, size)
 
 
@@ -406,4 +409,5 @@ def _edit(
     place = "the workload's manifest"
     if limit.spec is None and not limit.edits_pod_level:
         place += " (use initContainers for an init container)"
-    return edit_memory(limit.target, explanation, sizes, place=place, side_effects=effects)
+    advice = edit_memory(limit.target, explanation, sizes, place=place, side_effects=effects)
+    return with_statefulset_caution(advice, limit.manifest)

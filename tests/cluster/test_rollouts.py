@@ -122,6 +122,7 @@ def test_statefulset_replaces_its_broken_pod_only_after_a_deletion(
     control_plane: ControlPlane, tmp_path: Path
 ) -> None:
     db = Workload(control_plane, "statefulset", "db", tmp_path)
+    assert db.victim in db.advice()["sideEffects"][0]
     control_plane.kubectl(
         "wait", db.reference, "--for=jsonpath={.status.readyReplicas}=1", "--timeout=5m"
     )

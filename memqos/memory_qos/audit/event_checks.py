@@ -18,7 +18,7 @@ from memqos.memory_qos.advice import change_unit, is_systemd_cgroup, with_reset
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
-from memqos.memory_qos.plan.pod_edits import edit_memory
+from memqos.memory_qos.plan.pod_edits import edit_memory, with_statefulset_caution
 from memqos.memory_qos.sizing import ReachedLimit, limit_daemon, unless_limit_is_raised
 from memqos.reporting.advice import Advice, AdviceType, Command, Step, fix, no_action, workaround
 from memqos.reporting.findings import Finding, Rule, Severity, merge_findings
@@ -459,7 +459,7 @@ def stop_throttling(
     if is_leftover:
         advice = fix("Clear memory.high, which kubelet does not set.", side_effects=[effect])
         return with_reset(advice, path, "memory.high") if in_kubepods else advice
-    lasting = raise_memory_high(manifest, distribution, limit)
+    lasting = with_statefulset_caution(raise_memory_high(manifest, distribution, limit), manifest)
     if limit:
         reached = ReachedLimit(
             size_bytes=None, manifest=manifest, container=container, replicas=replicas
@@ -472,7 +472,8 @@ def stop_throttling(
         return lasting
     effect += " The command's effect will end when the container restarts."
     advice = workaround(
-        f"{lasting.explanation} To stop the throttling now:", side_effects=[effect]
+        f"{lasting.explanation} To stop the throttling now:",
+        side_effects=[effect, *lasting.side_effects],
     )
     return with_reset(evolve(advice, setting=lasting.setting), path, "memory.high")
 
@@ -501,11 +502,12 @@ def _raise_limit(cgroup: _Cgroup) -> Advice:
             raises_request=True,
         )
     if cgroup.in_pod or find_pod(cgroup.path):
-        return edit_memory(
+        advice = edit_memory(
             cgroup.manifest,
             "Reduce memory usage, or raise resources.limits.memory.",
             for_any_pod=cgroup.manifest is None,
         )
+        return with_statefulset_caution(advice, cgroup.manifest)
     if not is_systemd_cgroup(cgroup.path):
         return fix("Reduce memory usage, or raise the limit where it is configured.")
     return limit_daemon(

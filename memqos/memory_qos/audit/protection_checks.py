@@ -15,7 +15,7 @@ from memqos.memory_qos.audit.audited import PROTECTION, AuditedCgroup, AuditedNo
 from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_delay, check_leftovers
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, role_kind
 from memqos.memory_qos.plan.min_advice import lower_min, node_wide_fix, use_soft_policy
-from memqos.memory_qos.plan.pod_edits import edit_memory
+from memqos.memory_qos.plan.pod_edits import edit_memory, with_statefulset_caution
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.reporting.advice import Advice, fix, no_action
 from memqos.reporting.findings import Finding, Severity
@@ -231,7 +231,11 @@ def _was_killed(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
 def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
     if cgroup.pod is not None:
         pod = node.pods[cgroup.pod]
-        return with_side_effects(lower_min(node.plan, pod), node.plan, pod)
+        advice = with_side_effects(lower_min(node.plan, pod), node.plan, pod)
+        edits_pod = any(edit.target == pod.path for edit in advice.edits)
+        if edits_pod and _was_killed(cgroup, node):
+            return with_statefulset_caution(advice, pod)
+        return advice
     if cgroup.kind in ("pod", "container"):
         advice = edit_memory(
             None,

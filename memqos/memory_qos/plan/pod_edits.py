@@ -92,6 +92,19 @@ def edit_memory(
     return evolve(advice, steps=(Step(place and f"Set in {place}:", edit=edit),))
 
 
+def with_statefulset_caution(advice: Advice, victim: Pod | None) -> Advice:
+    """Add how a change reaches a StatefulSet's pod that was killed or stalls."""
+    if victim is None or victim.owner_kind != "StatefulSet":
+        return advice
+    if victim.is_being_deleted or not victim.active:  # The controller replaces such a pod.
+        return advice
+    caution = (
+        "By default, a StatefulSet will not replace a pod that is not ready. If pod "
+        f"{victim.namespace}/{victim.name} is not replaced after the change, delete it."
+    )
+    return evolve(advice, side_effects=(*advice.side_effects, caution))
+
+
 def with_rejection(advice: Advice, edit: Edit, violation: str) -> Advice:
     """Return advice that gives a result of `limit_range_violation` instead of its edit."""
     explanation = (

@@ -322,3 +322,50 @@ def test_stall_gets_no_size_below_that_of_a_replica_on_another_node(
     )
 
     assert kind_of_size_advice(advice) == "partly"
+
+
+@pytest.mark.parametrize(("case", "container", "code"), STALLS)
+def test_stalled_pod_of_a_statefulset_may_have_to_be_deleted(
+    tmp_path: Path, case: str, container: str, code: str
+) -> None:
+    stalled = stalled_pod(case, container)
+    stalled["metadata"]["ownerReferences"][0]["kind"] = "StatefulSet"
+    file = write(tmp_path, [stalled])
+
+    advice = advice_of("doctor", CASES / "doctor" / case / "node.tar.gz", "-f", file, code=code)
+
+    assert "delete" in advice["sideEffects"][-1]
+
+
+@pytest.mark.parametrize(
+    ("facts", "replica", "count"),
+    [
+        ({"phase": "Running"}, OLD, 1),
+        ({"phase": "Running"}, NEW, 1),
+        ({"phase": "Running", "deleted": True}, OLD, 0),
+        ({"phase": "Failed"}, OLD, 0),
+    ],
+)
+def test_only_a_killed_pod_that_its_statefulset_keeps_is_to_be_deleted(
+    tmp_path: Path, facts: Object, replica: Object, count: int
+) -> None:
+    pods = [victim(owner="StatefulSet/db", **facts), pod(replica, owner="StatefulSet/db")]
+
+    assert str(advice_of("explain-oom", write(tmp_path, pods))).count("delete") == count
+
+
+@pytest.mark.parametrize(("raised", "exit_code"), [(1, 0), (0, 1)], ids=["killed", "other"])
+def test_only_the_killed_one_of_two_containers_with_equal_limits_needs_the_fix(
+    tmp_path: Path, raised: int, exit_code: int
+) -> None:
+    case = CASES / "doctor" / "statefulset-keeps-its-broken-pod"
+    (killed,) = json.loads((case / "daemonset.json").read_text())["items"]
+    killed["metadata"]["deletionTimestamp"] = killed["metadata"]["creationTimestamp"]
+    containers = copy.deepcopy(killed["spec"]["containers"])
+    containers[raised]["resources"] = sizes("2Gi")
+    larger = pod({"containers": containers}, None, owner="DaemonSet/db", namespace="data")
+    file = write(tmp_path, [killed, larger])
+
+    result = memqos("doctor", case / "node.tar.gz", "--kernel-log", case / "dmesg.txt", "-f", file)
+
+    assert result.code == exit_code

@@ -10,7 +10,7 @@ from attrs import evolve
 
 from memqos.base.qos import ADVISED_RATIO
 from memqos.manifests.pod import Pod, limits_declared, pod_limit, pod_request
-from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests
+from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests, with_statefulset_caution
 from memqos.memory_qos.sizing import double_limit, only_if, with_progress
 from memqos.reporting.advice import Advice, command_step, fix
 from memqos.triage.postmortem.causes.incident import Incident
@@ -105,7 +105,7 @@ def lower_request(incident: Incident) -> Advice:
         "A lower request will allow the kernel to throttle the pod. A Guaranteed pod will become "
         "Burstable and lose its CPU and NUMA pinning."
     )
-    advice = evolve(advice, side_effects=(effect,))
+    advice = with_statefulset_caution(evolve(advice, side_effects=(effect,)), limit.manifest)
     if limit.manifest is None or _requests_below_limit(limit.manifest):
         return advice  # A replica with such a request would show no change.
     progress = limit.replicas.progress(_requests_below_limit)

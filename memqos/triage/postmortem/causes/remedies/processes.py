@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from memqos.memory_qos.plan.pod_edits import edit_memory
+from memqos.memory_qos.plan.pod_edits import edit_memory, with_statefulset_caution
 from memqos.memory_qos.sizing import NODE_SERVICE, double_limit, limit_daemon, only_if
 from memqos.reporting.advice import Advice, command_step, fix, no_action, workaround
 from memqos.triage.postmortem.causes.incident import Incident
@@ -108,7 +108,8 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     reduce = f"Reduce or limit the memory of process {name}."
     in_pod = f"{reduce} To set a limit, use resources.limits.memory for a pod."
     if incident.cause is KillCause.POD_LIMIT:  # The process is in the victim's pod.
-        return edit_memory(reached_limit(incident).target, in_pod)
+        limit = reached_limit(incident)
+        return with_statefulset_caution(edit_memory(limit.target, in_pod), limit.manifest)
     if incident.cause is KillCause.PODS_LIMIT:  # It is in some pod.
         return edit_memory(None, in_pod, for_any_pod=True)
 
@@ -130,8 +131,9 @@ def fit_runtime(incident: Incident, limit_bytes: int | None) -> Advice | None:
     """
     if limit_bytes is None or limit_bytes < _MIN_INTENDED_LIMIT_BYTES:
         return None
-    target = reached_limit(incident).target
-    return edit_memory(target, "Raise resources.limits.memory of the pod's containers.")
+    limit = reached_limit(incident)
+    advice = edit_memory(limit.target, "Raise resources.limits.memory of the pod's containers.")
+    return with_statefulset_caution(advice, limit.manifest)
 
 
 def stop_unkillable(name: str) -> Advice:
