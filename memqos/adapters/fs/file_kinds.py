@@ -130,7 +130,8 @@ def _recognize_text(text: bytes, name: str) -> tuple[FileKind, ...]:
         return () if b"defaultCpuSet" in text else (FileKind.CHECKPOINT,)
     kinds = set(_KIND.findall(text))
     if _CONTAINERS.search(text) or b"PodList" in kinds:
-        return _recognize_pods(text)
+        is_also_log = any(map(_KERNEL_LINE.match, text.splitlines()))
+        return () if is_also_log else _recognize_pods(text)
     if not kinds and _KERNEL_LINE.search(text):
         return () if is_kubelet_log(text) else (FileKind.KERNEL_LOG,)
     oom_config = (FileKind.OOM_CONFIG,) if b"OOMConfig" in kinds else ()

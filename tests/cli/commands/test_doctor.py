@@ -980,3 +980,11 @@ def test_directory_of_pods_gives_the_same_findings_as_its_file(
 
     assert "value-differs" in {item["code"] for item in findings}
     assert findings == memqos(*arguments, file).json["findings"]
+
+
+def test_kernel_log_that_also_has_pods_is_not_taken_for_a_pod_list() -> None:
+    text = log_text(cgroup_report()) + json.dumps(killed_pod())
+
+    result = memqos("doctor", PINNED, "--kernel-log", "-", "-o", "json", stdin=text.encode())
+
+    assert (result.code, statuses(result)) == (3, ["OK", "OK", "OK", "UNKNOWN"])
