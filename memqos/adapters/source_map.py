@@ -1,8 +1,8 @@
-"""Map findings to source lines in manifests, Helm charts, kustomizations and kubelet config.
+"""Find the file and line that the user must edit to resolve a finding.
 
-A workload's *source* is what memqos read: a file, ``-`` for standard input, or a chart or
-kustomization that memqos rendered. Its *origin* is the template or base that Helm or kustomize
-made it from. The user must edit the origin or a patch, and not the rendered output.
+A workload's *source* is what memqos read: a file, standard input, or a chart or kustomization that
+memqos rendered. Rendered output cannot be edited, so a finding about it points to a patch, or to
+the workload's *origin*: the template or base file that Helm or Kustomize made it from.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
+from typing import NamedTuple
 
 from attrs import evolve, field, frozen
 
@@ -28,6 +29,7 @@ from memqos.manifests.chart import is_named_after
 from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.patches import Patch, PatchTrace
 from memqos.manifests.pod import Pod
+from memqos.manifests.template_lines import estimate_line
 from memqos.manifests.workload import MEMORY_REQUEST, Workload
 from memqos.memory_qos.plan.pod_edits import container_to_edit
 from memqos.reporting.advice import MissingInput
@@ -35,9 +37,20 @@ from memqos.reporting.findings import Finding, Location, Note, Report, expand_fi
 from memqos.reporting.rules.memory_qos import INIT_PEAK, REQUEST_ABOVE_ALLOCATABLE
 
 
+_STDIN = "-"
 # Matches the end of "containers[app].resources.requests.memory".
-_AMOUNT_FIELD = re.compile(r"resources\.(requests|limits)\.(cpu|memory)$")
+_REQUEST_OR_LIMIT = re.compile(r"resources\.(?P<side>requests|limits)\.(?P<resource>cpu|memory)$")
 _MEMORY_FIELDS = (MEMORY_REQUEST, "resources.limits.memory")
+
+
+class _PodPart(NamedTuple):
+    """The part of a pod that a finding is about. The fields are paths in the container."""
+
+    container: str | None  # None for the pod as a whole
+    manifest_field: str = "resources"  # where to point in the workload's own manifest
+    override_fields: Sequence[str] = (
+        _MEMORY_FIELDS  # what to find in patches or values, best first
+    )
 
 
 @frozen(kw_only=True, slots=False)
@@ -46,13 +59,13 @@ class SourceMap:
 
     Attributes:
         workloads: The workloads by ``Kind/namespace/name``, parsed with line numbers.
-        amounts: A mapping of each other object that states amounts, by `Finding.pod`.
+        amounts: A ``resources`` block of each subject that has no pod, such as a custom resource.
         config: The text of each kubelet configuration file, in merge order.
         current_config: The same for the current configuration, if `config` is a proposed one.
-        patches: The patches of each target that memqos rendered, by `Workload.source`.
-        kustomizations: The file of each of those targets that is a kustomization.
-        root: The directory that the paths in other Helm and kustomize output are relative to.
-        documents: The content of each source file that has been parsed.
+        patches: The patches of each source that memqos rendered, even if it has none.
+        kustomizations: The file of each of those sources that is a kustomization.
+        root: If the user rendered the manifests, the directory of the chart or kustomization.
+        documents: A cache of parsed files, by name.
     """
 
     workloads: Mapping[str, Workload] = field(factory=dict)
@@ -86,175 +99,154 @@ class SourceMap:
 
     def locate(self, finding: Finding) -> Location | None:
         """Return the line to change for a finding, or None if it is unknown."""
-        workload = self.workloads.get(finding.pod or "")
-        if workload is None and (stated := self.amounts.get(finding.pod or "")):
-            # The subject has requests or limits but no pod, as a custom resource does.
-            return (
-                self._locate_field(stated, finding) or finding.location or Location(stated.source)
-            )
+        subject = finding.pod or ""
+        workload = self.workloads.get(subject)
+        if workload is None and subject in self.amounts:
+            return self._locate_block(self.amounts[subject], finding)
         if finding.location and not _is_in_rendered_output(finding.location, workload):
             return finding.location
-        fields = [name for edit in finding.advice.edits for name in edit.fields]
-        is_current = finding.evidence.get("config") == "current"
-        config = self.current_config if is_current else self.config
-        if is_current and not config:  # from a node or a pipe; the proposed file is not at fault
-            return None
-        if finding.pod is None and config:
-            return _locate_in_config(config, [*filter(None, [finding.setting]), *fields])
-        # A pod-level finding points at the container that its fix changes.
-        container = finding.container or container_to_edit(finding)
-        amounts = _amount_fields([finding.evidence.get("field", ""), *fields])
-        is_large_request = finding.rule in (REQUEST_ABOVE_ALLOCATABLE, INIT_PEAK)
-        key = MEMORY_REQUEST if is_large_request else "resources"
-        return self.locate_pod(finding.pod, container, amounts, key)
 
-    def locate_pod(
-        self,
-        pod: str | None,
-        container: str | None = None,
-        fields: Sequence[str] = _MEMORY_FIELDS,
-        key: str = "resources",
-    ) -> Location | None:
-        """Return the file and line that define a pod or container.
+        is_about_current_config = finding.evidence.get("config") == "current"
+        if is_about_current_config and not self.current_config:
+            return None  # It came from a node or a pipe, and the proposed file is not at fault.
+        if finding.pod is None:
+            config = self.current_config if is_about_current_config else self.config
+            return _locate_in_config(config, finding)
+        return self._locate_workload(workload, _part_to_edit(finding)) if workload else None
 
-        If `pod` is None, return line 1 of the first kubelet configuration file. In a patch, return
-        the line of the first of the container's `fields` that it sets. In a manifest, return the
-        line of its `key`; see `Workload.lines`.
-        """
-        if pod is None:
-            return Location(next(iter(self.config)), 1) if self.config else None
+    def locate_pod(self, pod: str, container: str | None = None) -> Location | None:
+        """Return where a pod or a container's memory is defined, or None for an unknown pod."""
         workload = self.workloads.get(pod)
-        if workload is None:
-            return None
-        if workload.origin is None:
-            return Location(workload.source, _line(workload, container, key))
-        origin = self._resolve(workload)
-        if self._may_read(origin, workload.source):
-            return self._locate_in_sources(workload, origin, container, fields, key)
-        if workload.source == "-":
-            return Location(origin, 1)
-        return Location(workload.source, _line(workload, container, key))
+        return self._locate_workload(workload, _PodPart(container)) if workload else None
 
     def locate_subjects(self, pods: Iterable[str | None]) -> dict[str, Location | None]:
         """Return where the node's configuration and each pod are defined, by name."""
-        return {pod or "node": self.locate_pod(pod) for pod in dict.fromkeys([None, *pods])}
-
-    def _locate_field(self, stated: ResourcesBlock, finding: Finding) -> Location | None:
-        """Find the field of a finding in the file that its custom resource was rendered from."""
-        origin = self._resolve(stated)
-        if not (stated.origin and stated.owner) or not self._may_read(origin, stated.source):
-            return None
-        original = _nearest_name(self._read(origin), stated.owner)
-        if original is None:
-            return _locate_in_template(origin, stated.owner.kind.partition(".")[0], None)
-        return Location(origin, original.locate(f"$.{finding.evidence.get('field', '')}"))
-
-    def _locate_in_sources(
-        self,
-        workload: Workload,
-        origin: str,
-        container: str | None,
-        fields: Sequence[str],
-        key: str,
-    ) -> Location:
-        """Find the last patch that sets one of a container's `fields`, or else its definition."""
-        pod = workload.pod
-        if os.path.basename(origin) == CHART_FILE:
-            return self._locate_dependency(origin, pod, fields[0])
-        original = _nearest_name(self._read(origin), pod)
-        old_name = container
-        if container and (kustomization := self._kustomization_file(workload)):
-            patches = [
-                (patch, document)
-                for patch in self._patches(workload)
-                for document in self._patch_documents(patch)
-            ]
-            trace = PatchTrace(workload, container, fields, original, patches)
-            if not trace.is_from_base():
-                return trace.find_patch() or Location(kustomization, 1)
-            old_name = trace.name_in_base
-        if original is None:
-            return _locate_in_template(origin, pod.kind.partition(".")[0], container)
-        return Location(origin, _container_line(original, old_name, key) or original.line)
-
-    def _locate_dependency(self, chart_file: str, pod: Pod, field: str) -> Location:
-        """Find where a chart's values would set a field for a pod of a packaged dependency."""
-        directory = os.path.dirname(chart_file)
-        file = os.path.join(directory, "values.yaml")
-        if not is_file_inside(file, repository_root(directory)):
-            return Location(chart_file, 1)
-        for document in self._read(file):
-            keys = map(str, document.data) if isinstance(document.data, dict) else ()
-            names = [key for key in keys if is_named_after(pod.name, key)]
-            if name := max(names, key=len, default=None):
-                return Location(file, document.locate(f"{member('$', name)}.{field}"))
-        return Location(file, 1)
-
-    def _is_rendered_by_memqos(self, source: str) -> bool:
-        return source in self.patches  # Such a target has an entry even if it has no patches.
-
-    def _patches(self, workload: Workload) -> Sequence[Patch]:
-        if self._is_rendered_by_memqos(workload.source):
-            return self.patches[workload.source]
-        return tuple(self._piped_kustomization.inputs.patches.values())
-
-    def _kustomization_file(self, workload: Workload) -> str | None:
-        if self._is_rendered_by_memqos(workload.source):
-            return self.kustomizations.get(workload.source)
-        piped = self._piped_kustomization
-        return piped.file if piped.document else None
-
-    @cached_property
-    def _piped_kustomization(self) -> Kustomization:
-        return KustomizationLoader(self._repository).load(self.root)
-
-    @cached_property
-    def _repository(self) -> str:
-        return repository_root(self.root)
-
-    def _patch_documents(self, patch: Patch) -> Sequence[Document]:
-        if patch.text is None:
-            return self._read(patch.location.file)
-        if patch.text not in self._inline_patches:
-            self._inline_patches[patch.text] = _parse(patch.text)
-        return self._inline_patches[patch.text]
-
-    def _read(self, name: str) -> Sequence[Document]:
-        if name not in self.documents:
-            self.documents[name] = _parse(_read_or_empty(name))
-        return self.documents[name]
+        locations = {pod: self.locate_pod(pod) for pod in dict.fromkeys(pods) if pod}
+        return {"node": _start_of_config(self.config), **locations}
 
     def notes(self) -> Iterator[Note]:
-        """Explain why findings cannot point to their source files."""
-        piped = (item for item in self.workloads.values() if item.source == "-" and item.origin)
-        missing = (item.origin for item in piped if not self._may_read(self._resolve(item), "-"))
-        if name := next(missing, None):
-            message = f"{name} is not in {self.root}, so findings have no line numbers"
-            yield Note(message, MissingInput.SOURCE_DIRECTORY)
-        if any(item.source == "-" and not item.origin for item in self.workloads.values()):
+        """Explain why findings about piped manifests cannot point to their files."""
+        piped = [workload for workload in self.workloads.values() if workload.source == _STDIN]
+        for workload in piped:
+            if workload.origin and self._find_origin(workload) is None:
+                yield Note(
+                    f"{workload.origin} is not in {self.root}, so findings have no line numbers",
+                    MissingInput.SOURCE_DIRECTORY,
+                )
+                break
+        if not all(workload.origin for workload in piped):
             yield Note(
                 "findings have no file names because the manifests come from standard input; "
                 "with kustomize, set buildMetadata: [originAnnotations]"
             )
 
-    def _resolve(self, workload: Workload | ResourcesBlock) -> str:
-        """Return the path of the file that a workload was rendered from.
+    def _locate_block(self, block: ResourcesBlock, finding: Finding) -> Location:
+        """Locate a finding about a subject without a pod, in its origin if it was rendered."""
+        origin = self._find_origin(block)
+        if origin is None or block.owner is None:
+            return finding.location or Location(block.source)
+        definition = _find_definition(self._read(origin), block.owner)
+        if definition is None:
+            return _locate_in_template(origin, block.owner, container=None)
+        return Location(origin, definition.locate(f"$.{finding.evidence.get('field', '')}"))
 
-        In output that memqos did not render, the origin is relative to `root`. If that file does
-        not exist, try again without the first directory, which in Helm output is the chart's name.
-        """
-        name = workload.origin or ""
-        if self._is_rendered_by_memqos(workload.source):
-            return name
-        candidates = [os.path.normpath(os.path.join(self.root, name))]
-        candidates.append(os.path.normpath(os.path.join(self.root, name.partition("/")[2])))
-        found = (path for path in candidates if self._may_read(path, workload.source))
-        return next(found, candidates[0])
+    def _locate_workload(self, workload: Workload, part: _PodPart) -> Location:
+        if origin := self._find_origin(workload):
+            return self._locate_before_rendering(workload, origin, part)
+        if workload.origin and workload.source == _STDIN:
+            return Location(self._below_root(workload.origin), 1)  # `notes` explains this.
+        line = workload.lines.get((part.container or "", part.manifest_field), workload.line)
+        return Location(workload.source, line)
 
-    def _may_read(self, origin: str, source: str) -> bool:
-        """Return whether an origin is a file in the repository. A manifest can name any file."""
-        # The renderers have checked the origins in their output.
-        return self._is_rendered_by_memqos(source) or is_file_inside(origin, self._repository)
+    def _locate_before_rendering(
+        self, workload: Workload, origin: str, part: _PodPart
+    ) -> Location:
+        """Locate a part of a rendered workload in Helm values, in a patch, or in its origin."""
+        # The templates of a packaged dependency are in an archive, so its origin is the chart.
+        if os.path.basename(origin) == CHART_FILE:
+            return self._locate_in_values(origin, workload.pod, part.override_fields[0])
+
+        definition = _find_definition(self._read(origin), workload.pod)
+        name_in_origin = part.container
+        if part.container and (kustomization := self._kustomization_file(workload.source)):
+            patches = self._read_patches(workload.source)
+            trace = PatchTrace(workload, part.container, part.override_fields, definition, patches)
+            if not trace.is_from_base():
+                return trace.find_patch() or Location(kustomization, 1)
+            name_in_origin = trace.name_in_base
+
+        if definition is None:
+            return _locate_in_template(origin, workload.pod, part.container)
+        return Location(origin, _container_line(definition, name_in_origin, part.manifest_field))
+
+    def _locate_in_values(self, chart_file: str, pod: Pod, field_path: str) -> Location:
+        """Find where a chart's values would set a field for a pod of one of its dependencies."""
+        directory = os.path.dirname(chart_file)
+        values_file = os.path.join(directory, "values.yaml")
+        if not is_file_inside(values_file, repository_root(directory)):
+            return Location(chart_file, 1)
+        for document in self._read(values_file):
+            # The values of a dependency are below its name, such as "db" for the pod "shop-db".
+            sections = map(str, document.data) if isinstance(document.data, dict) else ()
+            matches = [section for section in sections if is_named_after(pod.name, section)]
+            if section := max(matches, key=len, default=None):
+                json_path = f"{member('$', section)}.{field_path}"
+                return Location(values_file, document.locate(json_path))
+        return Location(values_file, 1)
+
+    def _find_origin(self, item: Workload | ResourcesBlock) -> str | None:
+        """Return the path of an object's origin, or None if it has none that memqos may read."""
+        if not item.origin:
+            return None
+        if self._is_rendered_by_memqos(item.source):
+            return item.origin  # It was checked when the output was read.
+        # Helm writes "shop/templates/web.yaml", where shop is the chart's name and no directory.
+        _, _, without_chart_name = item.origin.partition("/")
+        for name in (item.origin, without_chart_name):
+            path = self._below_root(name)
+            if is_file_inside(path, self._repository):  # A hostile manifest can name any file.
+                return path
+        return None
+
+    def _kustomization_file(self, source: str) -> str | None:
+        if self._is_rendered_by_memqos(source):
+            return self.kustomizations.get(source)
+        kustomization = self._root_kustomization
+        return kustomization.file if kustomization.document else None
+
+    def _read_patches(self, source: str) -> list[tuple[Patch, Document]]:
+        """Return each document of each patch, in the order in which Kustomize applies them."""
+        if self._is_rendered_by_memqos(source):
+            patches = self.patches[source]
+        else:
+            patches = list(self._root_kustomization.inputs.patches.values())
+        return [(patch, document) for patch in patches for document in self._read_patch(patch)]
+
+    def _read_patch(self, patch: Patch) -> Sequence[Document]:
+        if patch.text is None:
+            return self._read(patch.location.file)
+        if patch.text not in self._inline_patches:
+            self._inline_patches[patch.text] = _parse_or_empty(patch.text)
+        return self._inline_patches[patch.text]
+
+    def _read(self, file: str) -> Sequence[Document]:
+        if file not in self.documents:
+            self.documents[file] = _parse_or_empty(_read_or_empty(file))
+        return self.documents[file]
+
+    def _is_rendered_by_memqos(self, source: str) -> bool:
+        return source in self.patches
+
+    def _below_root(self, name: str) -> str:
+        return os.path.normpath(os.path.join(self.root, name))
+
+    @cached_property
+    def _root_kustomization(self) -> Kustomization:
+        return KustomizationLoader(self._repository).load(self.root)
+
+    @cached_property
+    def _repository(self) -> str:
+        return repository_root(self.root)
 
 
 def _is_in_rendered_output(location: Location, workload: Workload | None) -> bool:
@@ -263,96 +255,85 @@ def _is_in_rendered_output(location: Location, workload: Workload | None) -> boo
     return location.file == workload.source
 
 
-def _amount_fields(paths: Iterable[str]) -> Sequence[str]:
-    """Return the first request or limit that `paths` name, followed by its counterpart."""
-    for path in paths:
-        if match := _AMOUNT_FIELD.search(path):
-            other = "limits" if match[1] == "requests" else "requests"
-            return match[0], f"resources.{other}.{match[2]}"
+def _part_to_edit(finding: Finding) -> _PodPart:
+    is_large_request = finding.rule in (REQUEST_ABOVE_ALLOCATABLE, INIT_PEAK)
+    return _PodPart(
+        # A finding about the whole pod points at the container that its fix changes.
+        container=finding.container or container_to_edit(finding),
+        manifest_field=MEMORY_REQUEST if is_large_request else "resources",
+        override_fields=_suspect_fields(finding),
+    )
+
+
+def _suspect_fields(finding: Finding) -> Sequence[str]:
+    """Return the fields of a container with which a patch can have caused a finding."""
+    for path in (finding.evidence.get("field", ""), *_edited_fields(finding)):
+        if match := _REQUEST_OR_LIMIT.search(path):
+            # A request can exceed its limit because a patch has changed either of them.
+            other_side = "limits" if match["side"] == "requests" else "requests"
+            return [match[0], f"resources.{other_side}.{match['resource']}"]
         if is_misplaced_amount(path):
-            return [path[path.rindex("resources.") :]]
+            _, _, resource = path.rpartition(".")
+            return [f"resources.{resource}"]
     return _MEMORY_FIELDS
 
 
-def _line(workload: Workload, container: str | None, key: str) -> int:
-    return workload.lines.get((container or "", key), workload.line)
+def _edited_fields(finding: Finding) -> list[str]:
+    return [path for edit in finding.advice.edits for path in edit.fields]
 
 
-def _parse(text: str) -> list[Document]:
-    try:
-        return parse_documents(text.encode("utf-8", "replace"), "source")
-    except InputError:  # a template
-        return []
+def _locate_in_config(config: Mapping[str, str], finding: Finding) -> Location | None:
+    """Find the flag or key in effect for a kubelet setting that a finding or its fix names."""
+    settings = [finding.setting] if finding.setting else []
+    settings += _edited_fields(finding)
+    # Try the most specific keys first: for "featureGates.MemoryQoS", that is MemoryQoS.
+    # featureGates says the least, so it even comes after the keys of the other settings.
+    keys = [key for setting in settings for key in reversed(setting.split("."))]
+    keys.sort(key=lambda key: key == "featureGates")
+    for key in keys:
+        if location := find_last_flag(key, config) or find_last_key(key, config):
+            return Location(*location)
+    return _start_of_config(config)
 
 
-def _name(document: Document) -> str:
+def _start_of_config(config: Mapping[str, str]) -> Location | None:
+    return Location(next(iter(config)), 1) if config else None
+
+
+def _find_definition(documents: Sequence[Document], pod: Pod) -> Document | None:
+    """Find a rendered object in its origin. Kustomize may have added a name prefix or suffix."""
+    kind = _kind_without_group(pod)
+    same_kind = [item for item in documents if lookup(item.data, "kind") == kind]
+    matches = [item for item in same_kind if _object_name(item) in pod.name]
+    # prod-webhook contains both web and webhook, so the longest match wins.
+    return max(matches, key=lambda item: len(_object_name(item)), default=None)
+
+
+def _container_line(definition: Document, name: str | None, field_path: str) -> int:
+    """Return the line of a container's field, or else the first line of the workload."""
+    for json_path, container in iterate_containers(definition.data):
+        if container.get("name") == name:
+            return definition.locate(f"{json_path}.{field_path}") or definition.line
+    return definition.line
+
+
+def _locate_in_template(file: str, pod: Pod, container: str | None) -> Location:
+    return Location(file, estimate_line(_read_or_empty(file), _kind_without_group(pod), container))
+
+
+def _kind_without_group(pod: Pod) -> str:
+    return pod.kind.partition(".")[0]
+
+
+def _object_name(document: Document) -> str:
     return str(lookup(document.data, "metadata", "name") or "")
 
 
-def _kind(document: Document) -> object:
-    return lookup(document.data, "kind")
-
-
-def _nearest_name(documents: Sequence[Document], pod: Pod) -> Document | None:
-    """Find an object in its source file, allowing for a kustomize name prefix or suffix."""
-    kind = pod.kind.partition(".")[0]
-    matches = [item for item in documents if _kind(item) == kind and _name(item) in pod.name]
-    # prod-webhook contains both web and webhook, so the longest match wins.
-    return max(matches, key=lambda item: len(_name(item)), default=None)
-
-
-def _container_line(document: Document, container: str | None, key: str) -> int | None:
-    """Return the line of a container's field in a workload."""
-    for path, item in iterate_containers(document.data):
-        if item.get("name") == container:
-            return document.locate(f"{path}.{key}")
-    return None
-
-
-def _locate_in_config(texts: Mapping[str, str], settings: Sequence[str]) -> Location:
-    """Find the configuration line that sets one of `settings`, which are paths of fields.
-
-    If several lines set the field, return the one that takes precedence. If no line does, return
-    line 1 of the first file.
-    """
-    keys = [key for setting in settings for key in reversed(setting.split("."))]
-    for key in sorted(keys, key=lambda key: key == "featureGates"):  # the least specific goes last
-        if location := find_last_flag(key, texts) or find_last_key(key, texts):
-            return Location(*location)
-    return Location(next(iter(texts)), 1)
-
-
-def _locate_in_template(name: str, kind: str, container: str | None) -> Location:
-    """Estimate the line of a Helm template that a finding refers to, without rendering it."""
-    lines = _read_or_empty(name).split("\n")
-    # Several workloads in a template can have a container of that name.
-    if container and len(found := list(_resources_lines(lines, container))) == 1:
-        return Location(name, found[0])
-    # Otherwise use the only "resources:" line, or else the only line like "kind: Deployment".
-    patterns = [r"\s*resources:"] if container else []
-    patterns.append(rf"kind:\s*{re.escape(kind)}\b")
-    for pattern in patterns:
-        matches = [number for number, text in enumerate(lines, 1) if re.match(pattern, text)]
-        if len(matches) == 1:
-            return Location(name, matches[0])
-    return Location(name, 1)
-
-
-def _resources_lines(lines: list[str], container: str) -> Iterator[int]:
-    """Yield the line of the first ``resources`` key after each ``name`` key of a container."""
-    # Matches "  - name: app", and captures what comes before the key.
-    name_key = re.compile(rf"([\s-]*)name:\s*[\"']?{re.escape(container)}[\"']?\s*$")
-    column: int | None = None
-    for number, text in enumerate(lines, 1):
-        if match := name_key.match(text):
-            column = len(match[1])
-        elif column is not None and text.lstrip()[:2] not in ("", "{{"):
-            indent = len(text) - len(text.lstrip())
-            if indent == column and text.startswith("resources:", column):
-                yield number
-                column = None
-            elif indent < column:  # the container has ended
-                column = None
+def _parse_or_empty(text: str) -> list[Document]:
+    try:
+        return parse_documents(text.encode("utf-8", "replace"), "source")
+    except InputError:  # A Helm template is usually not YAML.
+        return []
 
 
 def _read_or_empty(name: str) -> str:
