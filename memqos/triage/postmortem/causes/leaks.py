@@ -15,7 +15,7 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.base.quantity import format_bytes
-from memqos.formats.timestamps import parse_log_time
+from memqos.formats.timestamps import parse_log_time, parse_timestamp
 from memqos.manifests.owners import workload_name
 from memqos.memory_qos.sizing import only_if
 from memqos.reporting.advice import Advice
@@ -176,6 +176,10 @@ def _may_replace(old: Incident, new: Incident) -> bool:
     """Return whether two kills of one program suggest that the new pod replaced the old one."""
     if any(_SHARED_RUNTIME.fullmatch(_killed_program(kill) or "") for kill in (old, new)):
         return False
+    killed = parse_timestamp(old.event.when)
+    created = new.manifest.created if new.manifest else None
+    if killed and created and created < killed:
+        return False  # The pods existed at the same time.
     return old.event.node == new.event.node and old.qos is new.qos
 
 

@@ -230,3 +230,12 @@ def test_program_in_another_qos_class_or_on_another_node_is_no_leak(old: str, ne
 
     assert len(explain_text(earlier + later).groups) == 1
     assert len(explain_text(earlier + later.replace(old, new)).groups) == 2
+
+
+@pytest.mark.parametrize(("created", "groups"), [(5, 2), (15, 1)])
+def test_pod_that_is_older_than_a_kill_did_not_replace_its_victim(
+    created: int, groups: int
+) -> None:
+    log = kernel_log(DOUBLED).replace("[   ", "1970-01-01T00:00:").replace("] ", "Z w1 kernel: ")
+
+    assert len(explain_text(log, [replica(B, created=created)]).groups) == groups
