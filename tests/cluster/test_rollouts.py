@@ -41,7 +41,7 @@ class Workload:
         plane.call("POST", path, {"metadata": {"name": name}, "spec": spec})
         self.victim = self.start_next_pod()
         self.start_next_pod()
-        self._set_status(
+        self.set_status(
             self.victim, ready=False, containerStatuses=KILLED["status"]["containerStatuses"]
         )
 
@@ -59,7 +59,7 @@ class Workload:
     def start_next_pod(self) -> str:
         """Make a new pod ready, and return its name."""
         name: str = self.pending_pod()["metadata"]["name"]
-        self._set_status(name, ready=True)
+        self.set_status(name, ready=True)
         return name
 
     def deleted_pods(self) -> int:
@@ -82,7 +82,8 @@ class Workload:
         kind = kind_of_size_advice(self.advice())
         return kind, memqos("doctor", NODE / "node.tar.gz", "-f", self.file).code
 
-    def _set_status(self, name: str, *, ready: bool, **fields: object) -> None:
+    def set_status(self, name: str, *, ready: bool, **fields: object) -> None:
+        """Report a pod as running."""
         conditions = [{"type": "Ready", "status": str(ready)}]
         status = {"phase": "Running", "conditions": conditions, **fields}
         self.plane.call("PATCH", f"{PODS}/{name}/status", {"status": status})
@@ -114,6 +115,8 @@ def test_stuck_rollout_gets_no_edit_until_it_is_rolled_back(
     assert api.result() == ("partly", 1)
 
     control_plane.kubectl("rollout", "undo", api.reference)
+    # The controller keeps the larger pod until enough replicas are ready.
+    api.set_status(api.victim, ready=True)
     wait_for("the rollback", api.deleted_pods)
     assert api.result() == ("edit", 1)
 
