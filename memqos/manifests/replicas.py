@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.manifests.owners import REPLICATING_KINDS, possible_owners, workload_name
 from memqos.manifests.pod import NO_RESOURCES, ContainerRole, Pod, limits_declared, owner_path
@@ -65,6 +65,13 @@ class Replicas:
     def newest(self) -> Pod | None:
         """The current pod that most likely shows the template."""
         return next(iter(self.current), None)
+
+    def with_newest_sizes(self, victim: Pod) -> Pod:
+        """Return the victim as it would probably be created now."""
+        newest = self.newest or victim
+        return evolve(
+            victim, containers=newest.containers, requests=newest.requests, limits=newest.limits
+        )
 
     def _predates_victim_sizes(self, pod: Pod) -> bool:
         if pod.created is None or self.victim_sizes_since is None:

@@ -23,6 +23,7 @@ from memqos.manifests.pod import (
     limit_bytes_of,
     limits_declared,
     pod_limit,
+    pod_request,
     request_bytes_of,
     to_bytes,
 )
@@ -282,6 +283,18 @@ def raise_request(limit: ReachedLimit, explanation: str, usage_bytes: int | None
             )
     advice = evolve(_edit(limit, explanation, sizes, effects), raises_request=True)
     return with_progress(advice, progress, "a higher request") if progress else advice
+
+
+def unless_request_is_lowered(advice: Advice, victim: Pod | None, replicas: Replicas) -> Advice:
+    """Adapt a fix that sets the request below the limit, if a current pod has such a request."""
+    if victim is None or _requests_below_limit(victim):
+        return advice  # A replica with such a request would show no change.
+    progress = replicas.progress(_requests_below_limit)
+    return with_progress(advice, progress, "a request below the limit") if progress else advice
+
+
+def _requests_below_limit(pod: Pod) -> bool:
+    return not limits_declared(pod) or pod_request(pod) < pod_limit(pod)
 
 
 def with_progress(advice: Advice, progress: FixProgress, change: str) -> Advice:

@@ -9,7 +9,7 @@ from attrs import evolve
 from memqos.base.qos import ADVISED_RATIO
 from memqos.base.quantity import format_bytes
 from memqos.cgroup.values import MAX
-from memqos.manifests.pod import is_resizing
+from memqos.manifests.pod import Pod, is_resizing
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup
 from memqos.memory_qos.audit.audited import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_delay, check_leftovers
@@ -17,6 +17,7 @@ from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, role_kind
 from memqos.memory_qos.plan.min_advice import lower_min, node_wide_fix, use_soft_policy
 from memqos.memory_qos.plan.pod_edits import edit_memory, with_statefulset_caution
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
+from memqos.memory_qos.sizing import unless_request_is_lowered
 from memqos.reporting.advice import Advice, fix, no_action
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
@@ -228,14 +229,19 @@ def _was_killed(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
     return protects and cgroup.stat("oom", "memory.events.local") > 0
 
 
+def _lower_min_of_listed_pod(pod: Pod, cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
+    replicas = node.workloads.replicas_of(pod)
+    newest = replicas.with_newest_sizes(pod)
+    advice = with_side_effects(lower_min(node.plan, newest), node.plan, newest)
+    if use_soft_policy(node.plan):  # That fix changes kubelet instead of the workload.
+        return advice
+    advice = unless_request_is_lowered(advice, pod, replicas)
+    return with_statefulset_caution(advice, pod) if _was_killed(cgroup, node) else advice
+
+
 def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
     if cgroup.pod is not None:
-        pod = node.pods[cgroup.pod]
-        advice = with_side_effects(lower_min(node.plan, pod), node.plan, pod)
-        edits_pod = any(edit.target == pod.path for edit in advice.edits)
-        if edits_pod and _was_killed(cgroup, node):
-            return with_statefulset_caution(advice, pod)
-        return advice
+        return _lower_min_of_listed_pod(node.pods[cgroup.pod], cgroup, node)
     if cgroup.kind in ("pod", "container"):
         advice = edit_memory(
             None,

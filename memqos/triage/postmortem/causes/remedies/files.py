@@ -9,9 +9,9 @@ from __future__ import annotations
 from attrs import evolve
 
 from memqos.base.qos import ADVISED_RATIO
-from memqos.manifests.pod import Pod, limits_declared, pod_limit, pod_request
+from memqos.manifests.pod import pod_limit, pod_request
 from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests, with_statefulset_caution
-from memqos.memory_qos.sizing import double_limit, only_if, with_progress
+from memqos.memory_qos.sizing import double_limit, only_if, unless_request_is_lowered
 from memqos.reporting.advice import Advice, command_step, fix
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.causes.remedies.processes import (
@@ -96,24 +96,15 @@ def lower_request(incident: Incident) -> Advice:
     )
     pod = limit.manifest
     if limit.target and pod and 0 < pod_request(pod) == pod_limit(pod):
-        # The workload's limit may have changed since the kill.
-        newest = evolve(limit.replicas.newest or pod, name=pod.name)
-        advice = scale_requests(newest, explanation, ADVISED_RATIO)
+        advice = scale_requests(limit.replicas.with_newest_sizes(pod), explanation, ADVISED_RATIO)
     else:
         advice = edit_memory(limit.target, explanation)
     effect = (
         "A lower request will allow the kernel to throttle the pod. A Guaranteed pod will become "
         "Burstable and lose its CPU and NUMA pinning."
     )
-    advice = with_statefulset_caution(evolve(advice, side_effects=(effect,)), limit.manifest)
-    if limit.manifest is None or _requests_below_limit(limit.manifest):
-        return advice  # A replica with such a request would show no change.
-    progress = limit.replicas.progress(_requests_below_limit)
-    return with_progress(advice, progress, "a request below the limit") if progress else advice
-
-
-def _requests_below_limit(pod: Pod) -> bool:
-    return not limits_declared(pod) or pod_request(pod) < pod_limit(pod)
+    advice = with_statefulset_caution(evolve(advice, side_effects=(effect,)), pod)
+    return unless_request_is_lowered(advice, pod, limit.replicas)
 
 
 def reduce_dirty_pages(incident: Incident) -> Advice:
