@@ -8,9 +8,7 @@ from typing import Any
 
 import pytest
 
-from memqos.errors import InputError
-from memqos.formats.documents import parse_documents
-from memqos.manifests.objects import iterate_objects
+from tests.support.case_objects import as_list, objects_in
 from tests.support.cases import case_directories, load_case
 from tests.support.oom_logs import killed_pod, log_text
 from tests.support.program import memqos
@@ -27,22 +25,6 @@ def case_inputs() -> Iterator[tuple[Path | None, Path | None]]:
                 paths = {word: directory / name for word, name in pairwise(step.run)}
                 after = {word: path for word, path in paths.items() if path.is_file()}
                 yield after.get("--kernel-log") or after.get("explain-oom"), after.get("-f")
-
-
-def objects_in(file: Path) -> list[Any]:
-    """Return the Pods and Events in a file, or nothing if it holds anything else."""
-    try:
-        documents = parse_documents(file.read_bytes(), file.name)
-        items = [item for document in documents for item in iterate_objects(document.data)]
-    except InputError:
-        return []
-    if any(item.kind not in ("Pod", "Event") for item in items):
-        return []
-    return [{**item.body, "kind": item.kind} for item in items]
-
-
-def as_list(objects: list[Any]) -> bytes:
-    return json.dumps({"apiVersion": "v1", "items": objects, "kind": "List"}, indent=4).encode()
 
 
 def explain(*arguments: str | Path, stdin: bytes) -> Any:
