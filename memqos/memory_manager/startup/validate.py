@@ -509,7 +509,7 @@ def _has_unseen_overrides(inputs: ValidationInput) -> bool:
         return False
     source = inputs.config.source
     are_generated_from_input = source.is_pool and source.distribution.generates_config
-    return not source.shows_flags and not are_generated_from_input
+    return not (source.shows_flags or source.is_flags_only or are_generated_from_input)
 
 
 def _known_version(inputs: ValidationInput) -> int | None:
