@@ -66,8 +66,7 @@ def add_statuses(
     which usually give only an address, get the name of their node.
     """
     names = _names_by_uid(pods)
-    addresses = _node_addresses(objects)
-    events = [_with_node_name(event, nodes, addresses) for event in log.events]
+    events = list(_with_node_names(log, nodes, _node_addresses(objects)))
     skipped = list(log.skipped)
     exits = {(item.pod, item.container, item.when): item for item in log.exits}
     logged = defaultdict(list)
@@ -139,13 +138,20 @@ def _is_on_node(event: OOMEvent, node: str, addresses: _Addresses) -> bool:
     return is_host_of(event.node, node) or (event.node, node) in addresses or not event.node
 
 
-def _with_node_name(event: OOMEvent, nodes: Collection[str], addresses: _Addresses) -> OOMEvent:
-    if event.action is None:
-        return event
-    matches = [node for node in nodes if _is_on_node(event, node, addresses)]
-    if len(matches) != 1:
-        return event
-    return evolve(event, action=evolve(event.action, node_name=matches[0]))
+def _with_node_names(
+    log: ParsedLog, nodes: Collection[str], addresses: _Addresses
+) -> Iterator[OOMEvent]:
+    """Give each Talos action the one of `nodes` that it is from, if that can be told."""
+    for event in log.events:
+        if event.action is None:
+            yield event
+            continue
+        matches = list(nodes)
+        # The log of one host needs no match: talosctl may use an address that no pod lists.
+        if len(log.hosts) > 1:
+            matches = [node for node in matches if _is_on_node(event, node, addresses)]
+        name = matches[0] if len(matches) == 1 else None
+        yield evolve(event, action=evolve(event.action, node_name=name))
 
 
 class _Timeline:

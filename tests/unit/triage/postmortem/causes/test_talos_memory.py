@@ -395,3 +395,19 @@ def test_unrecorded_pod_is_not_suspected_in_an_aftermath_or_on_another_node(late
     analysis = explain(holding(1000, 0, "node-21") + later, guaranteed("2Gi"))
 
     assert is_model_suspected(analysis) == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("host", "others", "is_suspected"),
+    [
+        pytest.param("203.0.113.9", [], True, id="public-address"),
+        pytest.param("203.0.113.9", [pod("a", 50, host=22)], False, id="several-nodes"),
+        pytest.param("node-22", [], False, id="other-name"),
+    ],
+)
+def test_record_with_an_unlisted_address_belongs_to_the_only_listed_node(
+    host: str, others: list[dict[str, Any]], is_suspected: bool
+) -> None:
+    analysis = explain(holding(1000, 0, host), guaranteed("2Gi"), *others)
+
+    assert is_model_suspected(analysis) == [is_suspected]
