@@ -48,7 +48,9 @@ def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> 
     try:
         result = check_killable(config, pods, protected=protected)
     except InputError as error:  # The notes can explain why there are no pods.
-        reason = inputs.notes[0] if inputs.notes else NO_WORKLOADS
+        notes = (note for item in admitted.values() for note in item.report.notes)
+        reasons = (note for note in notes if note != NO_WORKLOADS and not note.is_detail)
+        reason = next(reasons, NO_WORKLOADS)
         raise InputError(f"{error}: {reason.message}", source=scan.paths[0]) from None
     return evolve(result, report=result.report + inputs)
 

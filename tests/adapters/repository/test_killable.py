@@ -21,6 +21,12 @@ UNLIMITED_BASE = {
     "base/kustomization.yaml": "resources: [web.yaml]",
     "base/web.yaml": deployment(None),
 }
+RELEASE = """\
+apiVersion: helm.toolkit.fluxcd.io/v2
+kind: HelmRelease
+metadata: {name: web}
+spec: {chart: {spec: {chart: web}}}
+"""
 
 
 def protect(pattern: str, *options: str) -> CommandResult:
@@ -110,3 +116,12 @@ def test_missing_kustomize_is_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nonexistent")
 
     assert protect("default/web").code == 3
+
+
+def test_hidden_folder_is_not_given_as_the_reason_for_missing_pods() -> None:
+    write_files({".github/ci.yaml": "name: ci", "release.yaml": RELEASE})
+
+    result = memqos("list-killable", ".")
+
+    assert result.code == 3
+    assert "HelmRelease" in result.err
