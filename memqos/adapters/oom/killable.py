@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection, Iterable, Iterator
 
 from attrs import evolve
@@ -15,7 +16,7 @@ from memqos.manifests.resolve import NO_WORKLOADS, Admitted, admit, admit_valid
 from memqos.memory_qos.plan.target_report import unapplied_limit_range_notes
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_check import ConfigCheck
-from memqos.oom.killable import KillablePods, check_killable
+from memqos.oom.killable import KillablePods, check_killable, check_unrendered_releases
 from memqos.reporting.findings import Note, Report
 
 
@@ -38,6 +39,9 @@ def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> 
     }
     inputs = sum((item.report for item in admitted.values()), scan.report)
     inputs += Report(notes=unapplied_limit_range_notes(scan.targets, admitted))
+    # A file or a pipe can be Flux's rendered output, which has both the releases and their pods.
+    if any(map(os.path.isdir, scan.paths)):
+        inputs += check_unrendered_releases(inputs, protected)
     inputs = evolve(
         inputs, notes=_adapt_notes(inputs.notes), unchecked=_adapt_notes(inputs.unchecked)
     )

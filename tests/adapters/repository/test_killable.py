@@ -125,3 +125,22 @@ def test_hidden_folder_is_not_given_as_the_reason_for_missing_pods() -> None:
 
     assert result.code == 3
     assert "HelmRelease" in result.err
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code"),
+    [
+        ([".", "--protect", "default/*"], 3),
+        ([".", "--protect", "default/web"], 3),
+        ([".", "--protect", "default/db"], 0),
+        (["."], 0),
+        (["app/all.yaml", "--protect", "default/*"], 0),
+    ],
+)
+def test_wildcard_is_unknown_in_a_directory_with_a_helm_release(
+    arguments: list[str], code: int
+) -> None:
+    manifests = f"{RELEASE}---\n{deployment(name='db')}"
+    write_files({"app/kustomization.yaml": "resources: [all.yaml]", "app/all.yaml": manifests})
+
+    assert memqos("list-killable", *arguments).code == code
