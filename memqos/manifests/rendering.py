@@ -20,7 +20,8 @@ from memqos.reporting.rules.manifests import NOT_RENDERED
 
 #: Not a complete command, because without the user's options it would plan another node.
 PIPE_TO_PLAN = "pipe the output to 'memqos plan-cgroups -' with the same options"
-PIPE_TO_KILLABLE = "pipe the output to 'memqos list-killable -' with the same options"
+#: For the notes of a scan, which several commands show.
+PIPE_TO_SAME_COMMAND = "pipe the output to the same memqos command, with '-' as its only path"
 _MISSING_DEPENDENCY = "missing in charts/ directory"
 _DOWNLOAD_ALL = (
     "Download the dependencies of all charts with examples/ci/build_chart_dependencies.py "
@@ -178,7 +179,9 @@ def describe_failure(error: MemqosError, file: str, *, verbose: bool) -> str:
     reason = _diagnosis(error, verbose=verbose)
     command = _command(error, _directory(file))
     if error.cause in _BUILD_OPTIONS:
-        return f"{reason}. If you trust the kustomization, run {command} and {PIPE_TO_PLAN}"
+        return (
+            f"{reason}. If you trust the kustomization, run {command} and {PIPE_TO_SAME_COMMAND}"
+        )
     if error.cause is not Cause.DEPENDENCY:
         return reason if verbose else f"{reason}. Pass -v to see the error (or run: {command})"
     # Helm's own message suggests a command that fails until the repositories are added.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection
 
 from attrs import evolve
 
@@ -11,7 +11,6 @@ from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.rendering import PIPE_TO_KILLABLE, PIPE_TO_PLAN
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted, admit, admit_valid
 from memqos.memory_qos.plan.target_report import unapplied_limit_range_notes
 from memqos.oom.config import OOMConfig
@@ -42,9 +41,8 @@ def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> 
     # A file or a pipe can be Flux's rendered output, which has both the releases and their pods.
     if any(map(os.path.isdir, scan.paths)):
         inputs += check_unrendered_releases(inputs, protected)
-    inputs = evolve(
-        inputs, notes=_adapt_notes(inputs.notes), unchecked=_adapt_notes(inputs.unchecked)
-    )
+    # A target without pods needs no note.
+    inputs = evolve(inputs, notes=(note for note in inputs.notes if note != NO_WORKLOADS))
 
     pods = [workload.pod for item in admitted.values() for workload in item.workloads]
     if not pods and not inputs.is_conclusive:
@@ -78,10 +76,3 @@ def _admit_rendered(target: ManifestSet) -> Admitted:
         for path, error in errors.items()
     )
     return evolve(admitted, report=admitted.report + Report(unchecked=unchecked))
-
-
-def _adapt_notes(notes: Iterable[Note]) -> Iterator[Note]:
-    """Make the scan's advice name this command. A target without pods needs no note."""
-    for note in notes:
-        if note != NO_WORKLOADS:
-            yield evolve(note, message=note.message.replace(PIPE_TO_PLAN, PIPE_TO_KILLABLE))

@@ -30,7 +30,7 @@ from memqos.adapters.repository.workspace import COPY, Workspace, open_workspace
 from memqos.errors import InputError
 from memqos.formats.documents import Document, iterate_documents
 from memqos.manifests.kustomization import forward_to, is_empty, replaceable_files
-from memqos.manifests.rendering import PIPE_TO_PLAN, Cause, RenderError, build_command
+from memqos.manifests.rendering import PIPE_TO_SAME_COMMAND, Cause, RenderError, build_command
 from memqos.manifests.workload import pop_origin
 
 
@@ -80,7 +80,7 @@ def _most_serious_error(kustomization: Kustomization) -> InputError:
 
 def _refusal_message(kustomization: Kustomization, problem: str) -> str:
     build = build_command(kustomization.directory)
-    return f"{problem}; if you trust it, run {build} and {PIPE_TO_PLAN}"
+    return f"{problem}; if you trust it, run {build} and {PIPE_TO_SAME_COMMAND}"
 
 
 def _copy_inputs(kustomization: Kustomization, workspace: Workspace) -> str:

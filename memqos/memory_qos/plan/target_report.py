@@ -13,7 +13,7 @@ from attrs import evolve
 
 from memqos.base.wording import counted, format_names
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.rendering import PIPE_TO_PLAN
+from memqos.manifests.rendering import PIPE_TO_PLAN, PIPE_TO_SAME_COMMAND
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted
 from memqos.reporting.advice import MissingInput, fix
 from memqos.reporting.findings import Finding, Note, Report
@@ -96,6 +96,6 @@ def unapplied_limit_range_notes(
         yield Note(
             f"did not apply {counted(len(unapplied), 'LimitRange')} ({format_names(unapplied)}) "
             f"to workloads that are rendered separately ({format_names(affected_targets)}). If "
-            f"they belong to the same cluster, render them together and {PIPE_TO_PLAN}",
+            f"they belong to the same cluster, render them together and {PIPE_TO_SAME_COMMAND}",
             is_essential=True,
         )
