@@ -14,6 +14,8 @@ from memqos.base._util import StrEnum, parse_int
 from memqos.errors import QuantityError
 
 
+MIB = 1024 * 1024
+MAX_INT32 = 2**31 - 1
 MAX_INT64 = 2**63 - 1
 #: The value of `Quantity.nanos` for a quantity of 1.
 NANO = 10**9

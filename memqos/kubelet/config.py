@@ -10,7 +10,7 @@ from typing import Any
 from attrs import Factory, evolve, field, fields_dict, frozen
 
 from memqos.base.distributions import TALOS, UPSTREAM, Distribution
-from memqos.base.quantity import Quantity, parse_exact_quantity
+from memqos.base.quantity import MAX_INT32, Quantity, parse_exact_quantity
 from memqos.base.versions import NEWEST_KUBELET, TalosVersion
 from memqos.errors import InputError, QuantityError, redact
 from memqos.formats import fields
@@ -43,7 +43,6 @@ EVICTION_SIGNALS = (
 )
 
 _KIND = "KubeletConfiguration"
-_MAX_INT32 = 2**31 - 1
 _DEFAULT_EVICTION_HARD = "100Mi"
 MEMORY_AVAILABLE = "memory.available"
 #: The number before a percent sign, such as 5, 7.5 or 1e1.
@@ -192,7 +191,7 @@ def _reservation(value: object, path: str) -> MemoryReservation:
     item = fields.mapping(value, path)
     limits = fields.mapping(item.get("limits"), f"{path}.limits")
     return MemoryReservation(
-        fields.integer(item.get("numaNode") or 0, f"{path}.numaNode", low=0, high=_MAX_INT32),
+        fields.integer(item.get("numaNode") or 0, f"{path}.numaNode", low=0, high=MAX_INT32),
         {
             name: fields.quantity(amount, fields.member(f"{path}.limits", name))
             for name, amount in limits.items()

@@ -13,7 +13,7 @@ from collections.abc import Collection, Mapping
 
 from attrs import evolve
 
-from memqos.base.quantity import bytes_quantity, parse_exact_quantity
+from memqos.base.quantity import MIB, bytes_quantity, parse_exact_quantity
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
@@ -29,7 +29,6 @@ from memqos.kubelet.reservations import (
 )
 
 
-_MIB = 1024 * 1024
 #: The amount to propose if nothing suggests another. It is kubelet's default eviction threshold.
 _DEFAULT_RESERVATION = "100Mi"
 
@@ -192,7 +191,7 @@ def with_absolute_threshold(
 
 
 def _round_up_to_mib(size: int) -> int:
-    return (size + _MIB - 1) // _MIB * _MIB
+    return (size + MIB - 1) // MIB * MIB
 
 
 def _with_threshold(config: KubeletConfig, amount: str) -> KubeletConfig:
@@ -209,7 +208,7 @@ def split_evenly(required: int, headroom: Mapping[int, int]) -> dict[int, int]:
     open_nodes = dict(headroom)
     unassigned = required
     while open_nodes:
-        even_share = unassigned // len(open_nodes) // _MIB * _MIB
+        even_share = unassigned // len(open_nodes) // MIB * MIB
         too_small = {node: size for node, size in open_nodes.items() if size < even_share}
         if not too_small:
             shares |= dict.fromkeys(open_nodes, even_share)

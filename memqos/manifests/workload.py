@@ -8,6 +8,7 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
+from memqos.base.quantity import MAX_INT32
 from memqos.errors import InputError, UnrenderedError
 from memqos.formats import fields
 from memqos.formats.documents import Document
@@ -25,7 +26,6 @@ MEMORY_REQUEST = "resources.requests.memory"
 #: Set by kustomize with ``buildMetadata: [originAnnotations]``.
 _ORIGIN_ANNOTATION = "config.kubernetes.io/origin"
 _IGNORE_ANNOTATION = "memqos/ignore"
-_MAX_INT32 = 2**31 - 1
 _MAX_REPLICAS = 100_000
 #: All workloads share this to save memory. A MappingProxyType could not be pickled.
 _EMPTY: Mapping[Any, Any] = {}
@@ -316,7 +316,7 @@ def _replicas(kind: str, spec: Mapping[str, object], path: str) -> int:
     def count(name: str, *, default: int) -> int:
         if spec.get(name) is None:
             return default
-        return fields.integer(spec[name], f"{path}.{name}", low=0, high=_MAX_INT32)
+        return fields.integer(spec[name], f"{path}.{name}", low=0, high=MAX_INT32)
 
     if kind in ("DaemonSet", "PodTemplate"):
         return 1

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from attrs import evolve, frozen
 
 from memqos.base.qos import QOSClass
-from memqos.base.quantity import MAX_INT64, NANO, bytes_quantity, format_bytes
+from memqos.base.quantity import MAX_INT64, MIB, NANO, bytes_quantity, format_bytes
 from memqos.manifests.names import is_object_name, is_pod_reference
 from memqos.manifests.pod import (
     Container,
@@ -41,7 +41,6 @@ NODE_SERVICE = re.compile(
     r"(?:kubelet|kubelite|k3s|rke2|k0s|microshift|containerd|crio|docker)"
     r"(?:d|worker|controller|[ -](?:server|agent|shim))?(?:\.service)?"
 )
-_MIB = 1 << 20
 # From this MaxRAMPercentage on, the heap leaves too little of any limit for the rest of a JVM.
 _HIGH_HEAP_PERCENT = 90
 
@@ -271,7 +270,7 @@ def raise_request(limit: ReachedLimit, explanation: str, usage_bytes: int | None
         # Round up, because kubelet evicts a pod early even if it is only just above its request.
         size = min(_round_up_to_mib(usage_bytes), highest_request)
         request = to_bytes(container.requests.memory)
-        if size - request >= _MIB:
+        if size - request >= MIB:
             sizes[memory_field(container)] = size
             if size >= usage_bytes:
                 explanation += " The recorded usage is a starting point for the request."
@@ -355,7 +354,7 @@ def _explain_earlier_peak(field: str, peak: Peak) -> str:
 def doubled_bytes(limit: ReachedLimit) -> int | None:
     """Return the new limit in whole MiB, or None if the old one is unknown or implausible."""
     size = limit.size_bytes
-    if size is None or not _MIB <= size < MAX_INT64 // 4:
+    if size is None or not MIB <= size < MAX_INT64 // 4:
         return None
     # The limit of a pod's cgroup also includes the other containers and the overhead.
     stated = limit.stated_bytes
@@ -365,7 +364,7 @@ def doubled_bytes(limit: ReachedLimit) -> int | None:
 
 
 def _round_up_to_mib(size: int) -> int:
-    return -(-size // _MIB) * _MIB
+    return -(-size // MIB) * MIB
 
 
 def _total_bytes(limit: ReachedLimit, size: int) -> int:

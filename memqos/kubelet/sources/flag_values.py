@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from memqos.base._util import parse_int
-from memqos.base.quantity import parse_exact_quantity
+from memqos.base.quantity import MAX_INT32, parse_exact_quantity
 from memqos.errors import InputError
 from memqos.kubelet.config import eviction_threshold_bytes
 
@@ -21,7 +21,6 @@ GO_BOOLEANS: Final = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
     **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
 }
-_MAX_INT32: Final = 2**31 - 1
 
 
 def parse_boolean(text: str) -> bool:
@@ -81,7 +80,7 @@ def parse_reserved_memory(text: str) -> list[dict[str, Any]]:
 def _parse_numa_reservation(entry: str) -> dict[str, Any]:
     malformed = "an item is not of the form NODE:RESOURCE=QUANTITY[,…]"
     node, colon, limits = entry.partition(":")
-    if not colon or not re.fullmatch("[0-9]{1,10}", node) or parse_int(node) > _MAX_INT32:
+    if not colon or not re.fullmatch("[0-9]{1,10}", node) or parse_int(node) > MAX_INT32:
         raise InputError(malformed)
     if re.search(r",[0-9]+:", limits):  # as in 0:memory=1Gi,1:memory=1Gi
         raise InputError(

@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from attrs import evolve
 
-from memqos.base.quantity import bytes_quantity
+from memqos.base.quantity import MIB, bytes_quantity
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.config import KubeletConfig, MemoryReservation
 from memqos.kubelet.reservation_repairs import split_evenly, with_absolute_threshold
@@ -15,9 +15,8 @@ from memqos.memory_manager.policy.machine import Machine, NUMANode, SystemReserv
 from memqos.memory_manager.state import MEMORY
 
 
-_MIB = 1024 * 1024
 #: The headroom for a kernel image of unknown size. Few kernels are larger.
-DEFAULT_IMAGE_BYTES = 128 * _MIB
+DEFAULT_IMAGE_BYTES = 128 * MIB
 
 
 def image_headroom(image: KernelImage | None) -> int:

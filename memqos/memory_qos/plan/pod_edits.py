@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 
 from attrs import evolve
 
-from memqos.base.quantity import bytes_quantity, parse_exact_quantity
+from memqos.base.quantity import MIB, bytes_quantity, parse_exact_quantity
 from memqos.manifests.admission import limit_range_violation
 from memqos.manifests.owners import STATIC_POD
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources, to_bytes
@@ -16,7 +16,6 @@ from memqos.reporting.findings import Finding
 
 
 IN_TEMPLATE = "If a pod has a controller, change its resources in the pod template."
-_MIB = 1 << 20
 _LISTS = {
     ContainerRole.APP: "containers",
     ContainerRole.INIT: "initContainers",
@@ -115,7 +114,7 @@ def with_rejection(advice: Advice, edit: Edit, violation: str) -> Advice:
 
 
 def _quantity(size: int | str) -> str:
-    return size if isinstance(size, str) else str(bytes_quantity(size // _MIB * _MIB or size))
+    return size if isinstance(size, str) else str(bytes_quantity(size // MIB * MIB or size))
 
 
 def _definition(pod: Pod) -> str:
@@ -149,14 +148,14 @@ def _scale(requests: Mapping[str, int], factor: float) -> dict[str, int]:
     1Mi, and the larger requests are reduced further instead. Otherwise, every request is
     multiplied by `factor`, even if the result is below 1Mi.
     """
-    small = {path: size for path, size in requests.items() if size * factor < _MIB}
-    reduced_factor = factor - len(small) * _MIB / max(requests.values(), default=1)
+    small = {path: size for path, size in requests.items() if size * factor < MIB}
+    reduced_factor = factor - len(small) * MIB / max(requests.values(), default=1)
     if reduced_factor < factor / 2:  # No request is large enough to make room.
         return {path: max(1, int(size * factor)) for path, size in requests.items()}
     return {
-        path: _MIB if path in small else int(size * reduced_factor)
+        path: MIB if path in small else int(size * reduced_factor)
         for path, size in requests.items()
-        if size > _MIB
+        if size > MIB
     }
 
 

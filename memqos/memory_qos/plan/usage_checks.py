@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from attrs import evolve
 
 from memqos.base.qos import QOSClass
-from memqos.base.quantity import format_bytes
+from memqos.base.quantity import MIB, format_bytes
 from memqos.base.wording import counted
 from memqos.cgroup.values import parse_size
 from memqos.core.calculator import memory_high
@@ -39,7 +39,6 @@ NO_TMPFS: Final = Note(
 )
 
 _NO_USAGE: Final = SkippedCheck(rules.WOULD_STALL.code, MissingInput.USAGE)
-_MIB: Final = 1 << 20
 _FACTORS: Final = [percent / 100 for percent in range(1, 101)]
 _CLASS_PATHS: Final = {
     QOSClass.GUARANTEED: "/kubepods",
@@ -281,7 +280,7 @@ def _check(
 def limit_with_headroom(plan: Plan, request: int, usage: int) -> int:
     """Return the lowest limit whose memory.high leaves headroom, in bytes rounded up to a MiB."""
     margin = _needed_high(usage) + plan.node.page_size - request
-    return ceil((request + margin / (plan.config.factor or 1)) / _MIB) * _MIB
+    return ceil((request + margin / (plan.config.factor or 1)) / MIB) * MIB
 
 
 def _raise_limit(plan: Plan, target: _Target, item: ContainerUsage) -> Advice:

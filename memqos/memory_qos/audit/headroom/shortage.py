@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.base.quantity import bytes_quantity
+from memqos.base.quantity import MIB, bytes_quantity
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig
 from memqos.memory_qos.audit.audited import AuditedNode
@@ -30,7 +30,6 @@ from memqos.reporting.findings import Finding
 from memqos.reporting.rules import memory_qos as rules
 
 
-_MIB = 1 << 20
 # A new threshold is a tenth of the node, between kubelet's default and the example in its docs.
 _MIN_THRESHOLD_MIB, _MAX_THRESHOLD_MIB = 100, 500
 
@@ -134,8 +133,8 @@ def _with_shortage_as_cause(stall: Finding, shortage: _Shortage) -> Finding:
 
 def missing_threshold(memory: NodeMemory, config: KubeletConfig) -> Finding:
     """Report that a node that is or was short of memory has no eviction threshold for it."""
-    tenth_mib = (memory.capacity_bytes or 0) // 10 // _MIB
-    size = bytes_quantity(min(max(tenth_mib, _MIN_THRESHOLD_MIB), _MAX_THRESHOLD_MIB) * _MIB)
+    tenth_mib = (memory.capacity_bytes or 0) // 10 // MIB
+    size = bytes_quantity(min(max(tenth_mib, _MIN_THRESHOLD_MIB), _MAX_THRESHOLD_MIB) * MIB)
     value = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(size)}
     explanation = f"Add {MEMORY_AVAILABLE} to evictionHard, with {size} as a starting point."
     if len(value) > 1:
