@@ -1,4 +1,4 @@
-"""Decide whether it is safe to reset a checkpoint, and whether that needs a drain.
+"""Decide whether a reset is safe, which checkpoints it covers, and whether it needs a drain.
 
 A *reset* moves a state file aside, so that kubelet writes a new one. kubelet then no longer knows
 which CPUs or NUMA nodes it has assigned to the pods that are running.
@@ -10,10 +10,16 @@ import re
 
 from attrs import evolve
 
-from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT, UNPINNED
+from memqos.base.wording import sentence
+from memqos.kubelet.validation.rejections import (
+    CPU_CHECKPOINT,
+    MEMORY_CHECKPOINT,
+    UNPINNED,
+    state_caution,
+)
 from memqos.memory_manager.remediation.config_fixes import loses_pinning, with_fields
 from memqos.memory_manager.remediation.remedy import Action, Remedy
-from memqos.memory_manager.startup.validate import ValidationInput
+from memqos.memory_manager.startup.validate import ValidationInput, is_draft, seen_state_files
 
 
 # Matches "policyName":"Static", even in a state file that is too damaged to parse.
@@ -67,6 +73,25 @@ def reset_needs_drain(inputs: ValidationInput, state_file: str = MEMORY_CHECKPOI
 
 def _records_static_policy(state: bytes | None) -> bool:
     return _STATIC_POLICY.search(state or b"") is not None
+
+
+def cover_unseen_checkpoints(inputs: ValidationInput, remedy: Remedy) -> Remedy:
+    """Extend a reset to the checkpoints that memqos did not read, or add a caution about them.
+
+    The CPU Manager and the Memory Manager each reject a checkpoint that was written with another
+    policy or reservation. A configuration can therefore fail on a file that was not in the inputs.
+    """
+    if inputs.config is None or remedy.action in (Action.NONE, Action.REBASELINE):
+        return remedy
+    if remedy.action is Action.RESET and remedy.needs_drain and inputs.checkpoint is not None:
+        # The node will be drained anyway, so the reset can include the CPU Manager's file.
+        return with_unseen_cpu_state(inputs, remedy)
+    checks_node_as_configured = inputs.coverage.is_node and not is_draft(inputs)
+    if checks_node_as_configured:
+        return remedy
+    corrected_config = inputs.config.with_fields(remedy.fields)
+    cautions = state_caution(corrected_config, seen_state_files(inputs))
+    return evolve(remedy, precautions=tuple(map(sentence, cautions)))
 
 
 def with_unseen_cpu_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:

@@ -34,8 +34,9 @@ from memqos.memory_manager.remediation.advisor import advise_failure
 from memqos.memory_manager.remediation.changes import TOTAL, Changes
 from memqos.memory_manager.remediation.node_access import NodeAccess
 from memqos.memory_manager.remediation.remedy import Remedy
+from memqos.memory_manager.remediation.resets import cover_unseen_checkpoints
 from memqos.memory_manager.remediation.steps import has_generic_summary
-from memqos.memory_manager.reports.failures import MemoryFailure, cover_unseen_checkpoints
+from memqos.memory_manager.reports.failures import MemoryFailure
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.reporting.advice import edited_fields
