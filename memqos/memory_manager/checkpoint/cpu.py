@@ -44,6 +44,10 @@ class CPUState:
     has_valid_checksum: bool
     has_container_ids: bool = False
 
+    def with_pod_cpus_assigned(self) -> CPUState:
+        """Also count as assigned the CPUs that a pod holds besides those of its containers."""
+        return evolve(self, assigned=self.assigned | (self.pod_assigned - self.shared))
+
 
 def parse_cpu_state(checkpoint: bytes, minor_version: int) -> CPUState:
     """Parse ``cpu_manager_state`` as the given kubelet version does.

@@ -9,8 +9,6 @@ CPUs 0-7 are online, 2-3 assigned and 4-7 shared, it *omits* 0-1, which were str
 
 from __future__ import annotations
 
-from attrs import evolve
-
 from memqos.errors import InputError
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig
@@ -77,10 +75,9 @@ def _comparable_state(inputs: ValidationInput, config: KubeletConfig) -> CPUStat
         return None
     if not state.has_valid_checksum or state.policy not in CPU_POLICIES:
         return None
-    # A pod with pod-level resources can hold CPUs that none of its containers is assigned.
-    # They must not look omitted.
-    held_by_pods = state.pod_assigned - state.shared
-    return evolve(state, assigned=state.assigned | held_by_pods)
+    # `check_cpu_state` counts a pod's CPUs only with PodLevelResourceManagers, as kubelet does.
+    # Here they always count: if that gate was since disabled, they must not look reserved.
+    return state.with_pod_cpus_assigned()
 
 
 def _may_have_same_cpus(state: CPUState, online: frozenset[int], reserved: frozenset[int]) -> bool:

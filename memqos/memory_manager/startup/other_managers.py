@@ -150,8 +150,7 @@ def check_cpu_state(
     except InputError:
         return _stale("is corrupted")
     if pod_level_gate and state.shared:
-        # A pod with pod-level resources holds CPUs of its own, besides those of its containers.
-        state = evolve(state, assigned=state.assigned | (state.pod_assigned - state.shared))
+        state = state.with_pod_cpus_assigned()
     if config is None or (config.source.is_partial and config.cpu_manager_policy == "none"):
         outcome = _check_without_config(state, config, online_cpus)
     elif _has_unclear_cpu_setting(config, minor_version, online_cpus):

@@ -17,6 +17,7 @@ from memqos.placement.site import ConfigFiles, Site
 from memqos.placement.undo import place_undo
 from memqos.reporting.advice import Undo, fix
 from tests.support.static_node import GIB, MIB, machine, reserved_memory, static_node
+from tests.support.vectors import v3_text
 
 
 POLICY_NONE = {"memoryManagerPolicy": "None"}
@@ -128,6 +129,24 @@ def test_changed_cpu_reservation_is_named_without_a_value_or_a_promise(
     assert advice.condition
     assert restored(advice) == []
     assert "without a drain" not in advice.explanation
+
+
+def test_cpus_of_a_pod_are_not_taken_for_reserved_once_their_gate_is_disabled() -> None:
+    state = {
+        "policyName": "static",
+        "defaultCpuSet": "0,3",
+        "podEntries": {"db": {"cpuSet": "1-2"}},
+    }
+    inputs = static_node(
+        CPU_STATIC | {"featureGates": {"PodLevelResourceManagers": False}},
+        cpu_checkpoint=v3_text(state).encode(),
+        online_cpus=frozenset(range(4)),
+    )
+
+    finding = validate_checkpoint(inputs).report.findings[0]
+
+    assert finding.code == "cpu-manager-state"
+    assert finding.advice.undo is None
 
 
 @pytest.mark.parametrize(
