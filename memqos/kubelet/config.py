@@ -43,8 +43,15 @@ EVICTION_SIGNALS = (
 )
 
 _KIND = "KubeletConfiguration"
-_DEFAULT_EVICTION_HARD = "100Mi"
 MEMORY_AVAILABLE = "memory.available"
+#: kubelet's default for ``evictionHard``.
+DEFAULT_EVICTION_HARD = {
+    MEMORY_AVAILABLE: "100Mi",
+    "nodefs.available": "10%",
+    "nodefs.inodesFree": "5%",
+    "imagefs.available": "15%",
+    "imagefs.inodesFree": "5%",
+}
 #: The number before a percent sign, such as 5, 7.5 or 1e1.
 _PERCENT = r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?"
 _MAX_PERCENT = 1e9  # out of range, but does not overflow a float32
@@ -331,10 +338,10 @@ class KubeletConfig:
     @property
     def memory_available(self) -> str | None:
         """The hard eviction threshold in effect: a quantity, a percentage, or None."""
-        if self.eviction_hard is None:
-            return _DEFAULT_EVICTION_HARD
-        default = _DEFAULT_EVICTION_HARD if self.merge_default_eviction_settings else None
-        return self.eviction_hard.get(MEMORY_AVAILABLE, default)
+        thresholds = eviction_hard_or_default(self)
+        if self.merge_default_eviction_settings:
+            thresholds = {**DEFAULT_EVICTION_HARD, **thresholds}
+        return thresholds.get(MEMORY_AVAILABLE)
 
     @property
     def has_relative_threshold(self) -> bool:
@@ -512,6 +519,20 @@ def find_misspelled_fields(config: Mapping[str, object]) -> dict[str, str]:
         for error in unknown_fields(_KIND, dict(config))
         if error.similar in _SETTINGS
     }
+
+
+def eviction_hard_or_default(config: KubeletConfig) -> Mapping[str, str]:
+    """Return ``evictionHard``, or kubelet's default if it is unset.
+
+    An edit must start from this value, because setting one signal disables the defaults of the
+    others, such as those for a full disk.
+    """
+    return DEFAULT_EVICTION_HARD if config.eviction_hard is None else config.eviction_hard
+
+
+def eviction_hard_with_memory(config: KubeletConfig, threshold: str) -> dict[str, str]:
+    """Return an ``evictionHard`` that sets ``memory.available`` and keeps the other signals."""
+    return {**eviction_hard_or_default(config), MEMORY_AVAILABLE: threshold}
 
 
 def eviction_threshold_bytes(threshold: str | None, capacity_bytes: int) -> int:

@@ -17,6 +17,7 @@ from memqos.base.quantity import MIB, bytes_quantity, parse_exact_quantity
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
+    eviction_hard_with_memory,
     eviction_threshold_bytes,
     reservation_bytes,
     unknown_reservations,
@@ -130,7 +131,7 @@ def _fields_in_whole_bytes(config: KubeletConfig) -> dict[str, object]:
     threshold = config.memory_available or "0"
     if not threshold.endswith("%") and not parse_exact_quantity(threshold).is_integer:
         rounded = bytes_quantity(parse_exact_quantity(threshold).value)
-        fields["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(rounded)}
+        fields["evictionHard"] = eviction_hard_with_memory(config, str(rounded))
     return fields
 
 
@@ -195,7 +196,7 @@ def _round_up_to_mib(size: int) -> int:
 
 
 def _with_threshold(config: KubeletConfig, amount: str) -> KubeletConfig:
-    return evolve(config, eviction_hard={**(config.eviction_hard or {}), MEMORY_AVAILABLE: amount})
+    return evolve(config, eviction_hard=eviction_hard_with_memory(config, amount))
 
 
 def split_evenly(required: int, headroom: Mapping[int, int]) -> dict[int, int]:

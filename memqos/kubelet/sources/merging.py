@@ -17,19 +17,11 @@ from attrs import evolve
 from memqos.base.distributions import first_recognized
 from memqos.errors import InputError
 from memqos.formats.fields import lookup, mapping
-from memqos.kubelet.config import parse_kubelet_config
+from memqos.kubelet.config import DEFAULT_EVICTION_HARD, parse_kubelet_config
 from memqos.kubelet.sources.fragment import ConfigFragment, find_unread
 from memqos.kubelet.sources.talos_patch import TalosPatchError, merge_talos_patch
 
 
-#: kubelet's default for ``evictionHard``.
-DEFAULT_EVICTION_HARD: Final = {
-    "memory.available": "100Mi",
-    "nodefs.available": "10%",
-    "nodefs.inodesFree": "5%",
-    "imagefs.available": "15%",
-    "imagefs.inodesFree": "5%",
-}
 #: In the file that Talos generates for kubelet, these fields do not show what the machine
 #: configuration has, and so what a patch would be merged with.
 _TALOS_GENERATED: Final = ("systemReserved", "evictionHard", "reservedMemory")

@@ -14,7 +14,12 @@ from attrs import evolve, field, frozen
 from memqos.base.quantity import bytes_quantity, is_hugepages
 from memqos.base.wording import join_words
 from memqos.errors import InputError, redact
-from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, unknown_reservations
+from memqos.kubelet.config import (
+    MEMORY_AVAILABLE,
+    KubeletConfig,
+    eviction_hard_with_memory,
+    unknown_reservations,
+)
 from memqos.kubelet.validation.choices import MEMORY_POLICIES
 from memqos.memory_manager.policy.config import node_reservation, recorded_reservations
 from memqos.memory_manager.policy.machine import Machine, SystemReserved
@@ -166,7 +171,7 @@ def _total_fields(config: KubeletConfig, totals: Mapping[str, int]) -> dict[str,
     return {
         "systemReserved": system | _quantities(totals),
         "kubeReserved": kube,
-        "evictionHard": {**(config.eviction_hard or {}), MEMORY_AVAILABLE: "0%"},
+        "evictionHard": eviction_hard_with_memory(config, "0%"),
     }
 
 

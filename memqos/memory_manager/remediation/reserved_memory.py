@@ -11,9 +11,8 @@ from attrs import evolve, frozen
 from memqos.base.quantity import format_bytes
 from memqos.base.versions import DEFAULT_KUBELET
 from memqos.errors import InputError
-from memqos.kubelet.config import KubeletConfig, same_settings
+from memqos.kubelet.config import KubeletConfig, eviction_hard_or_default, same_settings
 from memqos.kubelet.reservation_repairs import system_reserved_to_match
-from memqos.kubelet.sources.merging import DEFAULT_EVICTION_HARD
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
@@ -296,15 +295,10 @@ def _node_shares(
 def changed_fields(
     config: KubeletConfig, overrides: Mapping[str, Mapping[str, str]]
 ) -> dict[str, Any]:
-    """Merge overrides into the reservation fields, and return the affected fields.
-
-    Setting one eviction signal disables kubelet's defaults for the others, so the defaults are
-    included explicitly.
-    """
-    eviction = config.eviction_hard
+    """Merge overrides into the reservation fields, and return the affected fields."""
     fields = {
         "systemReserved": config.system_reserved,
         "kubeReserved": config.kube_reserved,
-        "evictionHard": DEFAULT_EVICTION_HARD if eviction is None else eviction,
+        "evictionHard": eviction_hard_or_default(config),
     }
     return {name: {**fields[name], **amounts} for name, amounts in overrides.items()}

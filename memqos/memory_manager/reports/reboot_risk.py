@@ -9,7 +9,11 @@ from __future__ import annotations
 
 from memqos.base.quantity import bytes_quantity, format_bytes
 from memqos.core.iomem import KernelImage
-from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
+from memqos.kubelet.config import (
+    KubeletConfig,
+    eviction_hard_with_memory,
+    eviction_threshold_bytes,
+)
 from memqos.memory_manager.policy.config import Tolerance, ToleranceSource
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal
@@ -140,5 +144,5 @@ def _replace_percentage(
     if not result.memory_checks_pass:
         return f"{instruction} To get that size, fix the errors and run this check again.", []
     size = eviction_threshold_bytes(config.memory_available, inputs.machine.capacity_bytes)
-    thresholds = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(bytes_quantity(size))}
+    thresholds = eviction_hard_with_memory(config, str(bytes_quantity(size)))
     return instruction, [Step(edit=Edit(KUBELET_CONFIGURATION, {"evictionHard": thresholds}))]

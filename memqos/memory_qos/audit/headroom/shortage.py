@@ -14,7 +14,7 @@ from attrs import evolve
 
 from memqos.base.quantity import MIB, bytes_quantity
 from memqos.formats.meminfo import meminfo_bytes
-from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig
+from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_hard_with_memory
 from memqos.memory_qos.audit.audited import AuditedNode
 from memqos.memory_qos.audit.headroom.node_memory import MeasuredNode, NodeMemory
 from memqos.memory_qos.audit.headroom.pods import Suspects, describe_suspects, find_suspects
@@ -135,7 +135,7 @@ def missing_threshold(memory: NodeMemory, config: KubeletConfig) -> Finding:
     """Report that a node that is or was short of memory has no eviction threshold for it."""
     tenth_mib = (memory.capacity_bytes or 0) // 10 // MIB
     size = bytes_quantity(min(max(tenth_mib, _MIN_THRESHOLD_MIB), _MAX_THRESHOLD_MIB) * MIB)
-    value = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(size)}
+    value = eviction_hard_with_memory(config, str(size))
     explanation = f"Add {MEMORY_AVAILABLE} to evictionHard, with {size} as a starting point."
     if len(value) > 1:
         explanation += " Keep the other signals, because the new value replaces all of them."
