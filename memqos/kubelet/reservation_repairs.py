@@ -17,6 +17,7 @@ from memqos.base.quantity import MIB, bytes_quantity, parse_exact_quantity
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
+    eviction_hard_or_default,
     eviction_hard_with_memory,
     eviction_threshold_bytes,
     reservation_bytes,
@@ -234,7 +235,7 @@ def memory_fields(config: KubeletConfig, sizes: Mapping[str, int]) -> dict[str, 
     entries = {
         "systemReserved": (config.system_reserved, "memory"),
         "kubeReserved": (config.kube_reserved, "memory"),
-        "evictionHard": (config.eviction_hard or {}, MEMORY_AVAILABLE),
+        "evictionHard": (eviction_hard_or_default(config), MEMORY_AVAILABLE),
     }
     return {
         name: {**current, key: str(bytes_quantity(sizes[name]))}

@@ -7,7 +7,11 @@ import pytest
 from memqos.base.distributions import TALOS
 from memqos.base.quantity import parse_exact_quantity
 from memqos.kubelet.reservation_entries import needs_binary_units, repair_reservation
-from memqos.kubelet.reservation_repairs import split_evenly, system_reserved_to_match
+from memqos.kubelet.reservation_repairs import (
+    split_evenly,
+    system_reserved_to_match,
+    with_excess_removed,
+)
 from memqos.kubelet.reservations import TALOS_RESERVED, allocatable_reservation
 from tests.support.rejections import config_of, reserved_memory
 
@@ -111,3 +115,24 @@ def test_first_numa_node_with_enough_headroom_gets_the_remainder(
     shares = split_evenly(11 * MIB, {node: size * MIB for node, size in enumerate(headroom_mib)})
 
     assert shares == {node: size * MIB for node, size in enumerate(shares_mib)}
+
+
+@pytest.mark.parametrize(
+    ("eviction_hard", "disk_threshold"),
+    [
+        (None, "10%"),
+        ({"memory.available": "100Mi"}, None),
+        ({"memory.available": "100Mi", "nodefs.available": "5%"}, "5%"),
+    ],
+)
+def test_lowered_memory_threshold_keeps_the_disk_threshold_in_effect(
+    eviction_hard: dict[str, str] | None, disk_threshold: str | None
+) -> None:
+    fields = {"memoryManagerPolicy": "Static", "systemReserved": {"memory": "1Gi"}}
+    config = config_of({**fields, "evictionHard": eviction_hard})
+
+    thresholds = with_excess_removed(config, 512 * MIB, None, 128 * MIB).eviction_hard
+
+    assert thresholds is not None
+    assert thresholds["memory.available"] == "64Mi"
+    assert thresholds.get("nodefs.available") == disk_threshold
