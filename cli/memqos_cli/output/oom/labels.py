@@ -24,6 +24,11 @@ def notes_text(notes: Iterable[Note]) -> str:
     return "".join(paragraph(f"Note: {sentence(note_text(note))}", hanging=2) for note in notes)
 
 
+def detail_text(text: str, indent: int = 2) -> str:
+    """Format a paragraph that belongs to the heading above it."""
+    return paragraph(text, indent, hanging=2)
+
+
 def class_label(oom_class: OOMClass) -> str:
     """Return the display name of an OOM class. BestEffort is spelled as in Kubernetes."""
     return "BestEffort" if oom_class is OOMClass.BESTEFFORT else oom_class.label
