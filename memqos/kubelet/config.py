@@ -25,6 +25,8 @@ from memqos.reporting.findings import Location, Note
 
 
 QOS_GATE = "MemoryQoS"
+#: The fields that reserve memory. With the Static policy, the last must equal the others' sum.
+RESERVATION_FIELDS = ("systemReserved", "kubeReserved", "evictionHard", "reservedMemory")
 #: The valid resources in ``systemReserved`` and ``kubeReserved``.
 RESERVABLE = ("cpu", "memory", "ephemeral-storage", "pid")
 #: The eviction signal for the memory that is left below the limit of kubepods.

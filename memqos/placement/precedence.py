@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from memqos.kubelet.config import FIELDS, KubeletConfig
+from memqos.kubelet.config import FIELDS, RESERVATION_FIELDS, KubeletConfig
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.sources.fragment import ConfigFragment
 from memqos.kubelet.sources.overrides import is_drop_in
@@ -19,7 +19,6 @@ from memqos.reporting.advice import KUBELET_CONFIGURATION, Edit
 
 #: The `Edit.target` of flags whose file is unknown, as `KUBELET_CONFIGURATION` is for fields.
 KUBELET_FLAGS = "kubelet's flags"
-_RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved", "evictionHard")
 
 
 class LocatedEdit(NamedTuple):
@@ -104,7 +103,7 @@ def _file_for_new_field(name: str, sources: ConfigFragment) -> str | None:
     last_to_first = [
         file for file, names in reversed(list(sources.fields_by_file.items())) if names
     ]
-    if name in _RESERVATIONS:
+    if name in RESERVATION_FIELDS:
         for related in ("reservedMemory", "memoryManagerPolicy"):
             for file in last_to_first:
                 if related in sources.fields_by_file[file]:

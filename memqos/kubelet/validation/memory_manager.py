@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from memqos.base.quantity import Quantity, bytes_quantity, format_bytes, is_hugepages
 from memqos.base.wording import intended_name, join_words, sentence
 from memqos.errors import redact
-from memqos.kubelet.config import RESERVABLE, KubeletConfig, MemoryReservation
+from memqos.kubelet.config import RESERVABLE, RESERVATION_FIELDS, KubeletConfig, MemoryReservation
 from memqos.kubelet.reservation_repairs import (
     changed_reservation_fields,
     memory_fields,
@@ -298,7 +298,7 @@ def total_flags(config: KubeletConfig) -> dict[str, Location | None]:
     """Return each flag that sets a part of the reserved total, and its place if that was read."""
     return {
         f"--{flag_name(name)}": config.source.flag_locations.get(name)
-        for name in ("systemReserved", "kubeReserved", "evictionHard", "reservedMemory")
+        for name in RESERVATION_FIELDS
         if name in config.source.flag_fields
     }
 

@@ -14,7 +14,7 @@ from attrs import evolve, field, frozen
 
 from memqos.base.versions import DEFAULT_KUBELET
 from memqos.base.wording import intended_name, join_words, sentence
-from memqos.kubelet.config import ConfigSource, KubeletConfig
+from memqos.kubelet.config import RESERVATION_FIELDS, ConfigSource, KubeletConfig
 from memqos.kubelet.sources.flags import flag_form, flag_name
 from memqos.kubelet.validation.choices import new_values
 from memqos.reporting.advice import (
@@ -42,16 +42,7 @@ RESERVED_CPU = ("reservedSystemCPUs", "systemReserved.cpu", "kubeReserved.cpu")
 #: How often to check a configuration again, because correcting one error can reveal another.
 MAX_CORRECTIONS = 10
 #: The fields that the Memory Manager's checks read, and that their edits change.
-MEMORY_FIELDS = frozenset(
-    (
-        "memoryManagerPolicy",
-        "memoryManagerPolicyOptions",
-        "reservedMemory",
-        "systemReserved",
-        "kubeReserved",
-        "evictionHard",
-    )
-)
+MEMORY_FIELDS = ("memoryManagerPolicy", "memoryManagerPolicyOptions", *RESERVATION_FIELDS)
 UNPINNED = "The memory of Guaranteed pods will no longer be pinned to NUMA nodes."
 
 #: Introduces an example in an instruction. A flag has another form than its field.

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.base.wording import sentence
+from memqos.kubelet.config import RESERVATION_FIELDS
 from memqos.kubelet.validation.rejections import (
     MAX_CORRECTIONS,
     combine_edits,
@@ -39,9 +40,6 @@ from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.reporting.advice import MissingInputError, edited_fields
 from memqos.reporting.findings import NO_FURTHER_CAUSE
 from memqos.reporting.rules.kubelet import RESERVATION_EXCEEDS_CAPACITY
-
-
-_RESERVATIONS = frozenset({"reservedMemory", "systemReserved", "kubeReserved", "evictionHard"})
 
 
 #: A failed start, and the remedy with an explanation of that failure.
@@ -164,7 +162,7 @@ def _edits_for(failure: ValidationResult, remedy: Remedy) -> dict[str, object]:
 
     names: Collection[str | None]
     if failure.reason in RESERVATION_ERRORS:
-        names = _RESERVATIONS
+        names = RESERVATION_FIELDS
     elif failure.reason in OPTION_ERRORS:  # A policy option can need a feature gate.
         names = (findings[0].setting, "featureGates")
     else:
@@ -174,7 +172,7 @@ def _edits_for(failure: ValidationResult, remedy: Remedy) -> dict[str, object]:
 
 def _is_caused_by_edits(failure: ValidationResult, edited: Collection[str]) -> bool:
     """Return whether new reservations invalidate a checkpoint that has no error of its own."""
-    if _RESERVATIONS.isdisjoint(edited):
+    if set(edited).isdisjoint(RESERVATION_FIELDS):
         return False
     if isinstance(failure.cause, AssignmentFailure):
         return True
@@ -188,7 +186,7 @@ def _explain_failure(start: _FailedStart) -> str:
     if explanation == NO_FURTHER_CAUSE:  # It adds nothing to kubelet's own message.
         return explanation
     if failure.reason in RESERVATION_ERRORS:  # The explanation lists each part of the total.
-        relies_on_edits = not _RESERVATIONS.isdisjoint(edited)
+        relies_on_edits = not set(edited).isdisjoint(RESERVATION_FIELDS)
     else:  # Of the reservations, a checkpoint records only reservedMemory.
         relies_on_edits = "reservedMemory" in edited
     if relies_on_edits:

@@ -13,6 +13,7 @@ from typing import Any
 from attrs import Factory, evolve, frozen
 
 from memqos.base.distributions import TALOS, UPSTREAM, Distribution
+from memqos.kubelet.config import RESERVATION_FIELDS
 from memqos.kubelet.sources.flags import format_flag
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.remediation.remedy import Remedy
@@ -24,9 +25,7 @@ from memqos.reporting.advice import Advice, AdviceType, Command, Step
 TOLERANCE_OPTION = "--drift-tolerance"
 REBASELINE_SUBCOMMAND = "rebaseline-checkpoint"
 #: The fields whose kubelet flag ``validate-checkpoint`` also accepts, such as --kube-reserved.
-OPTION_FIELDS = frozenset(
-    {"memoryManagerPolicy", "reservedMemory", "systemReserved", "kubeReserved", "evictionHard"}
-)
+OPTION_FIELDS = frozenset({"memoryManagerPolicy", *RESERVATION_FIELDS})
 
 
 @frozen(kw_only=True)
