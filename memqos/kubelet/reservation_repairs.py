@@ -28,6 +28,7 @@ from memqos.kubelet.reservations import (
     TALOS_RESERVED,
     allocatable_reservation,
     capacity_errors,
+    listed_memory_bytes,
 )
 
 
@@ -149,8 +150,7 @@ def system_reserved_to_match(
     if total is not None and total.value == recorded_bytes:
         return {}  # Restoring the recorded reservedMemory instead avoids a drain.
 
-    limits = (item.limits for item in config.reserved_memory)
-    wanted_total = sum(amounts["memory"].value for amounts in limits if "memory" in amounts)
+    wanted_total = listed_memory_bytes(config.reserved_memory)
     threshold = eviction_threshold_bytes(config.memory_available, capacity_bytes or 0)
     if config.has_relative_threshold:  # `with_absolute_threshold` will replace the percentage.
         threshold = _round_up_to_mib(threshold)

@@ -7,7 +7,7 @@ also equal the sum of ``reservedMemory``, which divides it among the NUMA nodes.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from memqos.base.quantity import (
@@ -19,7 +19,12 @@ from memqos.base.quantity import (
     parse_exact_quantity,
 )
 from memqos.errors import QuantityError
-from memqos.kubelet.config import KubeletConfig, eviction_threshold_bytes, unknown_reservations
+from memqos.kubelet.config import (
+    KubeletConfig,
+    MemoryReservation,
+    eviction_threshold_bytes,
+    unknown_reservations,
+)
 from memqos.reporting.advice import MissingInput, MissingInputError
 
 
@@ -87,6 +92,11 @@ def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
         if is_hugepages(resource):
             totals[resource] = totals.get(resource, 0) + parse_exact_quantity(amount).value
     return {resource: total for resource, total in totals.items() if total}
+
+
+def listed_memory_bytes(entries: Iterable[MemoryReservation]) -> int:
+    """Add up the memory in entries of ``reservedMemory``, without their hugepages."""
+    return sum(entry.limits["memory"].value for entry in entries if "memory" in entry.limits)
 
 
 def unknown_total(config: KubeletConfig) -> MissingInputError | None:

@@ -17,7 +17,12 @@ from memqos.kubelet.reservation_repairs import (
     with_excess_removed,
     with_matchable_total,
 )
-from memqos.kubelet.reservations import allocatable_reservation, capacity_errors, unknown_total
+from memqos.kubelet.reservations import (
+    allocatable_reservation,
+    capacity_errors,
+    listed_memory_bytes,
+    unknown_total,
+)
 from memqos.kubelet.sources.flags import flag_name
 from memqos.kubelet.validation.choices import MEMORY_POLICIES
 from memqos.kubelet.validation.millibytes import ask_for_unit, sizes_in_millibytes
@@ -86,7 +91,7 @@ def static_policy_error(
         return ManagerError("reserved-memory-mismatch", message)
     if message := _fraction_error(reserved_memory):
         return ManagerError("reserved-memory-mismatch", message)
-    if sum(item.limits[_MEMORY].value for item in reserved_memory if _MEMORY in item.limits) <= 0:
+    if listed_memory_bytes(reserved_memory) <= 0:
         message = "[memorymanager] you should specify the system reserved memory"
         return ManagerError("no-system-reserved-memory", message)
     return None
@@ -283,7 +288,7 @@ def _with_matching_totals(
         for item in config.reserved_memory
         if numa_nodes is None or item.numa_node in numa_nodes
     ]
-    listed = sum(item.limits[_MEMORY].value for item in entries if _MEMORY in item.limits)
+    listed = listed_memory_bytes(entries)
     config = with_matchable_total(config, capacity_bytes)
     # Only a percentage needs the capacity. If that is unknown, the line above has replaced it.
     config = with_absolute_threshold(config, capacity_bytes or 0, [listed])

@@ -190,6 +190,15 @@ def recorded_machine(state: MachineState) -> Machine:
     return Machine(tuple(nodes), sum(node.memory_bytes for node in nodes))
 
 
+def configured_reservations(reserved_memory: Iterable[MemoryReservation]) -> SystemReserved:
+    """Return ``reservedMemory`` in bytes, keyed by NUMA node ID and then by resource name."""
+    reserved: dict[int, dict[str, int]] = {}
+    for item in reserved_memory:
+        for resource, quantity in item.limits.items():
+            reserved.setdefault(item.numa_node, {})[resource] = quantity.value
+    return reserved
+
+
 def recorded_reservations(checkpoint: LoadedCheckpoint | LoadFailure | None) -> SystemReserved:
     """Return the checkpoint's system reservations in bytes, by NUMA node and resource."""
     if not isinstance(checkpoint, LoadedCheckpoint):
@@ -246,11 +255,7 @@ def check_reserved_memory(
     node_ids = {node.id for node in machine.nodes}
     if error := static_policy_error(reserved_memory, reservation, node_ids):
         return ConfigRejection(Reason(error.reason), error.message)
-    reserved: dict[int, dict[str, int]] = {}
-    for item in reserved_memory:
-        for resource, quantity in item.limits.items():
-            reserved.setdefault(item.numa_node, {})[resource] = quantity.value
-    return reserved
+    return configured_reservations(reserved_memory)
 
 
 class ToleranceSource(StrEnum):

@@ -21,10 +21,14 @@ from memqos.kubelet.config import (
     unknown_reservations,
 )
 from memqos.kubelet.validation.choices import MEMORY_POLICIES
-from memqos.memory_manager.policy.config import node_reservation, recorded_reservations
+from memqos.memory_manager.policy.config import (
+    configured_reservations,
+    node_reservation,
+    recorded_reservations,
+)
 from memqos.memory_manager.policy.machine import Machine, SystemReserved
 from memqos.memory_manager.remediation.cpu_changes import changed_cpu_policy, restore_reserved_cpus
-from memqos.memory_manager.remediation.numa_split import configured_reservations, nonzero_amounts
+from memqos.memory_manager.remediation.numa_split import nonzero_amounts
 from memqos.memory_manager.remediation.partial_remedies import remaining_remedies
 from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.startup.prediction import (
@@ -111,7 +115,7 @@ def _memory_fields(inputs: ValidationInput, config: KubeletConfig) -> dict[str, 
         fields["memoryManagerPolicy"] = policy
     reserved = _static_reservations(inputs)
     amounts = nonzero_amounts(reserved)
-    if amounts and amounts != nonzero_amounts(configured_reservations(config)):
+    if amounts and amounts != nonzero_amounts(configured_reservations(config.reserved_memory)):
         fields["reservedMemory"] = [
             {"numaNode": node, "limits": _quantities(sizes)}
             for node, sizes in sorted(reserved.items())

@@ -10,7 +10,7 @@ from memqos.base.quantity import MIB, bytes_quantity
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.config import KubeletConfig, MemoryReservation
 from memqos.kubelet.reservation_repairs import split_evenly, with_absolute_threshold
-from memqos.memory_manager.policy.config import node_reservation
+from memqos.memory_manager.policy.config import configured_reservations, node_reservation
 from memqos.memory_manager.policy.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.state import MEMORY
 
@@ -59,7 +59,7 @@ def split_reservation(
         image_bytes: The headroom for the kernel image on each NUMA node.
         numa_nodes: If given, the memory is split evenly across these NUMA nodes.
     """
-    configured = configured_reservations(config)
+    configured = configured_reservations(config.reserved_memory)
     shares = _memory_shares(configured)
     usable = numa_nodes or {*reservable_memory(machine, image_bytes), *shares}
     headroom = reservable_memory(machine, image_bytes, usable)
@@ -96,15 +96,6 @@ def _amounts_as_written(config: KubeletConfig) -> list[tuple[int, str, int, bool
         for entry in config.reserved_memory
         for resource, amount in entry.limits.items()
     )
-
-
-def configured_reservations(config: KubeletConfig) -> SystemReserved:
-    """Return ``reservedMemory`` in bytes, keyed by NUMA node ID and then by resource name."""
-    reserved: dict[int, dict[str, int]] = {}
-    for item in config.reserved_memory:
-        for resource, quantity in item.limits.items():
-            reserved.setdefault(item.numa_node, {})[resource] = quantity.value
-    return reserved
 
 
 def nonzero_amounts(reserved: SystemReserved) -> set[tuple[int, str, int]]:

@@ -17,6 +17,7 @@ from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.policy.config import (
+    configured_reservations,
     excess_reservation,
     node_reservation,
     recorded_reservations,
@@ -28,7 +29,6 @@ from memqos.memory_manager.remediation.advisor import complete_remedy
 from memqos.memory_manager.remediation.config_fixes import explain_reservation
 from memqos.memory_manager.remediation.numa_split import (
     DEFAULT_IMAGE_BYTES,
-    configured_reservations,
     image_headroom,
     nonzero_amounts,
     regular_memory,
@@ -123,14 +123,14 @@ class Reservation:
 
     def _invalidates_checkpoint(self, inputs: ValidationInput, current: KubeletConfig) -> bool:
         """Return whether the node may have a checkpoint with another ``reservedMemory``."""
-        proposed = configured_reservations(self.config)
+        proposed = configured_reservations(self.config.reserved_memory)
         loaded = inputs.resolved.loaded
         if isinstance(loaded, LoadedCheckpoint):
             return nonzero_amounts(recorded_reservations(loaded)) != nonzero_amounts(proposed)
         if loaded is None and inputs.coverage.is_node and not inputs.coverage.missing_inputs:
             return False  # The node has no checkpoint.
         # The checkpoint is unknown, but kubelet may have run with the current configuration.
-        return configured_reservations(current) not in ({}, proposed)
+        return configured_reservations(current.reserved_memory) not in ({}, proposed)
 
 
 def propose_reservation(
@@ -194,7 +194,7 @@ def propose_reservation(
     if proposed.eviction_hard != config.eviction_hard:
         fields["evictionHard"] = proposed.eviction_hard
     fields["reservedMemory"] = [entry.document() for entry in proposed.reserved_memory]
-    shares = configured_reservations(proposed)
+    shares = configured_reservations(proposed.reserved_memory)
     total = node_reservation(proposed, machine).get(MEMORY)
     total_bytes = total.value if total else 0
     state = CheckpointContent("Static", default_state(machine, shares))

@@ -16,8 +16,7 @@ from memqos.base.wording import join_words
 from memqos.kubelet.config import same_settings
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
-from memqos.memory_manager.policy.config import recorded_reservations
-from memqos.memory_manager.remediation.numa_split import configured_reservations
+from memqos.memory_manager.policy.config import configured_reservations, recorded_reservations
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.reporting.findings import Finding
@@ -116,7 +115,9 @@ class TalosNode:
             return
         settings = source.talos_settings or {}
         seen = config.with_fields({name: settings.get(name) for name in names})
-        is_same = configured_reservations(seen) == configured_reservations(config)
+        is_same = configured_reservations(seen.reserved_memory) == configured_reservations(
+            config.reserved_memory
+        )
         if seen.memory_manager_policy != "Static" or not is_same:
             yield Finding(
                 rule=TALOS_DELETES_CHECKPOINT,
@@ -166,13 +167,9 @@ def _differs_from_checkpoint(inputs: ValidationInput, fields: Mapping[str, objec
     if not isinstance(loaded, LoadedCheckpoint):
         return not _RECORDED_FIELDS.isdisjoint(fields)
     config = inputs.config.with_fields(fields)
-    reserved = {
-        (entry.numa_node, resource): quantity.value
-        for entry in config.reserved_memory
-        for resource, quantity in entry.limits.items()
-    }
+    reserved = configured_reservations(config.reserved_memory)
     return loaded.policy_name != config.memory_manager_policy or any(
-        reserved.get((node, resource), 0) != size
+        reserved.get(node, {}).get(resource, 0) != size
         for node, sizes in recorded_reservations(loaded).items()
         for resource, size in sizes.items()
     )

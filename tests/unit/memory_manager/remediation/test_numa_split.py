@@ -6,9 +6,9 @@ import pytest
 
 from memqos.core import parse_iomem
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
+from memqos.memory_manager.policy.config import configured_reservations
 from memqos.memory_manager.policy.machine import Machine, NUMANode
 from memqos.memory_manager.remediation.numa_split import (
-    configured_reservations,
     image_headroom,
     reservable_memory,
     split_reservation,
@@ -63,13 +63,13 @@ def test_existing_split_is_kept_if_it_is_valid(
 ) -> None:
     result = split_reservation(configured, machine(), by_node(*recorded), GIB)
 
-    assert configured_reservations(result) == by_node(*expected)
+    assert configured_reservations(result.reserved_memory) == by_node(*expected)
 
 
 def test_chosen_numa_nodes_override_the_existing_split() -> None:
     result = split_reservation(config(400, "400Mi"), machine(), by_node(400, 0), GIB, [0, 1])
 
-    assert configured_reservations(result) == by_node(200, 200)
+    assert configured_reservations(result.reserved_memory) == by_node(200, 200)
 
 
 @pytest.mark.parametrize(
@@ -127,7 +127,7 @@ def test_hugepages_keep_their_numa_nodes_or_fill_the_pools(
 
     result = split_reservation(before, topology, by_node(*recorded, resource=HUGEPAGES), 0)
 
-    shares = configured_reservations(result).values()
+    shares = configured_reservations(result.reserved_memory).values()
     assert [share.get(HUGEPAGES, 0) / MIB for share in shares] == expected
 
 
