@@ -27,6 +27,7 @@ from memqos.formats.long_logs import shorten_log
 from memqos.kubelet.sources.loader import parse_fragment
 from memqos.manifests.kinds import WORKLOAD_KINDS
 from memqos.manifests.kustomization import KUSTOMIZATIONS
+from memqos.memory_manager.checkpoint.cpu import is_cpu_checkpoint
 from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
 from memqos.memory_manager.reports.kubelet_log import is_kubelet_log, shows_failed_start
 
@@ -127,7 +128,7 @@ def _is_snapshot(name: str) -> bool:
 def _recognize_text(text: bytes, name: str) -> tuple[FileKind, ...]:
     is_json = text.lstrip().startswith(b"{")
     if is_json and b"policyName" in text[:100]:
-        return () if b"defaultCpuSet" in text else (FileKind.CHECKPOINT,)
+        return () if is_cpu_checkpoint(text, may_be_escaped=True) else (FileKind.CHECKPOINT,)
     kinds = set(_KIND.findall(text))
     if _CONTAINERS.search(text) or b"PodList" in kinds:
         is_also_log = any(map(_KERNEL_LINE.match, text.splitlines()))

@@ -73,6 +73,16 @@ def parse_cpu_state(checkpoint: bytes, minor_version: int) -> CPUState:
         raise InputError("not a valid CPU Manager checkpoint") from None
 
 
+def is_cpu_checkpoint(data: bytes, *, may_be_escaped: bool = False) -> bool:
+    """Return whether a file, which may be damaged, has the key that only this checkpoint has.
+
+    With `may_be_escaped`, the key needs no quotes, so it is also found inside the ``data`` string
+    of format v3. Use that only for what looks like a checkpoint, since any text can have the word.
+    """
+    key = b"defaultCpuSet" if may_be_escaped else b'"defaultCpuSet"'
+    return key in data
+
+
 def legacy_checksum(document: Mapping[str, object], *, has_pods: bool, suffix: str = "") -> int:
     """Calculate the checksum of a CPU Manager checkpoint.
 

@@ -11,6 +11,7 @@ from memqos.errors import FileKind, InputError, JSONSyntaxError, WrongFileError
 from memqos.formats.compression import is_tar
 from memqos.formats.gojson import Object, fold, parse
 from memqos.formats.terminal import strip_colors
+from memqos.memory_manager.checkpoint.cpu import is_cpu_checkpoint
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
 
 
@@ -86,7 +87,7 @@ def restore_checkpoint(data: bytes) -> bytes | None:
     for variant in (text, unwrapped, unescaped):
         matches = islice(_CHECKPOINT_START.finditer(variant), _MAX_CANDIDATES)
         objects = {_object(variant, match.start()) for match in matches}
-        candidates = [item for item in objects if b"defaultCpuSet" not in item]
+        candidates = [item for item in objects if not is_cpu_checkpoint(item, may_be_escaped=True)]
         if any(map(_has_valid_checksum, candidates)):
             return candidates[0] if len(candidates) == 1 else None
     return None
@@ -125,7 +126,7 @@ def describe_other_file(data: bytes) -> str | None:
     text = strip_colors(data.decode("utf-8", "replace"))
     if kind := _KIND.search(text):
         return f"the file contains a {kind[1] or kind[2]}"
-    if '"defaultCpuSet"' in text:
+    if is_cpu_checkpoint(text.encode()):
         return "the file is the CPU Manager's checkpoint"
     opening = _CHECKPOINT_START.search(text)
     if opening and (

@@ -12,6 +12,7 @@ from attrs import evolve
 
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, explain_lost_policy
+from memqos.memory_manager.checkpoint.cpu import is_cpu_checkpoint
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.policy.config import excess_reservation, reservation_uncertainty
 from memqos.memory_manager.policy.machine import Machine
@@ -41,8 +42,6 @@ _UNREADABLE = (Reason.CHECKPOINT_CORRUPT, Reason.CHECKPOINT_INVALID_JSON)
 #: kubelet writes "policyName" first, so even a file that was cut short has the start of that key.
 _FIRST_KEY_PREFIX = b'"poli'
 _HEADER_BYTES = 4096
-#: A key that only ``cpu_manager_state`` has.
-_CPU_CHECKPOINT_KEY = b'"defaultCpuSet"'
 
 _RANDOM_ORDER = (
     "pods are pinned to overlapping sets of NUMA nodes, and kubelet restores the pods' "
@@ -135,7 +134,7 @@ def _changed_policy_remedy(inputs: ValidationInput) -> Remedy:
 def _unreadable_file_remedy(inputs: ValidationInput) -> Remedy:
     """Reset a damaged checkpoint, unless the user has probably passed the wrong file."""
     data = inputs.checkpoint or b""
-    if _CPU_CHECKPOINT_KEY in data:
+    if is_cpu_checkpoint(data):
         return Remedy(action=Action.INVESTIGATE, explanation=_IS_CPU_CHECKPOINT)
     is_blank = not data.strip(b"\0 \n{}")
     if not is_blank and _FIRST_KEY_PREFIX not in data[:_HEADER_BYTES]:
