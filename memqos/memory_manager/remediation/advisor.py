@@ -26,7 +26,6 @@ from memqos.kubelet.validation.rejections import (
 )
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.config_fixes import (
-    has_new_values,
     repair_config,
     setting_errors,
     with_fields,
@@ -38,7 +37,7 @@ from memqos.memory_manager.remediation.partial_remedies import (
     remaining_remedies,
 )
 from memqos.memory_manager.remediation.rebaseline import for_repair
-from memqos.memory_manager.remediation.remedy import Action, Remedy
+from memqos.memory_manager.remediation.remedy import Action, Remedy, has_new_values
 from memqos.memory_manager.remediation.tolerances import try_tolerances
 from memqos.memory_manager.startup.prediction import require_verdict
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
 from attrs import evolve
 
 from memqos.base.quantity import bytes_quantity
 from memqos.base.versions import Feature, kubelet_has
 from memqos.kubelet.config import (
-    MEMORY_AVAILABLE,
     KubeletConfig,
-    eviction_threshold_bytes,
     unknown_reservations,
 )
 from memqos.kubelet.reservation_repairs import (
@@ -33,12 +30,10 @@ from memqos.kubelet.validation.rejections import (
 from memqos.kubelet.validation.review import ANY_HARDWARE, Hardware, Review, review_config
 from memqos.memory_manager.policy.config import (
     excess_reservation,
-    node_reservation,
     recorded_reservations,
     recorded_total,
     reservation_uncertainty,
 )
-from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
 from memqos.memory_manager.remediation.tolerances import usual_tolerance
@@ -50,35 +45,6 @@ from memqos.memory_manager.startup.validate import (
 )
 from memqos.memory_manager.state import MEMORY
 from memqos.reporting.findings import Finding
-
-
-def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
-    """Return whether switching to `policy` disables NUMA pinning."""
-    return inputs.resolved.content.policy_name == "Static" and policy != "Static"
-
-
-def setting_errors(
-    inputs: ValidationInput, fields: Mapping[str, object] | None = None
-) -> list[Finding]:
-    """Return the `Review.setting_errors` of the configuration on this node.
-
-    They include any `unclear_size_error` that neither `fields` nor the checkpoint resolves.
-    """
-    hardware = known_hardware(inputs)
-    review = _review(inputs, hardware)
-    errors = review.setting_errors
-    if not review.totals.findings:
-        return errors
-    total = recorded_total(recorded_reservations(inputs.resolved.loaded))
-    config = review.corrected.with_fields(fields or {})
-    config = with_excess_removed(config, hardware.capacity_bytes, hardware.hugepages, total)
-    unclear_size = unclear_size_error(config, hardware.capacity_bytes)
-    return [*errors, name_flags(unclear_size, config.source)] if unclear_size else errors
-
-
-def _review(inputs: ValidationInput, hardware: Hardware) -> Review:
-    config, version = inputs.resolved.config, inputs.minor_version
-    return review_config(config, version, hardware, kep_6232=uses_kep_6232(inputs))
 
 
 def repair_config(inputs: ValidationInput) -> dict[str, object]:
@@ -107,13 +73,6 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
     if _is_rejected(inputs, fixed):
         return {}
     return corrections | changed_reservation_fields(corrected, fixed)
-
-
-def _is_rejected(inputs: ValidationInput, config: KubeletConfig) -> bool:
-    """Return whether kubelet rejects a configuration on this node, whatever its checkpoint is."""
-    result = evaluate(evolve(inputs, config=config, feature_gates={}, drift_tolerance=None))
-    cause = result.cause
-    return isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
 
 
 def _fix_totals(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
@@ -146,36 +105,23 @@ def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletCon
     return config
 
 
-def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
-    """Describe the required sum of ``reservedMemory`` and its components."""
-    threshold = config.memory_available
-    parts = _describe_memory_amounts(
-        ("systemReserved", config.system_reserved), ("kubeReserved", config.kube_reserved)
-    )
-    if threshold is not None:
-        amount = bytes_quantity(eviction_threshold_bytes(threshold, machine.capacity_bytes))
-        name = "evictionHard memory.available"
-        is_explicit = config.eviction_hard is not None and MEMORY_AVAILABLE in config.eviction_hard
-        parts.append(f"{amount} {name}{'' if is_explicit else ' (kubelet default)'}")
-    total = node_reservation(config, machine).get(MEMORY, 0)
-    text = f"reservedMemory must add up to {total}: {' + '.join(parts) or 'nothing is reserved'}"
-    if config.has_relative_threshold:
-        text += (
-            f". A threshold of {threshold} depends on MemTotal, which can change slightly at "
-            "each boot, but the sum must match exactly. Use a fixed size instead"
-        )
-    reservation = node_reservation(config, machine)
-    listed = {resource for item in config.reserved_memory for resource in item.limits}
-    for resource in sorted({*listed, *reservation} - {MEMORY}):
-        text += (
-            f". In reservedMemory, {resource} must add up to {reservation.get(resource, 0)}, the "
-            "total in systemReserved and kubeReserved"
-        )
-    return text
+def setting_errors(
+    inputs: ValidationInput, fields: Mapping[str, object] | None = None
+) -> list[Finding]:
+    """Return the `Review.setting_errors` of the configuration on this node.
 
-
-def _describe_memory_amounts(*named: tuple[str, Mapping[str, Any]]) -> list[str]:
-    return [f"{amounts[MEMORY]} {name}" for name, amounts in named if MEMORY in amounts]
+    They include any `unclear_size_error` that neither `fields` nor the checkpoint resolves.
+    """
+    hardware = known_hardware(inputs)
+    review = _review(inputs, hardware)
+    errors = review.setting_errors
+    if not review.totals.findings:
+        return errors
+    total = recorded_total(recorded_reservations(inputs.resolved.loaded))
+    config = review.corrected.with_fields(fields or {})
+    config = with_excess_removed(config, hardware.capacity_bytes, hardware.hugepages, total)
+    unclear_size = unclear_size_error(config, hardware.capacity_bytes)
+    return [*errors, name_flags(unclear_size, config.source)] if unclear_size else errors
 
 
 def with_fields(inputs: ValidationInput, fields: Mapping[str, object]) -> ValidationInput:
@@ -187,6 +133,13 @@ def with_fields(inputs: ValidationInput, fields: Mapping[str, object]) -> Valida
     return evolve(inputs, config=inputs.config.with_fields(fields), feature_gates=gates)
 
 
-def has_new_values(edits: Mapping[str, object], applied: Mapping[str, object]) -> bool:
-    """Return whether `edits` set a field that `applied` lacks, or give it another value."""
-    return {**applied, **edits} != applied
+def _review(inputs: ValidationInput, hardware: Hardware) -> Review:
+    config, version = inputs.resolved.config, inputs.minor_version
+    return review_config(config, version, hardware, kep_6232=uses_kep_6232(inputs))
+
+
+def _is_rejected(inputs: ValidationInput, config: KubeletConfig) -> bool:
+    """Return whether kubelet rejects a configuration on this node, whatever its checkpoint is."""
+    result = evaluate(evolve(inputs, config=config, feature_gates={}, drift_tolerance=None))
+    cause = result.cause
+    return isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH

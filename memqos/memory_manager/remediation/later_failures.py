@@ -26,15 +26,11 @@ from memqos.memory_manager.policy.assignments import AssignmentFailure
 from memqos.memory_manager.policy.config import excess_reservation
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.reasons import OPTION_ERRORS, RESERVATION_ERRORS, Reason
-from memqos.memory_manager.remediation.config_fixes import (
-    has_new_values,
-    setting_errors,
-    with_fields,
-)
+from memqos.memory_manager.remediation.config_fixes import setting_errors, with_fields
 from memqos.memory_manager.remediation.mismatch import ASSIGNMENTS_DIFFER
 from memqos.memory_manager.remediation.partial_remedies import CONFIG_ERRORS, memory_remedy
 from memqos.memory_manager.remediation.rebaseline import for_repair
-from memqos.memory_manager.remediation.remedy import Remedy
+from memqos.memory_manager.remediation.remedy import Remedy, has_new_values
 from memqos.memory_manager.startup.prediction import hidden_excess, predict_startup
 from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.reporting.advice import MissingInputError, edited_fields

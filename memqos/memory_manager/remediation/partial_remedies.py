@@ -10,11 +10,16 @@ from collections.abc import Mapping
 
 from attrs import evolve
 
-from memqos.kubelet.config import KubeletConfig
+from memqos.base.quantity import bytes_quantity
+from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, explain_lost_policy
 from memqos.memory_manager.checkpoint.cpu import is_cpu_checkpoint
 from memqos.memory_manager.checkpoint.loader import LoadFailure
-from memqos.memory_manager.policy.config import excess_reservation, reservation_uncertainty
+from memqos.memory_manager.policy.config import (
+    excess_reservation,
+    node_reservation,
+    reservation_uncertainty,
+)
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.reasons import (
@@ -25,11 +30,12 @@ from memqos.memory_manager.reasons import (
     Reason,
     Verdict,
 )
-from memqos.memory_manager.remediation.config_fixes import explain_reservation, repair_config
+from memqos.memory_manager.remediation.config_fixes import repair_config
 from memqos.memory_manager.remediation.mismatch import mismatch_remedy
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.resets import reset_needs_drain, reset_remedy
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
+from memqos.memory_manager.state import MEMORY
 from memqos.reporting.advice import AdviceType, edited_fields
 from memqos.reporting.findings import NO_FURTHER_CAUSE, Finding
 from memqos.reporting.rules.memory_manager import CPU_MANAGER_STATE
@@ -193,3 +199,35 @@ def _explain_wrong_total(
         # The edit replaces the percentage in evictionHard with a fixed size.
         sentences.append("The size in the fix makes the sum match the current reservedMemory")
     return ". ".join(sentences)
+
+
+def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
+    """Describe the required sum of ``reservedMemory`` and its components."""
+    threshold = config.memory_available
+    parts = _describe_memory_amounts(
+        ("systemReserved", config.system_reserved), ("kubeReserved", config.kube_reserved)
+    )
+    if threshold is not None:
+        amount = bytes_quantity(eviction_threshold_bytes(threshold, machine.capacity_bytes))
+        name = "evictionHard memory.available"
+        is_explicit = config.eviction_hard is not None and MEMORY_AVAILABLE in config.eviction_hard
+        parts.append(f"{amount} {name}{'' if is_explicit else ' (kubelet default)'}")
+    total = node_reservation(config, machine).get(MEMORY, 0)
+    text = f"reservedMemory must add up to {total}: {' + '.join(parts) or 'nothing is reserved'}"
+    if config.has_relative_threshold:
+        text += (
+            f". A threshold of {threshold} depends on MemTotal, which can change slightly at "
+            "each boot, but the sum must match exactly. Use a fixed size instead"
+        )
+    reservation = node_reservation(config, machine)
+    listed = {resource for item in config.reserved_memory for resource in item.limits}
+    for resource in sorted({*listed, *reservation} - {MEMORY}):
+        text += (
+            f". In reservedMemory, {resource} must add up to {reservation.get(resource, 0)}, the "
+            "total in systemReserved and kubeReserved"
+        )
+    return text
+
+
+def _describe_memory_amounts(*named: tuple[str, Mapping[str, str]]) -> list[str]:
+    return [f"{amounts[MEMORY]} {name}" for name, amounts in named if MEMORY in amounts]

@@ -92,3 +92,8 @@ def edit_step(remedy: Remedy) -> Step:
     if not remedy.fields:
         return Step("Change the configuration as described above.")
     return Step("Set these fields.", edit=Edit(KUBELET_CONFIGURATION, remedy.fields))
+
+
+def has_new_values(edits: Mapping[str, object], applied: Mapping[str, object]) -> bool:
+    """Return whether `edits` set a field that `applied` lacks, or give it another value."""
+    return {**applied, **edits} != applied

@@ -26,7 +26,6 @@ from memqos.memory_manager.policy.config import (
 from memqos.memory_manager.policy.machine import Machine, SystemReserved, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.advisor import complete_remedy
-from memqos.memory_manager.remediation.config_fixes import explain_reservation
 from memqos.memory_manager.remediation.numa_split import (
     DEFAULT_IMAGE_BYTES,
     image_headroom,
@@ -35,6 +34,7 @@ from memqos.memory_manager.remediation.numa_split import (
     reservable_memory,
     split_reservation,
 )
+from memqos.memory_manager.remediation.partial_remedies import explain_reservation
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.resets import reset_needs_drain, with_unseen_cpu_state
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate

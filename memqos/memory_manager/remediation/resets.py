@@ -17,7 +17,7 @@ from memqos.kubelet.validation.rejections import (
     UNPINNED,
     state_caution,
 )
-from memqos.memory_manager.remediation.config_fixes import loses_pinning, with_fields
+from memqos.memory_manager.remediation.config_fixes import with_fields
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.startup.validate import ValidationInput, is_draft, seen_state_files
 
@@ -108,3 +108,8 @@ def with_unseen_cpu_state(inputs: ValidationInput, remedy: Remedy) -> Remedy:
     if remedy.action is Action.RESET and remedy.needs_drain and is_static and is_unseen:
         return evolve(remedy, state_files=(*remedy.state_files, CPU_CHECKPOINT))
     return remedy
+
+
+def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
+    """Return whether switching to `policy` disables NUMA pinning."""
+    return inputs.resolved.content.policy_name == "Static" and policy != "Static"

@@ -7,11 +7,9 @@ import pytest
 
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.policy.machine import Machine
-from memqos.memory_manager.remediation.config_fixes import (
-    explain_reservation,
-    loses_pinning,
-    repair_config,
-)
+from memqos.memory_manager.remediation.config_fixes import repair_config
+from memqos.memory_manager.remediation.partial_remedies import explain_reservation
+from memqos.memory_manager.remediation.resets import loses_pinning
 from memqos.memory_manager.startup.validate import with_coverage
 from tests.support.static_node import (
     GIB,
