@@ -1,4 +1,9 @@
-"""Calculate corrections for a kubelet configuration that prevents startup."""
+"""Correct a configuration that stops kubelet, and keep the checkpoint valid if possible.
+
+A repair first corrects each setting that is wrong by itself, and then the *totals*: the sum of the
+reservations must fit the node, and ``reservedMemory`` must add up to it. The totals that the
+checkpoint records are preferred, because any others require a drain.
+"""
 
 from __future__ import annotations
 
@@ -34,8 +39,13 @@ from memqos.memory_manager.policy.config import (
     recorded_total,
     reservation_uncertainty,
 )
+from memqos.memory_manager.policy.machine import Machine, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
-from memqos.memory_manager.remediation.numa_split import image_headroom, split_reservation
+from memqos.memory_manager.remediation.numa_split import (
+    image_headroom,
+    nonzero_amounts,
+    split_reservation,
+)
 from memqos.memory_manager.remediation.tolerances import usual_tolerance
 from memqos.memory_manager.startup.validate import (
     ValidationInput,
@@ -49,79 +59,120 @@ from memqos.reporting.findings import Finding
 
 def repair_config(inputs: ValidationInput) -> dict[str, object]:
     """Return the corrected fields by name, or an empty dict if no valid correction is found."""
-    if inputs.config is None or has_placeholder_memory(setting_errors(inputs)):
+    if inputs.config is None:
         return {}
-    recorded = recorded_reservations(inputs.resolved.loaded).values()
-    has_hugepages = any(size for node in recorded for name, size in node.items() if name != MEMORY)
-    if has_hugepages and inputs.version_assumed:
+    if has_placeholder_memory(setting_errors(inputs)):
+        return {}  # The totals depend on a value that only the operator can choose.
+    if inputs.version_assumed and _checkpoint_reserves_hugepages(inputs):
         # A fix for the assumed version would remove them, and invalidate the checkpoint.
         return {}
-    # `complete_remedy` adds the corrections for this machine's CPUs and its number of NUMA nodes.
+
+    # The corrections for this machine's CPUs and number of NUMA nodes are left to
+    # `advisor.complete_remedy`.
     review = _review(inputs, ANY_HARDWARE)
-    corrections = combine_edits(review.setting_errors)
-    if inputs.resolved.settings.config_rejection and reservation_uncertainty(
-        review.corrected, inputs.machine, machine_known=inputs.coverage.machine_known
+    setting_edits = combine_edits(review.setting_errors)
+    if inputs.resolved.settings.config_rejection and _has_uncertain_totals(
+        inputs, review.corrected
     ):
-        return corrections  # A reservedMemory for this input could replace a correct one.
-    if corrections.get(OPTIONS_FIELD) == {DRIFT_TOLERANCE: "auto"}:
-        corrections[OPTIONS_FIELD] = {DRIFT_TOLERANCE: usual_tolerance(inputs)}
-    corrected = fixed = review.corrected.with_fields(corrections)
-    # If another setting was the only error, the reservations must stay as they are.
-    is_corrected = _is_rejected(inputs, inputs.resolved.config) and not _is_rejected(inputs, fixed)
-    if not is_corrected or excess_reservation(fixed, inputs.machine):
-        fixed = _fix_totals(inputs, fixed)
-    if _is_rejected(inputs, fixed):
+        return setting_edits  # A new reservedMemory could replace a correct one in an unseen file.
+    setting_edits = _with_usable_tolerance(inputs, setting_edits)
+
+    total_edits = _total_edits(inputs, review.corrected.with_fields(setting_edits))
+    if total_edits is None:
         return {}
-    return corrections | changed_reservation_fields(corrected, fixed)
+    return setting_edits | total_edits
 
 
-def _fix_totals(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Correct the totals as `total_errors` does, but with the checkpoint and the NUMA sizes."""
-    machine, hardware = inputs.machine, known_hardware(inputs)
+def _checkpoint_reserves_hugepages(inputs: ValidationInput) -> bool:
     recorded = recorded_reservations(inputs.resolved.loaded)
-    total = recorded_total(recorded)
-    config = with_excess_removed(config, hardware.capacity_bytes, hardware.hugepages, total)
+    return any(resource != MEMORY for _node, resource, _size in nonzero_amounts(recorded))
+
+
+def _has_uncertain_totals(inputs: ValidationInput, config: KubeletConfig) -> bool:
+    """Return whether the totals depend on a file or a node size that memqos has not seen."""
+    machine_known = inputs.coverage.machine_known
+    return reservation_uncertainty(config, inputs.machine, machine_known=machine_known) is not None
+
+
+def _with_usable_tolerance(inputs: ValidationInput, edits: dict[str, object]) -> dict[str, object]:
+    """Replace a proposed drift tolerance of ``auto`` by a size, if it means 0 on this node."""
+    if edits.get(OPTIONS_FIELD) != {DRIFT_TOLERANCE: "auto"}:
+        return edits
+    return {**edits, OPTIONS_FIELD: {DRIFT_TOLERANCE: usual_tolerance(inputs)}}
+
+
+def _total_edits(inputs: ValidationInput, config: KubeletConfig) -> dict[str, object] | None:
+    """Return the reservations to change in `config`, whose other settings are already corrected.
+
+    Return None if kubelet would reject the configuration even then.
+    """
+    original = inputs.resolved.config
+    settings_were_the_cause = _is_rejected(inputs, original) and not _is_rejected(inputs, config)
+    # kubelet compares the totals with the node's capacity later than `_is_rejected` looks.
+    if settings_were_the_cause and not excess_reservation(config, inputs.machine):
+        return {}
+    repaired = _with_valid_totals(inputs, config)
+    if _is_rejected(inputs, repaired):
+        return None
+    return changed_reservation_fields(config, repaired)
+
+
+def _with_valid_totals(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
+    """Make the reservations fit the node, and then make ``reservedMemory`` add up to them."""
+    config = _without_excess(inputs, config)
     if config.memory_manager_policy != "Static":
-        return config
-    if config.has_relative_threshold and hardware.capacity_bytes is None:
-        return with_corrections(config, total_errors(config, None))
-    config = _fix_hugepages(inputs, with_matchable_total(config, machine.capacity_bytes, total))
+        return config  # Only that policy compares reservedMemory with the reservations.
+    if config.has_relative_threshold and not inputs.coverage.machine_known:
+        # A percentage of an unknown size cannot be split, so use the edit that suits any node.
+        return with_corrections(config, total_errors(config, capacity_bytes=None))
+
+    machine = inputs.machine
+    recorded = recorded_reservations(inputs.resolved.loaded)
+    config = with_matchable_total(config, machine.capacity_bytes, recorded_total(recorded))
+    if kubelet_has(inputs.minor_version, Feature.RESERVED_HUGEPAGES):
+        config = _with_recorded_hugepages(config, machine, recorded)
     if unknown_reservations(config):
-        return config
+        return config  # A tool or a missing file sets a part of the total to split.
     return split_reservation(config, machine, recorded, image_headroom(inputs.kernel_image))
 
 
-def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Update ``systemReserved`` to match the hugepage reservations in the checkpoint."""
-    if not kubelet_has(inputs.minor_version, Feature.RESERVED_HUGEPAGES):
-        return config
-    recorded = recorded_reservations(inputs.resolved.loaded).values()
-    for resource, capacity in (inputs.machine.hugepages_bytes or {}).items():
-        total = sum(amounts.get(resource, 0) for amounts in recorded)
-        if 0 < total <= capacity and total != reserved_hugepages(config).get(resource):
+def _without_excess(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
+    """Lower the reservations that exceed the node's capacity, as far as that needs no guess."""
+    hardware = known_hardware(inputs)
+    recorded_bytes = recorded_total(recorded_reservations(inputs.resolved.loaded))
+    return with_excess_removed(config, hardware.capacity_bytes, hardware.hugepages, recorded_bytes)
+
+
+def _with_recorded_hugepages(
+    config: KubeletConfig, machine: Machine, recorded: SystemReserved
+) -> KubeletConfig:
+    """Reserve the checkpoint's hugepages in ``systemReserved``, if the node still has them."""
+    for resource, capacity_bytes in (machine.hugepages_bytes or {}).items():
+        recorded_bytes = sum(amounts.get(resource, 0) for amounts in recorded.values())
+        configured_bytes = reserved_hugepages(config).get(resource)
+        if 0 < recorded_bytes <= capacity_bytes and recorded_bytes != configured_bytes:
             config = without_reservation(config, resource)
-            system = {**config.system_reserved, resource: str(bytes_quantity(total))}
+            system = {**config.system_reserved, resource: str(bytes_quantity(recorded_bytes))}
             config = evolve(config, system_reserved=system)
     return config
 
 
 def setting_errors(
-    inputs: ValidationInput, fields: Mapping[str, object] | None = None
+    inputs: ValidationInput, planned_edits: Mapping[str, object] | None = None
 ) -> list[Finding]:
-    """Return the `Review.setting_errors` of the configuration on this node.
+    """Return an error for each setting that is wrong by itself on this node.
 
-    They include any `unclear_size_error` that neither `fields` nor the checkpoint resolves.
+    A wrong total is not among them, unless its cause is a size that cannot have been meant, such
+    as 100Gi on a node of 16Gi, and neither `planned_edits` nor the checkpoint has a better one.
     """
     hardware = known_hardware(inputs)
     review = _review(inputs, hardware)
-    errors = review.setting_errors
-    if not review.totals.findings:
-        return errors
-    total = recorded_total(recorded_reservations(inputs.resolved.loaded))
-    config = review.corrected.with_fields(fields or {})
-    config = with_excess_removed(config, hardware.capacity_bytes, hardware.hugepages, total)
-    unclear_size = unclear_size_error(config, hardware.capacity_bytes)
-    return [*errors, name_flags(unclear_size, config.source)] if unclear_size else errors
+    errors = list(review.setting_errors)
+    if review.totals.findings:
+        config = _without_excess(inputs, review.corrected.with_fields(planned_edits or {}))
+        if unclear_size := unclear_size_error(config, hardware.capacity_bytes):
+            errors.append(name_flags(unclear_size, config.source))
+    return errors
 
 
 def with_fields(inputs: ValidationInput, fields: Mapping[str, object]) -> ValidationInput:
@@ -140,6 +191,7 @@ def _review(inputs: ValidationInput, hardware: Hardware) -> Review:
 
 def _is_rejected(inputs: ValidationInput, config: KubeletConfig) -> bool:
     """Return whether kubelet rejects a configuration on this node, whatever its checkpoint is."""
-    result = evaluate(evolve(inputs, config=config, feature_gates={}, drift_tolerance=None))
-    cause = result.cause
+    # The caller's simulated gates and tolerance would override those of `config`.
+    cause = evaluate(evolve(inputs, config=config, feature_gates={}, drift_tolerance=None)).cause
+    # A policy mismatch is a conflict with the checkpoint, which a valid configuration can have.
     return isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
