@@ -244,6 +244,11 @@ def memory_fields(config: KubeletConfig, sizes: Mapping[str, int]) -> dict[str, 
     }
 
 
+def reserved_memory_field(limits: Mapping[int, Mapping[str, str]]) -> list[dict[str, object]]:
+    """Return the value of ``reservedMemory`` for quantities by NUMA node ID and resource."""
+    return [{"numaNode": node, "limits": limits[node]} for node in sorted(limits)]
+
+
 def changed_reservation_fields(before: KubeletConfig, after: KubeletConfig) -> dict[str, object]:
     """Return the new value of each field that differs, of those that make up the totals."""
     old, new = _reservation_fields(before), _reservation_fields(after)

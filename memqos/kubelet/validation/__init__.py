@@ -5,11 +5,12 @@ Start with `review`, which lists the checks that every command runs.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from attrs import evolve
 
 from memqos.base.versions import DEFAULT_KUBELET, NEWEST_KUBELET
+from memqos.base.wording import sentence
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import effective_gates, resolve_gates
 from memqos.kubelet.gate_repairs import repair_gates
@@ -26,11 +27,12 @@ from memqos.kubelet.validation.memory_manager import reserved_memory_errors
 from memqos.kubelet.validation.rejections import confirm_rejections
 from memqos.kubelet.validation.talos import talos_warnings
 from memqos.kubelet.validation.topology import topology_errors
-from memqos.reporting.findings import Finding, Report, Severity
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Finding, Note, Report, Severity
 from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
 
 
-__all__ = ["assume_version", "misspellings", "validate_config"]
+__all__ = ["assume_version", "misspellings", "uncertain_refusal", "validate_config"]
 
 
 def validate_config(
@@ -83,6 +85,24 @@ def assume_version(config: KubeletConfig) -> int:
     return min(
         range(DEFAULT_KUBELET, NEWEST_KUBELET + 1),
         key=lambda minor: len(validate_config(config, minor, kep_6232=True).findings),
+    )
+
+
+def uncertain_refusal(
+    failures: Iterable[Finding], other_version: int, other_failures: Iterable[Finding] = ()
+) -> Note:
+    """Describe errors of the default version that the minor version `other_version` lacks.
+
+    `other_failures` are the errors of that version, which are left out of the description.
+    """
+    failures = list(failures)
+    shared = {(failure.code, failure.setting) for failure in other_failures}
+    own = [failure for failure in failures if (failure.code, failure.setting) not in shared]
+    messages = " ".join(sentence(failure.message) for failure in own or failures)
+    return Note(
+        f"the kubelet version is unknown. The following stops kubelet 1.{DEFAULT_KUBELET}, "
+        f"but not 1.{other_version}. {messages.removesuffix('.')}",
+        MissingInput.KUBELET_VERSION,
     )
 
 

@@ -12,7 +12,8 @@ from memqos.base.wording import intended_name, nearest
 from memqos.errors import QuantityError
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
-from memqos.kubelet.validation.rejections import ManagerError, describe_entries, reject
+from memqos.kubelet.validation.memory_manager import ManagerError
+from memqos.kubelet.validation.rejections import describe_entries, reject
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import kubelet as rules
 

@@ -8,18 +8,15 @@ A *cure* is another setting, such as a feature gate, with which kubelet would ac
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping, Sequence
-from typing import NamedTuple
 
 from attrs import evolve, field, frozen
 
-from memqos.base.versions import DEFAULT_KUBELET
 from memqos.base.wording import intended_name, join_words, sentence
 from memqos.kubelet.config import RESERVATION_FIELDS, ConfigSource, KubeletConfig
 from memqos.kubelet.sources.flags import flag_form, flag_name
 from memqos.kubelet.validation.choices import new_values
 from memqos.reporting.advice import (
     KUBELET_CONFIGURATION,
-    Advice,
     Edit,
     MissingInput,
     SkippedCheck,
@@ -39,8 +36,6 @@ REPORTS = "At startup, kubelet reports: "
 POOL_ASSUMPTION = "this assumes that no other file configures kubelet"
 #: The settings that reserve CPU.
 RESERVED_CPU = ("reservedSystemCPUs", "systemReserved.cpu", "kubeReserved.cpu")
-#: How often to check a configuration again, because correcting one error can reveal another.
-MAX_CORRECTIONS = 10
 #: The fields that the Memory Manager's checks read, and that their edits change.
 MEMORY_FIELDS = ("memoryManagerPolicy", "memoryManagerPolicyOptions", *RESERVATION_FIELDS)
 UNPINNED = "The memory of Guaranteed pods will no longer be pinned to NUMA nodes."
@@ -60,13 +55,6 @@ _EFFECT_OF_NO_POLICY = {
     "cpuManagerPolicy": "Guaranteed pods will no longer get exclusive CPUs.",
     "topologyManagerPolicy": "CPUs, memory and devices will no longer be aligned to NUMA nodes.",
 }
-
-
-class ManagerError(NamedTuple):
-    """An error of the Memory Manager. `reason` is a value of `memqos.Reason`."""
-
-    reason: str
-    message: str
 
 
 @frozen(kw_only=True)
@@ -117,6 +105,12 @@ def reject(
     )
 
 
+def _describe_edit(fields: Mapping[str, object]) -> str:
+    if fields and all(value is None for value in fields.values()):
+        return f"Remove {join_words(list(fields))} from the kubelet configuration."
+    return "Correct the kubelet configuration."
+
+
 def reject_choice(
     setting: str,
     value: str,
@@ -141,64 +135,39 @@ def describe_entries(setting: str, names: Iterable[str], form: str) -> str | Non
     return f"Rewrite {join_words(quoted)} in {setting}{_FORM}{form}." if quoted else None
 
 
-def placeholder_fields(error: Finding) -> Mapping[str, object]:
-    """Return fields that end a rejection without an edit. Never advise these guesses."""
-    return error.fields if isinstance(error, _Rejection) and not error.advice.edits else {}
+def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:
+    """Return one sentence for each side effect of setting these KubeletConfiguration fields."""
+    effects = [_EFFECT_OF_FIELD[name] for name in fields if name in _EFFECT_OF_FIELD]
+    for name, effect in _EFFECT_OF_NO_POLICY.items():
+        if fields.get(name) in ("None", "none"):
+            effects.append(effect)
+    if ("memoryThrottlingFactor", None) in fields.items():
+        effects.append("Containers will not be throttled at memory.high.")
+    return tuple(dict.fromkeys(effects))
 
 
-def has_placeholder_memory(errors: Iterable[Finding]) -> bool:
-    """Return whether one of the `MEMORY_FIELDS` has a mistake without an edit."""
-    return any(name in MEMORY_FIELDS for error in errors for name in placeholder_fields(error))
+def state_caution(config: KubeletConfig, handled: Container[str] = ()) -> tuple[str, ...]:
+    """Return a caution about the checkpoints of the static policies, or nothing if there are none.
 
+    `handled` names the files that were checked, or that the advice already resets.
 
-def needs_startup_fix(finding: Finding) -> bool:
-    """Return whether a finding is a rejected setting, whose fix the startup checks can refine."""
-    if not finding.prevents_startup:
-        return False
-    return bool(edited_fields(finding.advice) or placeholder_fields(finding))
-
-
-def combine_edits(errors: Sequence[Finding]) -> dict[str, object]:
-    """Return the last advised value of each field, unless it has a mistake without an edit."""
-    left_to_operator = {name for error in errors for name in placeholder_fields(error)}
-    combined: dict[str, object] = {}
-    for error in errors:
-        edit = edited_fields(error.advice)
-        if left_to_operator.isdisjoint(edit):
-            combined.update(edit)
-    return combined
-
-
-def combine_stages(*stages: Report) -> Report:
-    """Add up reports, so that each edit corrects every mistake in its fields.
-
-    Each stage must have checked the configuration with the edits of the earlier ones.
+    Source: observed with kubelet 1.34, which exits on each file in turn.
     """
-    errors = [error for stage in stages for error in stage.findings]
-    final_values = combine_edits(errors)
-
-    def combine(error: Finding) -> Advice:
-        if not edited_fields(error.advice):
-            return error.advice
-        # If several stages reject a setting by the same rule, adding their reports keeps only the
-        # first finding. Its edit must therefore also cover the fields of the dropped ones.
-        fields: dict[str, object] = {}
-        for other in errors:
-            if (other.rule, other.setting) == (error.rule, error.setting):
-                fields.update(edited_fields(other.advice))
-        if left_to_operator := sorted(fields.keys() - final_values.keys()):
-            names = join_words(left_to_operator)
-            return fix(f"Correct each mistake in {names}, and run memqos again.")
-        edit = Edit(KUBELET_CONFIGURATION, {name: final_values[name] for name in fields})
-        return evolve(error.advice, steps=(Step(edit=edit),))
-
-    return sum(stages, Report()).with_advice(combine)
-
-
-def _describe_edit(fields: Mapping[str, object]) -> str:
-    if fields and all(value is None for value in fields.values()):
-        return f"Remove {join_words(list(fields))} from the kubelet configuration."
-    return "Correct the kubelet configuration."
+    policies = {
+        CPU_CHECKPOINT: config.cpu_manager_policy,
+        MEMORY_CHECKPOINT: config.memory_manager_policy,
+    }
+    files = [
+        name for name in policies if policies[name].lower() == "static" and name not in handled
+    ]
+    distribution = config.source.distribution
+    if not files or distribution.rollout_resets_checkpoints:
+        return ()
+    clause = (
+        "if a node has run with another policy or reservation, you will need to drain it and "
+        f"reset {' and '.join(files)}. For the steps, {distribution.reset_guide}"
+    )
+    return (clause,)
 
 
 def confirm_rejections(
@@ -233,6 +202,14 @@ def confirm_rejections(
     return Report(findings=errors, skipped=skipped, unchecked=uncertainties)
 
 
+def _is_expected_elsewhere(path: str, source: ConfigSource) -> bool:
+    """Return whether a provisioning tool or an unseen source probably sets this reservation."""
+    if path.partition(".")[0] in source.added_reservations:
+        return True
+    is_incomplete = source.is_overlay or bool(source.missing_files) or source.may_hide_reserved_cpu
+    return path in RESERVED_CPU and is_incomplete
+
+
 def name_flags(error: Finding, source: ConfigSource) -> Finding:
     """Make an instruction name the flag, its file and its form, if a flag has the mistake."""
     names = [name for name in placeholder_fields(error) if name in source.flag_fields]
@@ -251,78 +228,35 @@ def name_flags(error: Finding, source: ConfigSource) -> Finding:
     return evolve(error, message=message, advice=evolve(error.advice, explanation=text))
 
 
-def _is_expected_elsewhere(path: str, source: ConfigSource) -> bool:
-    """Return whether a provisioning tool or an unseen source probably sets this reservation."""
-    if path.partition(".")[0] in source.added_reservations:
-        return True
-    is_incomplete = source.is_overlay or bool(source.missing_files) or source.may_hide_reserved_cpu
-    return path in RESERVED_CPU and is_incomplete
-
-
-def uncertain_refusal(
-    failures: Iterable[Finding], other_version: int, other_failures: Iterable[Finding] = ()
-) -> Note:
-    """Describe errors of the default version that the minor version `other_version` lacks.
-
-    `other_failures` are the errors of that version, which are left out of the description.
-    """
-    failures = list(failures)
-    shared = {(failure.code, failure.setting) for failure in other_failures}
-    own = [failure for failure in failures if (failure.code, failure.setting) not in shared]
-    messages = " ".join(sentence(failure.message) for failure in own or failures)
-    return Note(
-        f"the kubelet version is unknown. The following stops kubelet 1.{DEFAULT_KUBELET}, "
-        f"but not 1.{other_version}. {messages.removesuffix('.')}",
-        MissingInput.KUBELET_VERSION,
-    )
-
-
 def with_corrections(config: KubeletConfig, errors: Iterable[Finding]) -> KubeletConfig:
     """Return the configuration after the edits that the errors advise."""
     fields = combine_edits(list(errors))
     return config.with_fields(fields) if fields else config
 
 
-def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:
-    """Return one sentence for each side effect of setting these KubeletConfiguration fields."""
-    effects = [_EFFECT_OF_FIELD[name] for name in fields if name in _EFFECT_OF_FIELD]
-    for name, effect in _EFFECT_OF_NO_POLICY.items():
-        if fields.get(name) in ("None", "none"):
-            effects.append(effect)
-    if ("memoryThrottlingFactor", None) in fields.items():
-        effects.append("Containers will not be throttled at memory.high.")
-    return tuple(dict.fromkeys(effects))
+def combine_edits(errors: Sequence[Finding]) -> dict[str, object]:
+    """Return the last advised value of each field, unless it has a mistake without an edit."""
+    left_to_operator = {name for error in errors for name in placeholder_fields(error)}
+    combined: dict[str, object] = {}
+    for error in errors:
+        edit = edited_fields(error.advice)
+        if left_to_operator.isdisjoint(edit):
+            combined.update(edit)
+    return combined
 
 
-def explain_lost_policy(config: KubeletConfig, setting: str) -> str | None:
-    """Say that a manager's policy may have been lost, or return None if something sets it."""
-    if not config.source.is_unset(setting):
-        return None
-    return (
-        f"Nothing sets {setting} now, so it may have been lost, for example to a repeated key, an "
-        "open quote, or a file that memqos cannot see."
-    )
+def placeholder_fields(error: Finding) -> Mapping[str, object]:
+    """Return fields that end a rejection without an edit. Never advise these guesses."""
+    return error.fields if isinstance(error, _Rejection) and not error.advice.edits else {}
 
 
-def state_caution(config: KubeletConfig, handled: Container[str] = ()) -> tuple[str, ...]:
-    """Return a caution about the checkpoints of the static policies, or nothing if there are none.
+def has_placeholder_memory(errors: Iterable[Finding]) -> bool:
+    """Return whether one of the `MEMORY_FIELDS` has a mistake without an edit."""
+    return any(name in MEMORY_FIELDS for error in errors for name in placeholder_fields(error))
 
-    `handled` names the files that were checked, or that the advice already resets.
 
-    Source: observed with kubelet 1.34, which exits on each file in turn.
-    """
-    policies = {
-        CPU_CHECKPOINT: config.cpu_manager_policy,
-        MEMORY_CHECKPOINT: config.memory_manager_policy,
-    }
-    files = [
-        name for name in policies if policies[name].lower() == "static" and name not in handled
-    ]
-    distribution = config.source.distribution
-    if not files or distribution.rollout_resets_checkpoints:
-        return ()
-    clause = (
-        "if a node has run with another policy or reservation, you will need to drain it and "
-        f"reset {' and '.join(files)}. For the steps, {distribution.reset_guide}"
-    )
-    return (clause,)
+def needs_startup_fix(finding: Finding) -> bool:
+    """Return whether a finding is a rejected setting, whose fix the startup checks can refine."""
+    if not finding.prevents_startup:
+        return False
+    return bool(edited_fields(finding.advice) or placeholder_fields(finding))

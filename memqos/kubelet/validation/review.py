@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
+from memqos.base.wording import join_words
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.validation import validate_config
@@ -17,17 +18,22 @@ from memqos.kubelet.validation.cpu_manager import (
     unreserved_cpu_errors,
 )
 from memqos.kubelet.validation.decoding import decode_errors
-from memqos.kubelet.validation.memory_manager import total_errors, unknown_policy_errors
+from memqos.kubelet.validation.memory_manager import unknown_policy_errors
 from memqos.kubelet.validation.policy_options import policy_option_errors
 from memqos.kubelet.validation.rejections import (
-    MAX_CORRECTIONS,
-    combine_stages,
+    combine_edits,
     confirm_rejections,
     has_placeholder_memory,
     with_corrections,
 )
 from memqos.kubelet.validation.topology import numa_limit_error
+from memqos.kubelet.validation.totals import total_errors
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Edit, Step, edited_fields, fix
 from memqos.reporting.findings import Finding, Report
+
+
+#: How often to check a configuration again, because correcting one error can reveal another.
+MAX_CORRECTIONS = 10
 
 
 @frozen(kw_only=True)
@@ -158,3 +164,29 @@ def _option_errors(config: KubeletConfig, minor_version: int) -> Report:
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on
     errors = policy_option_errors(config, minor_version, gate=DRIFT_TOLERANCE_GATE in gates)
     return confirm_rejections(config, errors, minor_version)
+
+
+def combine_stages(*stages: Report) -> Report:
+    """Add up reports, so that each edit corrects every mistake in its fields.
+
+    Each stage must have checked the configuration with the edits of the earlier ones.
+    """
+    errors = [error for stage in stages for error in stage.findings]
+    final_values = combine_edits(errors)
+
+    def combine(error: Finding) -> Advice:
+        if not edited_fields(error.advice):
+            return error.advice
+        # If several stages reject a setting by the same rule, adding their reports keeps only the
+        # first finding. Its edit must therefore also cover the fields of the dropped ones.
+        fields: dict[str, object] = {}
+        for other in errors:
+            if (other.rule, other.setting) == (error.rule, error.setting):
+                fields.update(edited_fields(other.advice))
+        if left_to_operator := sorted(fields.keys() - final_values.keys()):
+            names = join_words(left_to_operator)
+            return fix(f"Correct each mistake in {names}, and run memqos again.")
+        edit = Edit(KUBELET_CONFIGURATION, {name: final_values[name] for name in fields})
+        return evolve(error.advice, steps=(Step(edit=edit),))
+
+    return sum(stages, Report()).with_advice(combine)

@@ -24,7 +24,6 @@ from memqos.kubelet.reservation_repairs import (
     without_reservation,
 )
 from memqos.kubelet.reservations import reserved_hugepages
-from memqos.kubelet.validation.memory_manager import total_errors, unclear_size_error
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
 from memqos.kubelet.validation.rejections import (
     combine_edits,
@@ -33,6 +32,7 @@ from memqos.kubelet.validation.rejections import (
     with_corrections,
 )
 from memqos.kubelet.validation.review import ANY_HARDWARE, Hardware, Review, review_config
+from memqos.kubelet.validation.totals import total_errors, unclear_size_error
 from memqos.memory_manager.policy.config import (
     excess_reservation,
     recorded_reservations,

@@ -12,7 +12,7 @@ from attrs import evolve
 
 from memqos.base.quantity import bytes_quantity
 from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
-from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, explain_lost_policy
+from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.memory_manager.checkpoint.cpu import is_cpu_checkpoint
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.policy.config import (
@@ -34,6 +34,7 @@ from memqos.memory_manager.remediation.config_fixes import repair_config
 from memqos.memory_manager.remediation.mismatch import mismatch_remedy
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.resets import reset_needs_drain, reset_remedy
+from memqos.memory_manager.startup.other_managers import explain_lost_policy
 from memqos.memory_manager.startup.validate import ValidationInput, evaluate
 from memqos.memory_manager.state import MEMORY
 from memqos.reporting.advice import AdviceType, edited_fields

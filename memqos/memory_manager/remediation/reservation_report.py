@@ -16,11 +16,11 @@ from memqos.base.wording import sentence
 from memqos.kubelet.config import KubeletConfig, config_notes
 from memqos.kubelet.feature_gates import effective_gates, unverified_gates
 from memqos.kubelet.gate_repairs import describe_gate_repairs
-from memqos.kubelet.validation import misspellings
+from memqos.kubelet.validation import misspellings, uncertain_refusal
 from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.kubelet.validation.choices import new_values
 from memqos.kubelet.validation.millibytes import millibyte_warnings
-from memqos.kubelet.validation.rejections import state_caution, uncertain_refusal
+from memqos.kubelet.validation.rejections import state_caution
 from memqos.kubelet.validation.review import review_config
 from memqos.memory_manager.policy.numa_admission import Admission
 from memqos.memory_manager.reasons import Reason

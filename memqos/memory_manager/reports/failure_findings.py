@@ -20,12 +20,8 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import effective_gates
 from memqos.kubelet.gate_repairs import describe_gate_repairs
-from memqos.kubelet.validation.memory_manager import (
-    oversized_error,
-    total_flags,
-    with_total_sources,
-)
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
+from memqos.kubelet.validation.totals import oversized_error, total_flags, with_total_sources
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference

@@ -19,6 +19,7 @@ from memqos.base.versions import Feature, first_kubelet
 from memqos.errors import InputError
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig, with_source
+from memqos.kubelet.validation import uncertain_refusal
 from memqos.kubelet.validation.cpu_manager import (
     has_cpu_option,
     reserved_cpu_count,
@@ -35,10 +36,8 @@ from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
     confirm_rejections,
     describe_changes,
-    explain_lost_policy,
     placeholder_fields,
     reject,
-    uncertain_refusal,
 )
 from memqos.kubelet.validation.review import cpu_errors
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
@@ -301,4 +300,14 @@ def _stale(problem: str, side_effects: Iterable[str] = ()) -> Finding:
         message=f"{CPU_CHECKPOINT} {problem}",
         summary="kubelet cannot start because it rejects its CPU Manager checkpoint",
         advice=fix(f"Let kubelet write a new {CPU_CHECKPOINT}.", side_effects=side_effects),
+    )
+
+
+def explain_lost_policy(config: KubeletConfig, setting: str) -> str | None:
+    """Say that a manager's policy may have been lost, or return None if something sets it."""
+    if not config.source.is_unset(setting):
+        return None
+    return (
+        f"Nothing sets {setting} now, so it may have been lost, for example to a repeated key, an "
+        "open quote, or a file that memqos cannot see."
     )

@@ -18,9 +18,9 @@ from memqos.base.versions import DEFAULT_KUBELET, OLDER_KUBELETS, OTHER_KUBELETS
 from memqos.core.iomem import why_size_is_unknown
 from memqos.kubelet.config import KubeletConfig, require_settings, unknown_reservations
 from memqos.kubelet.feature_gates import unchecked_upgrade, versions_to_try
+from memqos.kubelet.validation import uncertain_refusal
 from memqos.kubelet.validation.choices import require_known_policy
 from memqos.kubelet.validation.decoding import decode_errors
-from memqos.kubelet.validation.rejections import uncertain_refusal
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.policy.config import ToleranceSource, reservation_uncertainty
 from memqos.memory_manager.policy.result import STARTING, ValidationResult

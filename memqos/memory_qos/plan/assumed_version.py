@@ -14,8 +14,7 @@ from attrs import evolve
 from memqos.base.versions import OLDER_KUBELETS
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import versions_to_try
-from memqos.kubelet.validation import assume_version, validate_config
-from memqos.kubelet.validation.rejections import uncertain_refusal
+from memqos.kubelet.validation import assume_version, uncertain_refusal, validate_config
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.checks import validate_and_calculate

@@ -20,8 +20,8 @@ from memqos.kubelet.validation.node import (
     requires_cgroup_v2,
     systemd_driver_errors,
 )
-from memqos.kubelet.validation.rejections import combine_stages, confirm_rejections
-from memqos.kubelet.validation.review import Hardware, review_config
+from memqos.kubelet.validation.rejections import confirm_rejections
+from memqos.kubelet.validation.review import Hardware, combine_stages, review_config
 from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod, node_terms

@@ -7,11 +7,11 @@ import pytest
 from memqos.kubelet.validation.rejections import (
     CPU_CHECKPOINT,
     MEMORY_CHECKPOINT,
-    combine_stages,
     confirm_rejections,
     reject,
     state_caution,
 )
+from memqos.kubelet.validation.review import combine_stages
 from memqos.reporting.findings import Report
 from memqos.reporting.rules.kubelet import RESERVATION_INVALID
 from tests.support.plans import STATIC
