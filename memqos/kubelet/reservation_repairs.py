@@ -111,7 +111,7 @@ def with_matchable_total(
     if capacity_bytes is None and config.has_relative_threshold:
         config = _with_threshold(config, _DEFAULT_RESERVATION)
     config = config.with_fields(system_reserved_to_match(config, capacity_bytes, recorded_bytes))
-    if "memory" in allocatable_reservation(config, capacity_bytes or 0, None):
+    if "memory" in allocatable_reservation(config, capacity_bytes, None):
         return config
     system = {**config.system_reserved, "memory": _DEFAULT_RESERVATION}
     return evolve(config, system_reserved=system)
@@ -146,7 +146,7 @@ def system_reserved_to_match(
     """
     if _states_reservation(config) or unknown_reservations(config):
         return {}
-    total = allocatable_reservation(config, capacity_bytes or 0, None).get("memory")
+    total = allocatable_reservation(config, capacity_bytes, None).get("memory")
     if total is not None and total.value == recorded_bytes:
         return {}  # Restoring the recorded reservedMemory instead avoids a drain.
 

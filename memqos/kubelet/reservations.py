@@ -35,18 +35,19 @@ TALOS_MEMORY: Final = {"controlplane": "512Mi", "worker": "384Mi"}
 
 
 def allocatable_reservation(
-    config: KubeletConfig, capacity_bytes: int, hugepages: Collection[str] | None
+    config: KubeletConfig, capacity_bytes: int | None, hugepages: Collection[str] | None
 ) -> Mapping[str, Quantity]:
     """Add up ``systemReserved``, ``kubeReserved`` and the hard eviction threshold.
 
     The result covers memory and hugepages, and is keyed by resource name.
 
+    Only a threshold in percent needs `capacity_bytes`, and it counts as zero if that is None.
     `hugepages` has the node's hugepage resource names, or is None if they are unknown.
 
     Raises:
         InputError: A reservation is not a quantity.
     """
-    memory = _total_memory(config, capacity_bytes)
+    memory = _total_memory(config, capacity_bytes or 0)
     reservation = {"memory": memory} if memory.nanos else {}
     for resource, amount in reserved_hugepages(config).items():
         if hugepages is None or resource in hugepages:  # kubelet skips sizes that the node lacks.

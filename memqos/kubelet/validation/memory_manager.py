@@ -1,7 +1,15 @@
-"""Validate the Memory Manager's policy and ``reservedMemory`` (NewManager in kubelet)."""
+"""Decide whether kubelet accepts the Memory Manager's policy and ``reservedMemory``.
+
+kubelet always checks each entry of ``reservedMemory``. With the Static policy, the entries must
+also add up to the *reservation*: ``systemReserved``, ``kubeReserved`` and the hard eviction
+threshold. The `totals` module proposes the edit if they do not.
+
+Source: NewManager in kubelet's memorymanager package.
+"""
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -37,13 +45,13 @@ _INVALIDATES_CHECKPOINT = (
 
 
 class ManagerError(NamedTuple):
-    """An error of the Memory Manager. `reason` is a value of `memqos.Reason`."""
+    """An error with which the Memory Manager stops kubelet."""
 
-    reason: str
-    message: str
+    reason: str  # a value of `memqos.Reason`, which this layer cannot import
+    message: str  # in kubelet's words
 
 
-def policy_error(policy: str) -> str | None:
+def describe_invalid_policy(policy: str) -> str | None:
     """Return why kubelet on Linux rejects a ``memoryManagerPolicy``, or None."""
     if policy == "BestEffort":
         return 'policy "BestEffort" is not available on this platform'
@@ -51,8 +59,8 @@ def policy_error(policy: str) -> str | None:
 
 
 def unknown_policy_errors(policy: str) -> Iterator[Finding]:
-    """Yield the `policy_error` as a finding."""
-    if error := policy_error(policy):
+    """Yield a finding if kubelet rejects this ``memoryManagerPolicy``."""
+    if error := describe_invalid_policy(policy):
         message = f"memoryManagerPolicy is invalid. {REPORTS}{error}"
         yield reject_choice(
             "memoryManagerPolicy", policy, MEMORY_POLICIES, message, [_INVALIDATES_CHECKPOINT]
@@ -60,35 +68,37 @@ def unknown_policy_errors(policy: str) -> Iterator[Finding]:
 
 
 def reserved_memory_errors(config: KubeletConfig) -> Iterator[Finding]:
-    """Validate each entry of ``reservedMemory``.
-
-    kubelet runs these checks regardless of the Memory Manager policy.
-    """
-    problems, unclear = [], []
-    valid: dict[int, dict[str, str]] = {}
-    for item in config.reserved_memory:
-        for resource, quantity in item.limits.items():
-            entry = f"the reservedMemory entry for {resource!r} on NUMA node {item.numa_node}"
+    """Yield one finding for all entries of ``reservedMemory`` that are invalid with any policy."""
+    problems = []
+    corrected: defaultdict[int, dict[str, str]] = defaultdict(dict)  # by NUMA node and resource
+    unclear_resources = []  # Only the operator knows what these names were meant to be.
+    for entry in config.reserved_memory:
+        node = entry.numa_node
+        for resource, quantity in entry.limits.items():
+            subject = f"the reservedMemory entry for {resource!r} on NUMA node {node}"
             if not _is_memory(resource):
-                problems.append(f"{entry} is invalid. Only memory and hugepages-* can be reserved")
-                if intended_name(resource, [_MEMORY]) and _MEMORY not in item.limits:
-                    valid.setdefault(item.numa_node, {})[_MEMORY] = str(quantity)
-                elif resource not in RESERVABLE:
-                    unclear.append(resource)
+                problems.append(
+                    f"{subject} is invalid. Only memory and hugepages-* can be reserved"
+                )
+                if intended_name(resource, [_MEMORY]) and _MEMORY not in entry.limits:
+                    corrected[node][_MEMORY] = str(quantity)
+                elif resource not in RESERVABLE:  # A real resource, such as cpu, is just dropped.
+                    unclear_resources.append(resource)
             elif quantity.nanos == 0:
-                problems.append(f"{entry} is zero, which kubelet does not allow")
-            elif resource in valid.get(item.numa_node, {}):
-                problems.append(f"{entry} is specified twice")
-                if config.source.is_talos:  # A patch probably meant to replace the first one.
-                    valid[item.numa_node][resource] = str(quantity)
+                problems.append(f"{subject} is zero, which kubelet does not allow")
+            elif resource in corrected[node]:
+                problems.append(f"{subject} is specified twice")
+                # Talos appends the list of a patch, which probably meant to replace the entry.
+                if config.source.is_talos:
+                    corrected[node][resource] = str(quantity)
             else:
-                valid.setdefault(item.numa_node, {})[resource] = str(quantity)
+                corrected[node][resource] = str(quantity)
     if problems:
         yield reject(
             rules.RESERVED_MEMORY_INVALID,
             " ".join(map(sentence, problems)),
-            {"reservedMemory": reserved_memory_field(valid)},
-            instruction=describe_entries("reservedMemory", unclear, "memory: 1Gi"),
+            {"reservedMemory": reserved_memory_field(corrected)},
+            instruction=describe_entries("reservedMemory", unclear_resources, "memory: 1Gi"),
         )
 
 
@@ -104,16 +114,21 @@ def static_policy_error(
         reservation: The `allocatable_reservation`, or None if it is unknown.
         numa_nodes: The IDs of the machine's NUMA nodes, or None if they are unknown.
     """
-    for item in reserved_memory:
-        if numa_nodes is not None and item.numa_node not in numa_nodes:
+    for entry in reserved_memory:
+        if numa_nodes is not None and entry.numa_node not in numa_nodes:
             return ManagerError(
                 "reserved-memory-unknown-node",
                 "the reserved memory configuration references a NUMA node "
-                f"{item.numa_node} that does not exist on this machine",
+                f"{entry.numa_node} that does not exist on this machine",
             )
-    if reservation is not None and (message := _totals_error(reserved_memory, reservation)):
-        return ManagerError("reserved-memory-mismatch", message)
-    if message := _fraction_error(reserved_memory):
+    if reservation is not None and (mismatch := _find_mismatch(reserved_memory, reservation)):
+        resource, listed, required = mismatch
+        return ManagerError(
+            "reserved-memory-mismatch",
+            f'the total amount "{listed}" of type "{resource}" is not equal to the value '
+            f'"{required}" determined by Node Allocatable feature',
+        )
+    if message := _describe_fraction(reserved_memory):
         return ManagerError("reserved-memory-mismatch", message)
     if listed_memory_bytes(reserved_memory) <= 0:
         message = "[memorymanager] you should specify the system reserved memory"
@@ -121,45 +136,34 @@ def static_policy_error(
     return None
 
 
-def _totals_error(
-    reserved_memory: Sequence[MemoryReservation], reservation: Mapping[str, Quantity]
-) -> str | None:
-    """Return why ``reservedMemory`` does not match the `allocatable_reservation`, or None."""
-    if (mismatch := _find_mismatch(reserved_memory, reservation)) is None:
-        return None
-    resource, total, expected = mismatch
-    return (
-        f'the total amount "{total}" of type "{resource}" is not equal to the value '
-        f'"{expected}" determined by Node Allocatable feature'
-    )
-
-
 def _find_mismatch(
     reserved_memory: Sequence[MemoryReservation], reservation: Mapping[str, Quantity]
 ) -> tuple[str, Quantity, Quantity] | None:
-    """Return the first resource whose totals differ, with its total in each argument."""
+    """Return the first resource whose totals differ, with the listed and the required one."""
     totals: dict[str, Quantity] = {}
-    for item in reserved_memory:
-        for resource, quantity in item.limits.items():
+    for entry in reserved_memory:
+        for resource, quantity in entry.limits.items():
             # As in Go's Quantity.Add, a sum keeps the notation of its first term.
             total = totals.get(resource, Quantity(0, quantity.format))
             totals[resource] = Quantity(total.nanos + quantity.nanos, total.format)
-    for resource in sorted({*filter(_is_memory, reservation), *totals}):
-        total = totals.get(resource, Quantity(0))
-        expected = reservation.get(resource, Quantity(0))
-        if total.nanos != expected.nanos:
-            return resource, total, expected
+    reserved_resources = {resource for resource in reservation if _is_memory(resource)}
+    for resource in sorted(reserved_resources | totals.keys()):
+        listed = totals.get(resource, Quantity(0))
+        required = reservation.get(resource, Quantity(0))
+        if listed.nanos != required.nanos:
+            return resource, listed, required
     return None
 
 
-def _fraction_error(reserved_memory: Sequence[MemoryReservation]) -> str | None:
-    for item in reserved_memory:
-        for resource, quantity in item.limits.items():
+def _describe_fraction(reserved_memory: Sequence[MemoryReservation]) -> str | None:
+    """Describe the first quantity such as 1.5Gi. The typo "covert" is kubelet's."""
+    for entry in reserved_memory:
+        for resource, quantity in entry.limits.items():
             if quantity.is_written_as_fraction or not quantity.is_integer:
                 return (
                     f"could not covert a variable of type Quantity to int64. The reserved "
-                    f"{resource} on NUMA node {item.numa_node} must be written as a whole number, "
-                    f"such as {bytes_quantity(quantity.value)}"
+                    f"{resource} on NUMA node {entry.numa_node} must be written as a whole "
+                    f"number, such as {bytes_quantity(quantity.value)}"
                 )
     return None
 
@@ -171,7 +175,7 @@ def static_policy_uncertainty(
 
     Return None if it does, or if the policy is not Static. A total that does not match is an error
     in a complete kubelet or node pool configuration. In a partial one, another file may fix it.
-    The arguments are those of `total_errors`.
+    The node's memory and the names of its hugepage resources are None if they are unknown.
     """
     if config.memory_manager_policy != "Static":
         return None
@@ -182,25 +186,34 @@ def static_policy_uncertainty(
             MissingInput.COMPLETE_KUBELET_CONFIG,
             f"reservedMemory cannot be checked without {' and '.join(files)}",
         )
-    if not config.source.is_overlay:
-        return None
-    if capacity_bytes is None and config.has_relative_threshold:
-        problem = "the total of its reservedMemory depends on the node's memory"
-    else:
-        reservation = allocatable_reservation(config, capacity_bytes or 0, hugepages)
-        mismatch = _find_mismatch(config.reserved_memory, reservation)
-        if reservation and not mismatch:
-            return None
-        resource, total, expected = mismatch or (_MEMORY, 0, 0)
-        problem = (
-            f"its reservedMemory adds up to {total} of {resource}, while systemReserved, "
-            f"kubeReserved and evictionHard add up to {expected}. kubelet starts only if these "
-            f"totals are {'equal' if mismatch else 'above 0'}"
+    if config.source.is_overlay and (doubt := _describe_doubt(config, capacity_bytes, hugepages)):
+        return MissingInputError(
+            MissingInput.COMPLETE_KUBELET_CONFIG,
+            f"memqos read only a part of kubelet's configuration, and {doubt}",
         )
-    return MissingInputError(
-        MissingInput.COMPLETE_KUBELET_CONFIG,
-        f"memqos read only a part of kubelet's configuration, and {problem}",
-    )
+    return None
+
+
+def _describe_doubt(
+    config: KubeletConfig, capacity_bytes: int | None, hugepages: Collection[str] | None
+) -> str | None:
+    """Say why a partial configuration's totals do not pass by themselves, or return None."""
+    if capacity_bytes is None and config.has_relative_threshold:
+        return "the total of its reservedMemory depends on the node's memory"
+    reservation = allocatable_reservation(config, capacity_bytes, hugepages)
+    if mismatch := _find_mismatch(config.reserved_memory, reservation):
+        resource, listed, required = mismatch
+        return (
+            f"its reservedMemory adds up to {listed} of {resource}, while systemReserved, "
+            f"kubeReserved and evictionHard add up to {required}. kubelet starts only if these "
+            "totals are equal"
+        )
+    if not reservation:
+        return (
+            "its reservedMemory adds up to 0 of memory, while systemReserved, kubeReserved and "
+            "evictionHard add up to 0. kubelet starts only if these totals are above 0"
+        )
+    return None
 
 
 def _is_memory(resource: str) -> bool:

@@ -8,6 +8,7 @@ Throughout, a fact about the node, such as `capacity_bytes`, is None if it is un
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
 
 from memqos.base.quantity import Quantity, bytes_quantity, format_bytes
 from memqos.base.wording import join_words, sentence
@@ -45,6 +46,8 @@ from memqos.reporting.rules import kubelet as rules
 
 
 _MEMORY = "memory"
+#: Stands in for a size that the operator must choose, so that later checks can run.
+_PLACEHOLDER_BYTES = 0
 _MATCH_TOTALS = (
     "Make reservedMemory add up to the sum of systemReserved, kubeReserved and evictionHard."
 )
@@ -59,75 +62,73 @@ def total_errors(
 ) -> Iterator[Finding]:
     """Compare the reserved totals with ``reservedMemory``, and with the node's capacity.
 
-    The totals depend on each other, so every error has the same edit, or none if too much memory
-    is reserved. ``reservedMemory`` is not checked if there is a `static_policy_uncertainty`. Its
-    total is also not checked if the hard eviction threshold is a percentage and the node's
-    capacity is unknown.
+    The totals depend on each other, so every error has the same correction.
 
     Args:
         config: A configuration that `validate_config` accepts.
-        capacity_bytes: The node's memory, or None if it is unknown.
-        hugepages: The node's bytes in hugepages by resource name, or None if they are unknown.
-        numa_nodes: The IDs of the node's NUMA nodes, or None if they are unknown.
+        capacity_bytes: The node's memory.
+        hugepages: The node's bytes in hugepages by resource name.
+        numa_nodes: The IDs of the node's NUMA nodes.
     """
-    excess = capacity_errors(config, capacity_bytes, hugepages)
-    checks_static_policy = config.memory_manager_policy == "Static" and not (
-        static_policy_uncertainty(config, capacity_bytes, hugepages)
-    )
+    excess_by_resource = capacity_errors(config, capacity_bytes, hugepages)
+    is_static = config.memory_manager_policy == "Static"
+    must_match = is_static and not static_policy_uncertainty(config, capacity_bytes, hugepages)
     static_error = None
-    if checks_static_policy:
-        # Only a percentage in evictionHard needs the capacity.
-        is_total_known = capacity_bytes is not None or not config.has_relative_threshold
-        total = allocatable_reservation(config, capacity_bytes or 0, hugepages)
-        static_error = static_policy_error(
-            config.reserved_memory, total if is_total_known else None, numa_nodes
-        )
+    if must_match:
+        reservation = _known_reservation(config, capacity_bytes, hugepages)
+        static_error = static_policy_error(config.reserved_memory, reservation, numa_nodes)
+    if not static_error and not excess_by_resource:
+        return
 
-    corrected = with_excess_removed(config, capacity_bytes, hugepages)
-    instruction, effects = None, []
+    instruction = None
+    side_effects = []
     if unclear_size := unclear_size_error(config, capacity_bytes):
         # No total can be advised until the operator has chosen another size.
         fields = placeholder_fields(unclear_size)
         instruction = f"{unclear_size.advice.explanation} Then run memqos again."
     else:
-        if checks_static_policy and (static_error or excess):
+        corrected = with_excess_removed(config, capacity_bytes, hugepages)
+        if must_match:
             corrected = _with_matching_totals(corrected, capacity_bytes, hugepages, numa_nodes)
-            effects = list(map(sentence, state_caution(config)))
+            side_effects = [sentence(caution) for caution in state_caution(config)]
         fields = changed_reservation_fields(config, corrected)
 
+    reject_total = partial(
+        reject, fields=fields, side_effects=side_effects, instruction=instruction
+    )
     if static_error:
-        yield reject(
+        yield reject_total(
             rules.RESERVED_MEMORY_INVALID,
             with_total_sources(f"{REPORTS}{static_error.message}", config),
-            fields,
-            _MATCH_TOTALS,
-            effects,
+            explanation=_MATCH_TOTALS,
             setting="reservedMemory",
-            instruction=instruction,
         )
-    for message in excess.values():
-        yield reject(
-            rules.RESERVATION_EXCEEDS_CAPACITY,
-            message,
-            fields,
-            _ADD_HUGEPAGES,
-            effects,
-            instruction=instruction,
-        )
+    for message in excess_by_resource.values():
+        # Only hugepages get this explanation. Too much memory always gets the instruction.
+        yield reject_total(rules.RESERVATION_EXCEEDS_CAPACITY, message, explanation=_ADD_HUGEPAGES)
+
+
+def _known_reservation(
+    config: KubeletConfig, capacity_bytes: int | None, hugepages: Mapping[str, int] | None
+) -> Mapping[str, Quantity] | None:
+    """Return the total of each resource, or None if it has a percentage of an unknown size."""
+    reservation = allocatable_reservation(config, capacity_bytes, hugepages)
+    return None if capacity_bytes is None and config.has_relative_threshold else reservation
 
 
 def unclear_size_error(config: KubeletConfig, capacity_bytes: int | None) -> Finding | None:
     """Blame a rejected total on a size that cannot have been meant, if there is one."""
     if oversized := oversized_error(config, capacity_bytes):
         return oversized
-    # Making reservedMemory match a size such as 512m would hide that typo.
+    # Making reservedMemory match a size such as 512m would hide that typo. The soft eviction
+    # threshold is not a part of the total.
     typos = [name for name in sizes_in_millibytes(config) if name != "evictionSoft"]
     if not typos or config.memory_manager_policy != "Static":
         return None
     return reject(
         rules.RESERVED_MEMORY_INVALID,
         f"the memory in {join_words(typos)} is in millibytes",
-        memory_fields(config, dict.fromkeys(typos, 0)),
+        memory_fields(config, dict.fromkeys(typos, _PLACEHOLDER_BYTES)),
         instruction=ask_for_unit(join_words(typos)),
     )
 
@@ -135,14 +136,14 @@ def unclear_size_error(config: KubeletConfig, capacity_bytes: int | None) -> Fin
 def oversized_error(config: KubeletConfig, capacity_bytes: int | None) -> Finding | None:
     """Reject more reserved memory than the node has. Only the operator knows what was meant."""
     message = capacity_errors(config, capacity_bytes, None).get(_MEMORY)
-    if message is None:
+    if capacity_bytes is None or message is None:
         return None
-    large = oversized_amounts(config, capacity_bytes or 0)
+    large = oversized_amounts(config, capacity_bytes)
     names = join_words([f"{name} (now {format_bytes(size)})" for name, size in large.items()])
     return reject(
         rules.RESERVATION_EXCEEDS_CAPACITY,
         message,
-        memory_fields(config, dict.fromkeys(large, 0)),
+        memory_fields(config, dict.fromkeys(large, _PLACEHOLDER_BYTES)),
         setting=max(large, key=lambda name: large[name], default=None),
         instruction=f"Lower the memory in {names} to what this node needs.",
     )
@@ -155,20 +156,22 @@ def _with_matching_totals(
     numa_nodes: Collection[int] | None,
 ) -> KubeletConfig:
     """Return a configuration that the Static policy accepts, without the NUMA nodes' sizes."""
-    entries = [
-        item
-        for item in config.reserved_memory
-        if numa_nodes is None or item.numa_node in numa_nodes
-    ]
-    listed = listed_memory_bytes(entries)
+    entries = list(config.reserved_memory)
+    if numa_nodes is not None:
+        entries = [entry for entry in entries if entry.numa_node in numa_nodes]
+
+    # Settle the total first. That can be enough to make the present reservedMemory valid.
     config = with_matchable_total(config, capacity_bytes)
-    # Only a percentage needs the capacity. If that is unknown, the line above has replaced it.
-    config = with_absolute_threshold(config, capacity_bytes or 0, [listed])
-    reservation = allocatable_reservation(config, capacity_bytes or 0, hugepages)
+    if capacity_bytes is not None:
+        config = with_absolute_threshold(config, capacity_bytes, [listed_memory_bytes(entries)])
+    reservation = allocatable_reservation(config, capacity_bytes, hugepages)
     if static_policy_error(config.reserved_memory, reservation, numa_nodes) is None:
         return config
-    nodes = sorted({item.numa_node for item in entries}) or [min(numa_nodes or [0])]
-    return config.with_fields({"reservedMemory": _matching_entries(entries, reservation, nodes)})
+
+    listed_nodes = sorted({entry.numa_node for entry in entries})
+    first_node = min(numa_nodes) if numa_nodes else 0
+    new_entries = _matching_entries(entries, reservation, listed_nodes or [first_node])
+    return config.with_fields({"reservedMemory": new_entries})
 
 
 def _matching_entries(
@@ -184,13 +187,14 @@ def _matching_entries(
     limits: dict[int, dict[str, str]] = {}
     for resource, total in reservation.items():
         sizes = {
-            item.numa_node: item.limits[resource].value
-            for item in reserved_memory
-            if resource in item.limits
+            entry.numa_node: entry.limits[resource].value
+            for entry in reserved_memory
+            if resource in entry.limits
         }
         if sum(sizes.values()) != total.value:
             recipients = nodes if resource == _MEMORY else nodes[:1]
-            sizes = split_evenly(total.value, dict.fromkeys(recipients, total.value))
+            # The sizes of the NUMA nodes are unknown, so each is taken to have room for all of it.
+            sizes = split_evenly(total.value, headroom=dict.fromkeys(recipients, total.value))
         for node, size in sizes.items():
             if size:
                 limits.setdefault(node, {})[resource] = str(bytes_quantity(size))
@@ -199,10 +203,13 @@ def _matching_entries(
 
 def with_total_sources(message: str, config: KubeletConfig) -> str:
     """Add the flags and the assumption on which a wrong total rests to kubelet's message."""
-    by_file: dict[str, list[str]] = {}
+    flags_by_file: dict[str | None, list[str]] = {}
     for flag, location in total_flags(config).items():
-        by_file.setdefault(f" in {location.file}" if location else "", []).append(flag)
-    sentences = [f"This result uses {join_words(flags)}{at}." for at, flags in by_file.items()]
+        flags_by_file.setdefault(location.file if location else None, []).append(flag)
+    sentences = []
+    for file, flags in flags_by_file.items():
+        place = "" if file is None else f" in {file}"
+        sentences.append(f"This result uses {join_words(flags)}{place}.")
     if config.source.is_pool:
         sentences.append(sentence(POOL_ASSUMPTION))
     return f"{message}. {' '.join(sentences)}" if sentences else message

@@ -16,7 +16,7 @@ from attrs import evolve
 from memqos.base.versions import Feature, kubelet_has
 from memqos.core.drift import compare_drift
 from memqos.core.iomem import KernelImage
-from memqos.kubelet.validation.memory_manager import policy_error
+from memqos.kubelet.validation.memory_manager import describe_invalid_policy
 from memqos.kubelet.validation.policy_options import option_error
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.policy.assignments import (
@@ -97,7 +97,7 @@ def _check_policy(settings: MemoryManagerConfig) -> ConfigRejection | None:
     name = settings.policy_name
     if settings.config_rejection is not None:
         return settings.config_rejection
-    error = policy_error(name)
+    error = describe_invalid_policy(name)
     # kubelet knows BestEffort, but not on Linux. That error comes after those of the options.
     if error and name != "BestEffort":
         return ConfigRejection(Reason.UNKNOWN_POLICY, error)
