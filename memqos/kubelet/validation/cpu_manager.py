@@ -15,6 +15,7 @@ from memqos.kubelet.sources.flag_values import GO_BOOLEANS
 from memqos.kubelet.validation.choices import CPU_POLICIES
 from memqos.kubelet.validation.rejections import (
     RESERVED_CPU,
+    Instruction,
     describe_entries,
     reject,
     reject_choice,
@@ -26,7 +27,7 @@ from memqos.reporting.rules import kubelet as rules
 _OPTIONS_FIELD = "cpuManagerPolicyOptions"
 _OPTIONS_GATE = "CPUManagerPolicyOptions"
 _GATE_OF_STAGE = {"alpha": "CPUManagerPolicyAlphaOptions", "beta": "CPUManagerPolicyBetaOptions"}
-_LIST_CPUS = 'Set reservedSystemCPUs to a list of online CPUs, in a form such as "0-1,4".'
+_LIST_CPUS = Instruction("Set reservedSystemCPUs to a list of online CPUs", '"0-1,4"')
 
 
 def cpu_manager_errors(

@@ -63,7 +63,7 @@ def gate_errors(
             rules.GATE_INVALID,
             REPORTS + text,
             fields,
-            explanation,
+            explanation=explanation,
             setting=settings.get(text),
             unless=(f"featureGates.{name}" for name in resolved.cures.get(text, ())),
         )

@@ -44,8 +44,8 @@ def active_swap_error(config: KubeletConfig) -> Finding | None:
         rules.SWAP_REFUSED,
         "the node has swap, but failSwapOn is true (the default)",
         {"failSwapOn": False},
-        "Allow kubelet to start with swap, or turn swap off.",
-        ("Swap will stay on, so system daemons might be swapped out.",),
+        explanation="Allow kubelet to start with swap, or turn swap off.",
+        side_effects=("Swap will stay on, so system daemons might be swapped out.",),
     )
 
 
@@ -89,6 +89,6 @@ def systemd_driver_errors(config: KubeletConfig) -> Iterator[Finding]:
                 f"the {key} cgroup is a service, but the systemd cgroup driver requires a slice. "
                 f"kubelet looks for {unit}.slice, which does not exist",
                 {"enforceNodeAllocatable": others or ["none"]},
-                "Stop enforcing this reservation, or name an existing slice.",
+                explanation="Stop enforcing this reservation, or name an existing slice.",
                 unless=("cgroupDriver",),
             )

@@ -1,13 +1,15 @@
-"""Findings about rejected settings, and the side effects of correcting them.
+"""Build, confirm and correct a *rejection*: the finding that a setting stops kubelet.
 
-A *rejection* advises an edit if the intended value is evident, and otherwise an *instruction* in
-words. It then has *placeholder* values, which are never advised, but let later checks run.
+A rejection advises an edit if the intended value is evident. Otherwise, it gives an *instruction*
+in words, and keeps *placeholder* values, which are never advised, but let later checks run.
 A *cure* is another setting, such as a feature gate, with which kubelet would accept the value.
+Because a file that memqos has not seen may hold a cure, each rejection must be confirmed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from attrs import evolve, field, frozen
 
@@ -28,6 +30,7 @@ from memqos.reporting.findings import Finding, Note, Report, Rule
 from memqos.reporting.rules.kubelet import MANAGER_POLICY_INVALID
 
 
+#: The files in kubelet's root directory that a correction can invalidate.
 CPU_CHECKPOINT = "cpu_manager_state"
 MEMORY_CHECKPOINT = "memory_manager_state"
 #: Introduces kubelet's own error text.
@@ -38,10 +41,9 @@ POOL_ASSUMPTION = "this assumes that no other file configures kubelet"
 RESERVED_CPU = ("reservedSystemCPUs", "systemReserved.cpu", "kubeReserved.cpu")
 #: The fields that the Memory Manager's checks read, and that their edits change.
 MEMORY_FIELDS = ("memoryManagerPolicy", "memoryManagerPolicyOptions", *RESERVATION_FIELDS)
-UNPINNED = "The memory of Guaranteed pods will no longer be pinned to NUMA nodes."
 
-#: Introduces an example in an instruction. A flag has another form than its field.
-_FORM = ", in a form such as "
+# The side effects of changing a field, and of setting a policy to "none".
+UNPINNED = "The memory of Guaranteed pods will no longer be pinned to NUMA nodes."
 _ALLOCATABLE_CHANGES = "This will change the node's allocatable resources."
 _EFFECT_OF_FIELD = {
     "systemReserved": _ALLOCATABLE_CHANGES,
@@ -57,25 +59,42 @@ _EFFECT_OF_NO_POLICY = {
 }
 
 
-@frozen(kw_only=True)
-class _Rejection(Finding):
-    """A rejected setting, with the arguments of `reject`."""
+class Instruction(NamedTuple):
+    """What the operator must do if memqos cannot tell which value was meant."""
 
-    fields: Mapping[str, object] = field(eq=False)
-    unless: tuple[str, ...]
+    request: str  # an imperative clause or sentence
+    yaml_example: str | None = None  # such as "memory: 1Gi"
+
+    def describe(self) -> str:
+        """Return the instruction for a setting in a configuration file."""
+        if self.yaml_example is None:
+            return self.request
+        return f"{self.request}, in a form such as {self.yaml_example}."
+
+
+@frozen(kw_only=True)
+class Rejection(Finding):
+    """A finding from `reject`. Reports mix it with plain findings, which lack these facts."""
+
+    fields: Mapping[str, object] = field(eq=False)  # values that kubelet would accept
+    instruction: Instruction | None = field(eq=False)
+    cures: tuple[str, ...]
+
+
+# Building a rejection
 
 
 def reject(
     rule: Rule,
     message: str,
     fields: Mapping[str, object],
-    explanation: str | None = None,
-    side_effects: Iterable[str] = (),
     *,
     setting: str | None = None,
     unless: Iterable[str] = (),
+    instruction: Instruction | str | None = None,
+    explanation: str | None = None,
+    side_effects: Iterable[str] = (),
     alternative: Step | None = None,
-    instruction: str | None = None,
 ) -> Finding:
     """Build the finding for a setting that kubelet rejects.
 
@@ -83,25 +102,32 @@ def reject(
         rule: The kind of error.
         message: The problem, as a clause or as sentences. Introduce kubelet's text with `REPORTS`.
         fields: The KubeletConfiguration fields that correct it; None removes a field.
-        explanation: An imperative sentence that describes the correction, or None for a default.
-        side_effects: What else the correction changes, besides `describe_changes`.
         setting: The rejected field, if it is not the first of `fields`.
-        unless: Each ``FIELD`` or ``FIELD.KEY`` that could cure the rejection; see
-            `confirm_rejections`.
-        alternative: Another correction, which keeps the rejected setting.
-        instruction: A sentence with the entry and its accepted form, if the intended value is not
-            evident. It replaces the edit, and `fields` are then only the `placeholder_fields`.
+        unless: The cures, each as ``FIELD`` or ``FIELD.KEY``.
+        instruction: What to advise instead of the edit, if `fields` are only placeholders.
+        explanation: An imperative sentence that describes the edit, or None for a default.
+        side_effects: What the edit changes, besides what `describe_changes` says.
+        alternative: A step that can replace the edit, and keeps the rejected setting.
     """
-    step = Step(edit=Edit(KUBELET_CONFIGURATION, fields))
-    explanation = explanation or _describe_edit(fields)
-    advice = fix(explanation, step, side_effects=(*describe_changes(fields), *side_effects))
-    return _Rejection(
+    if isinstance(instruction, str):
+        instruction = Instruction(instruction)
+    if instruction:
+        advice = fix(instruction.describe())
+    else:
+        advice = fix(
+            explanation or _describe_edit(fields),
+            Step(edit=Edit(KUBELET_CONFIGURATION, fields)),
+            side_effects=(*describe_changes(fields), *side_effects),
+        )
+        advice = evolve(advice, alternative=alternative)
+    return Rejection(
         rule=rule,
         message=sentence(message),
-        advice=fix(instruction) if instruction else evolve(advice, alternative=alternative),
-        fields=fields,
+        advice=advice,
         setting=setting or next(iter(fields), None),
-        unless=tuple(unless),
+        fields=fields,
+        instruction=instruction,
+        cures=tuple(unless),
     )
 
 
@@ -129,10 +155,12 @@ def reject_choice(
     )
 
 
-def describe_entries(setting: str, names: Iterable[str], form: str) -> str | None:
-    """Return the instruction of `reject` for these entries of a map, or None if there are none."""
+def describe_entries(setting: str, names: Iterable[str], yaml_example: str) -> Instruction | None:
+    """Ask the operator to rewrite these entries of a map. Return None if there are none."""
     quoted = [f'"{name}"' for name in names]
-    return f"Rewrite {join_words(quoted)} in {setting}{_FORM}{form}." if quoted else None
+    if not quoted:
+        return None
+    return Instruction(f"Rewrite {join_words(quoted)} in {setting}", yaml_example)
 
 
 def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:
@@ -141,7 +169,7 @@ def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:
     for name, effect in _EFFECT_OF_NO_POLICY.items():
         if fields.get(name) in ("None", "none"):
             effects.append(effect)
-    if ("memoryThrottlingFactor", None) in fields.items():
+    if "memoryThrottlingFactor" in fields and fields["memoryThrottlingFactor"] is None:
         effects.append("Containers will not be throttled at memory.high.")
     return tuple(dict.fromkeys(effects))
 
@@ -170,62 +198,83 @@ def state_caution(config: KubeletConfig, handled: Container[str] = ()) -> tuple[
     return (clause,)
 
 
+# Confirming a rejection against the sources of the configuration
+
+
 def confirm_rejections(
     config: KubeletConfig, rejections: Iterable[Finding], minor_version: int | None = None
 ) -> Report:
     """Decide which rejections stand, although kubelet may have settings that were not seen.
 
-    A rejection stands unless one of its cures is unset. It is then skipped if that setting is
-    expected elsewhere, and unchecked if the configuration is partial or names a missing file.
+    A rejection stands unless an unseen source may set one of its cures. The check is then skipped
+    if that is probable, and has an unknown result if it is only possible.
 
-    If a setting has one of the `new_values` of `minor_version`, its rejections and those of its
-    options are left out. `validate_config` reports that value as unchecked.
+    A kubelet that is newer than memqos may accept new values, so the rejections of those are left
+    out. `validate_config` reports them as unchecked.
     """
-    source, needs = config.source, MissingInput.COMPLETE_KUBELET_CONFIG
-    errors, skipped, uncertainties = [], [], []
-    unknown_settings = tuple(new_values(config, minor_version))
-    for error in (name_flags(rejection, source) for rejection in rejections):
-        if (error.setting or "").startswith(unknown_settings):
+    source = config.source
+    missing_input = MissingInput.COMPLETE_KUBELET_CONFIG
+    settings_with_new_values = tuple(new_values(config, minor_version))
+    confirmed, skipped, unchecked = [], [], []
+    for rejection in rejections:
+        # As a prefix, cpuManagerPolicy also covers cpuManagerPolicyOptions.
+        if rejection.setting and rejection.setting.startswith(settings_with_new_values):
             continue
-        unless = error.unless if isinstance(error, _Rejection) else ()
-        cures = list(filter(source.is_unset, unless))
-        if any(_is_expected_elsewhere(cure, source) for cure in cures):
-            skipped.append(SkippedCheck(error.code, needs))
-        elif cures and (source.is_overlay or source.missing_files):
-            condition = f"unless another file sets {' or '.join(cures)}"
+        error = name_flags(rejection, source)
+        cures = error.cures if isinstance(error, Rejection) else ()
+        unset_cures = [cure for cure in cures if source.is_unset(cure)]
+        if any(_is_expected_elsewhere(cure, source) for cure in unset_cures):
+            skipped.append(SkippedCheck(error.code, missing_input))
+        elif unset_cures and _has_unseen_files(source):
+            condition = f"unless another file sets {' or '.join(unset_cures)}"
             problem = error.message.removesuffix(".")
-            uncertainties.append(Note(f"kubelet will not start {condition}. {problem}", needs))
-        elif cures and source.is_pool:
-            errors.append(evolve(error, message=f"{error.message} {sentence(POOL_ASSUMPTION)}"))
+            unchecked.append(Note(f"kubelet will not start {condition}. {problem}", missing_input))
+        elif unset_cures and source.is_pool:
+            confirmed.append(evolve(error, message=f"{error.message} {sentence(POOL_ASSUMPTION)}"))
         else:
-            errors.append(error)
-    return Report(findings=errors, skipped=skipped, unchecked=uncertainties)
+            confirmed.append(error)
+    return Report(findings=confirmed, skipped=skipped, unchecked=unchecked)
 
 
-def _is_expected_elsewhere(path: str, source: ConfigSource) -> bool:
+def _is_expected_elsewhere(cure: str, source: ConfigSource) -> bool:
     """Return whether a provisioning tool or an unseen source probably sets this reservation."""
-    if path.partition(".")[0] in source.added_reservations:
+    field_name, _, _key = cure.partition(".")
+    if field_name in source.added_reservations:
         return True
-    is_incomplete = source.is_overlay or bool(source.missing_files) or source.may_hide_reserved_cpu
-    return path in RESERVED_CPU and is_incomplete
+    return cure in RESERVED_CPU and (_has_unseen_files(source) or source.may_hide_reserved_cpu)
+
+
+def _has_unseen_files(source: ConfigSource) -> bool:
+    return source.is_overlay or bool(source.missing_files)
 
 
 def name_flags(error: Finding, source: ConfigSource) -> Finding:
-    """Make an instruction name the flag, its file and its form, if a flag has the mistake."""
-    names = [name for name in placeholder_fields(error) if name in source.flag_fields]
-    flags = {name: flag for name in names if (flag := flag_name(name))}
-    if not flags:
+    """Make an instruction name the flag, its file and its form, if a flag has the mistake.
+
+    The checks see the merged configuration, so they call each setting by its field's name.
+    """
+    if not isinstance(error, Rejection) or error.instruction is None:
         return error
-    # The example of `describe_entries`, such as "memory: 1Gi", is YAML, which no flag takes.
-    without_example, _, _ = error.advice.explanation.partition(_FORM)
-    text, message = sentence(without_example), error.message
-    for name, flag in flags.items():
-        text = text.replace(name, f"--{flag}")
+    flag_by_field = {}
+    for name in error.fields:
+        if name in source.flag_fields and (flag := flag_name(name)):
+            flag_by_field[name] = flag
+    if not flag_by_field:
+        return error
+
+    message = error.message
+    request = sentence(error.instruction.request)  # No flag takes the YAML example.
+    hints = []
+    for name, flag in flag_by_field.items():
         message = message.replace(f"{name} is invalid", f"--{flag} is invalid")
-        if at := source.flag_locations.get(name):
-            text += f" The flag is in {at.file}."
-        text += f" Use a form such as {flag_form(flag)}."
-    return evolve(error, message=message, advice=evolve(error.advice, explanation=text))
+        request = request.replace(name, f"--{flag}")
+        if location := source.flag_locations.get(name):
+            hints.append(f"The flag is in {location.file}.")
+        hints.append(f"Use a form such as {flag_form(flag)}.")
+    return evolve(error, message=message, advice=fix(" ".join([request, *hints])))
+
+
+# Applying the corrections
 
 
 def with_corrections(config: KubeletConfig, errors: Iterable[Finding]) -> KubeletConfig:
@@ -246,8 +295,8 @@ def combine_edits(errors: Sequence[Finding]) -> dict[str, object]:
 
 
 def placeholder_fields(error: Finding) -> Mapping[str, object]:
-    """Return fields that end a rejection without an edit. Never advise these guesses."""
-    return error.fields if isinstance(error, _Rejection) and not error.advice.edits else {}
+    """Return the placeholders of a rejection that advises no edit. Never advise these guesses."""
+    return error.fields if isinstance(error, Rejection) and not error.advice.edits else {}
 
 
 def has_placeholder_memory(errors: Iterable[Finding]) -> bool:
