@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from pathlib import Path
 from typing import NamedTuple
 
 from memqos.adapters.fs.files import MAX_INPUT_BYTES
@@ -253,10 +252,10 @@ def _read_named_source(
 
 def _directory_on_node(host: Host, path: str) -> str | None:
     """Return the node's own name for a file's directory, if it is inside another root."""
-    directory, root = Path(os.path.abspath(path)).parent, Path(os.path.abspath(host.root))
-    if host.is_local or root not in directory.parents:
+    directory, root = os.path.dirname(os.path.abspath(path)), os.path.abspath(host.root)
+    if host.is_local or not directory.startswith(f"{root}/"):
         return None
-    return f"/{directory.relative_to(root)}"
+    return directory.removeprefix(root)
 
 
 def _require_checkpoint_size(file: CheckpointFile) -> None:
