@@ -87,6 +87,9 @@ def test_collected_archive_has_same_verdict_as_node(
         "validate-checkpoint", "--root", archive, "--kubelet-config", config, "-o", "json"
     )
     documents = [archive_result.json, json.loads(scenario_results["before"]["out"])]
+    # The script does not collect kubelet's flags, and the report says so.
+    skipped = documents[0]["skippedChecks"]
+    documents[0]["skippedChecks"] = [item for item in skipped if item["needs"] != "kubelet-flags"]
     for document in documents:
         del document["notes"]  # the archive has no kubelet version
         for finding in document["findings"]:
