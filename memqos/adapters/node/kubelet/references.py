@@ -71,8 +71,10 @@ def _may_set_flags(host: Host, path: str) -> bool:
     """Judge an environment file. Only the node's own unit can make memqos read one."""
     service = find_service(host).service
     text = service.texts.get(host.display(path))
-    if text is None or path in service.unreadable_files:
-        return True
+    if text is None:
+        own_files = service.unit.environment_files if service.unit else ()
+        is_absent_or_empty = service.sees_files and f"/{path}" in own_files
+        return not is_absent_or_empty
     if "--" not in text:
         return False
     part = parse_file(text.encode(), path)

@@ -102,6 +102,18 @@ def test_passed_unit_needs_the_environment_file_that_has_settings(node: Path) ->
     assert not asks_for(report, "kubeadm-flags.env")
 
 
+def test_passed_unit_needs_no_optional_file_that_the_node_lacks(node: Path) -> None:
+    (node / "var/lib/kubelet/kubeadm-flags.env").unlink()
+
+    assert check(node, KUBEADM_DROP_IN, "node/etc/default/kubelet", "draft.yaml")["status"] == "OK"
+
+
+def test_passed_unit_needs_an_optional_file_that_may_not_be_mounted(node: Path) -> None:
+    (node / "etc/default").rename("default")
+
+    assert asks_for(check(node, KUBEADM_DROP_IN, "draft.yaml"), "/etc/default/kubelet")
+
+
 def test_file_does_not_stand_for_another_of_its_name(tmp_path: Path) -> None:
     write_files(tmp_path, {"config.yaml": kubelet_arg(["--config=/etc/kubelet/config.yaml"])})
 
