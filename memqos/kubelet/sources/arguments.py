@@ -149,6 +149,7 @@ class ReferencedFile(NamedTuple):
 
     path: str
     role: FileRole
+    may_be_passed: bool = False  # The input has a file with its name, but probably another one.
 
 
 def config_paths(flags: Mapping[str, Sequence[str]]) -> tuple[ReferencedFile, ...]:

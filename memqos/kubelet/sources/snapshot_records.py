@@ -58,7 +58,7 @@ def encode_overrides(overrides: Overrides) -> bytes:
     if command.running_gates is not None:
         record["runningGates"] = command.running_gates
     if command.referenced_files:
-        record["referencedFiles"] = dict(command.referenced_files)
+        record["referencedFiles"] = {file.path: file.role for file in command.referenced_files}
     if command.flag_faults:
         record["flagFaults"] = list(map(_encode_flag_fault, command.flag_faults))
     return json.dumps(record, indent=2).encode() + b"\n"

@@ -35,6 +35,8 @@ def resolve_references(
     unread = [file for file in config.referenced_files if not _is_passed(file, passed)]
     if host is not None:
         unread = [file for file in unread if _may_add_settings(host, file, passed)]
+    names = set(map(os.path.basename, passed.by_path))
+    unread = [file._replace(may_be_passed=os.path.basename(file.path) in names) for file in unread]
     return evolve(config, referenced_files=tuple(unread))
 
 
@@ -47,10 +49,11 @@ def _is_passed(file: ReferencedFile, passed: PassedFiles) -> bool:
     if file.role is FileRole.MAIN and any(part.is_whole_file for part in parts):
         return True
     # No file stands for one that it names: k3s' config.yaml can name another config.yaml.
-    return any(
-        os.path.basename(path) == os.path.basename(file.path) and file not in part.referenced_files
-        for path, part in passed.by_path.items()
-    )
+    for path, part in passed.by_path.items():
+        names_it = any(named.path == file.path for named in part.referenced_files)
+        if os.path.basename(path) == os.path.basename(file.path) and not names_it:
+            return True
+    return False
 
 
 def _may_add_settings(host: Host, file: ReferencedFile, passed: PassedFiles) -> bool:

@@ -125,6 +125,13 @@ def test_file_does_not_stand_for_another_of_its_name(tmp_path: Path) -> None:
     assert asks_for(report, "/etc/kubelet/config.yaml")
 
 
+@pytest.mark.usefixtures("workstation")
+def test_file_of_the_same_name_is_not_required_without_a_node(tmp_path: Path) -> None:
+    write_files(tmp_path, {"config.yaml": kubelet_arg(["--config=/etc/kubelet/config.yaml"])})
+
+    assert memqos("validate-checkpoint", "--kubelet-config", tmp_path / "config.yaml").code == 0
+
+
 def test_unreadable_environment_file_is_unknown_in_a_snapshot_too(node: Path) -> None:
     file = node / "var/lib/kubelet/kubeadm-flags.env"
     file.unlink()
