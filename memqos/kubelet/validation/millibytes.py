@@ -24,10 +24,15 @@ _MIN_PLAUSIBLE_BYTES = 1 << 20
 
 def millibyte_warnings(config: KubeletConfig) -> Iterator[Finding]:
     """Yield a warning for each reservation or eviction threshold in ``m`` that is below 1Mi."""
-    for setting, text in sizes_in_millibytes(config).items():
+    typos = sizes_in_millibytes(config)
+    for entry in config.reserved_memory:
+        text = str(entry.limits.get("memory", ""))
+        if _has_mistaken_unit(text):
+            typos.setdefault("reservedMemory", text)
+    for setting, text in typos.items():
         name = f"--{flag_name(setting)}" if setting in config.source.flag_fields else setting
-        # A soft threshold changes neither allocatable memory nor the total of reservedMemory.
-        change = setting if setting == "evictionSoft" else ReservationChange(setting)
+        changes_allocatable = setting not in ("evictionSoft", "reservedMemory")
+        change = ReservationChange(setting) if changes_allocatable else setting
         yield Finding(
             rule=RESERVATION_IN_MILLIBYTES,
             message=f"The memory in {name} is {text}. The suffix m means thousandths of a byte, "
@@ -39,7 +44,7 @@ def millibyte_warnings(config: KubeletConfig) -> Iterator[Finding]:
 
 
 def sizes_in_millibytes(config: KubeletConfig) -> dict[str, str]:
-    """Return each quantity that has this mistake, by its KubeletConfiguration field."""
+    """Return each node-wide quantity that has this mistake, by its field."""
     quantities = {
         "systemReserved": config.system_reserved.get("memory"),
         "kubeReserved": config.kube_reserved.get("memory"),

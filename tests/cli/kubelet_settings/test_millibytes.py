@@ -42,6 +42,8 @@ def test_each_command_warns_once(command: list[str], tmp_path: Path) -> None:
         ("systemReserved: {memory: 512M, cpu: 500m}", []),
         ("systemReserved: {memory: 0m}", []),
         ("systemReserved: {memory: 5mm}", []),
+        ("reservedMemory: [{numaNode: 0, limits: {memory: 512m}}]", ["reservedMemory"]),
+        ("reservedMemory: [{numaNode: 0, limits: {memory: 1.1Gi}}]", []),
         ("evictionHard: {memory.available: 100m}", ["evictionHard"]),
         ("evictionSoft: {memory.available: 100m}", ["evictionSoft"]),
         ("evictionSoftGracePeriod: {memory.available: 1m}", []),
