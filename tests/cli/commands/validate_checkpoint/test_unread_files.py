@@ -87,8 +87,8 @@ def test_main_file_does_not_stand_for_the_drop_ins(
     assert asks_for(report, "/etc/k.d")
 
 
-@pytest.mark.parametrize("command", ["doctor", "audit-cgroups"])
-def test_audit_asks_for_an_unread_file(node: Path, command: str) -> None:
+@pytest.mark.parametrize("command", ["doctor", "audit-cgroups", "plan-cgroups"])
+def test_check_of_cgroups_asks_for_an_unread_file(node: Path, command: str) -> None:
     files = {"cgroup.controllers": "memory", "kubepods.slice/memory.current": "0"}
     write_files(node / "sys/fs/cgroup", files)
 
