@@ -69,8 +69,9 @@ def _extra_args_line(field: str, value: object) -> str:
     texts = [flag.removeprefix(f"{name}=") for flag in format_flags(field, value)]
     if not texts:
         return f"(remove {name})"
-    is_repeated = len(texts) > 1
-    return f"{name}: {json.dumps(texts if is_repeated else texts[0])}"
+    if len(texts) > 1:
+        return f"{name}: {json.dumps(texts)}  # Before Talos 1.13, move these to extraConfig."
+    return f"{name}: {json.dumps(texts[0])}"
 
 
 def _flag_lines(edit: Edit) -> list[str]:

@@ -10,6 +10,8 @@ from memqos.placement.syntax import edit_lines
 
 
 FLAG = "cpu-manager-policy-options"
+# talosctl 1.12.6 rejects a list with "cannot unmarshal !!seq into string".
+OLDER_TALOS = "# Before Talos 1.13, move these to extraConfig."
 
 
 @pytest.mark.parametrize(
@@ -17,7 +19,7 @@ FLAG = "cpu-manager-policy-options"
     [
         (UPSTREAM, {"a": "1", "b": "0"}, [f"--{FLAG}=a=1", f"--{FLAG}=b=0"]),
         (UPSTREAM, {}, [f"(remove --{FLAG})"]),
-        (TALOS, {"a": "1", "b": "0"}, [f'{FLAG}: ["a=1", "b=0"]']),
+        (TALOS, {"a": "1", "b": "0"}, [f'{FLAG}: ["a=1", "b=0"]  {OLDER_TALOS}']),
         (TALOS, {"a": "1"}, [f'{FLAG}: "a=1"']),
         (TALOS, None, [f"(remove {FLAG})"]),
     ],
