@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from memqos import Machine, NUMANode, Status, plan_cgroups, reserve_memory
+from memqos import Machine, NUMANode, Status, ValidationInput, reserve_memory, validate_checkpoint
 from memqos.errors import InputError
 
 
@@ -23,7 +23,10 @@ def test_fields_include_every_setting_that_the_reservation_needs() -> None:
         "evictionHard": {"memory.available": "4Gi", "nodefs.available": "10%"},
         "reservedMemory": [{"numaNode": node, "limits": {"memory": "2Gi"}} for node in (0, 1)],
     }
-    assert plan_cgroups({**RELATIVE, **fields}).kubelet_starts
+    node = ValidationInput(
+        config={**RELATIVE, **fields}, machine=MACHINE, checkpoint=None, kernel_image=None
+    )
+    assert validate_checkpoint(node).result.starts
 
 
 def test_refusal_has_no_fields() -> None:
