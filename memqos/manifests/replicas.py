@@ -114,9 +114,9 @@ class Workloads:
         if key not in self._histories:  # A workload can have thousands of evicted pods.
             self._histories[key] = _read_history(self._by_workload.get(key, ()))
         current, first_created = self._histories[key]
-        if victim is None:
-            return Replicas(current)
         # Deleting the victim does not make an earlier run of its CronJob the newest pod.
+        if victim is None:
+            return Replicas(tuple(pod for pod in current if not _is_past_run(pod, pod_name or "")))
         current = tuple(pod for pod in current if pod.active or _time(pod) >= _time(victim))
         if _sizes(victim) not in map(_sizes, current):
             return Replicas(current)
@@ -142,6 +142,13 @@ def _read_history(pods: Sequence[Pod]) -> _History:
         if pod.active or is_newest:
             distinct.setdefault((_sizes(pod), pod.active, pod.runs_or_succeeded, is_dated), pod)
     return _History(tuple(distinct.values()), first_created)
+
+
+def _is_past_run(pod: Pod, victim_name: str) -> bool:
+    """Return whether a CronJob's pod has ended, and was scheduled before the victim."""
+    # The names of two runs first differ in their scheduled minute.
+    is_earlier = f"{pod.namespace}/{pod.name}" < victim_name
+    return pod.owner_kind == "CronJob" and is_earlier and not pod.active
 
 
 def _workload_key(pod: Pod) -> str:

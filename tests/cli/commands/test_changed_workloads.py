@@ -2,12 +2,14 @@
 
 import copy
 import json
+import re
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 
+from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.fixes import kind_of_size_advice
 from tests.support.program import memqos
@@ -367,5 +369,24 @@ def test_only_the_killed_one_of_two_containers_with_equal_limits_needs_the_fix(
     file = write(tmp_path, [killed, larger])
 
     result = memqos("doctor", case / "node.tar.gz", "--kernel-log", case / "dmesg.txt", "-f", file)
+
+    assert result.code == exit_code
+
+
+@pytest.mark.parametrize(("minute", "exit_code"), [(20, 1), (50, 0)], ids=["earlier", "later"])
+def test_only_a_later_run_cures_the_kills_of_a_cronjobs_deleted_pods(
+    tmp_path: Path, minute: int, exit_code: int
+) -> None:
+    case = CASES / "doctor" / "kills-recur-in-deleted-pods"
+    log = case / "cron-dmesg.txt"
+    extract_archive(case / "cron.tar.gz", tmp_path / "node")
+    (pod_logs,) = tmp_path.glob("**/var/log/pods")
+    last_uid = re.findall(r"pod([0-9a-f_-]{36})", log.read_text())[-1].replace("_", "-")
+    (pod_logs / f"shop_web-29977030-x2x7k_{last_uid}" / "app").mkdir(parents=True)
+    larger = run(NEW, minute, "Succeeded")
+    larger["metadata"]["name"] = f"web-299770{minute}-q4mdl"
+    file = write(tmp_path, [*json.loads((case / "cron-pods.json").read_text())["items"], larger])
+
+    result = memqos("doctor", pod_logs.parents[2], "--kernel-log", log, "-f", file)
 
     assert result.code == exit_code
