@@ -12,16 +12,17 @@ from collections.abc import Iterable, Mapping, Sequence
 from attrs import evolve
 
 from memqos.cgroup.paths import find_pod
-from memqos.manifests.pod import Pod
+from memqos.manifests.pod import Pod, request_bytes_of
 from memqos.manifests.replicas import Workloads
 from memqos.reporting.advice import Advice
 from memqos.triage.postmortem.causes.accounting import account_memory
 from memqos.triage.postmortem.causes.blame import blamed_programs, victim_program
 from memqos.triage.postmortem.causes.incident import Incident, KnownNode
 from memqos.triage.postmortem.causes.peaks import add_peaks
+from memqos.triage.postmortem.causes.remedies.victim_limit import reached_limit
 from memqos.triage.postmortem.causes.status_rules import add_unlimited_victims
 from memqos.triage.postmortem.causes.talos_memory import add_guaranteed_pods, mark_aftermath
-from memqos.triage.postmortem.events import KillCause, OOMEvent, classify_trigger
+from memqos.triage.postmortem.events import KillCause, OOMEvent, classify_trigger, recorded_bytes
 from memqos.triage.postmortem.parsing.log_times import seconds_between
 from memqos.triage.postmortem.victim_names import (
     container_name,
@@ -158,7 +159,23 @@ def _add_logged_capacity(incidents: list[Incident]) -> list[Incident]:
 
 def _add_replicas(incident: Incident, workloads: Workloads) -> Incident:
     victim = incident.manifest or incident.event.manifest
-    return evolve(incident, replicas=workloads.replicas_of(victim, incident.pod_name))
+    replicas = workloads.replicas_of(victim, incident.pod_name)
+    if victim is None:  # A replica with its sizes can still show that they were lowered.
+        alike = [pod for pod in replicas.current if _has_recorded_sizes(pod, incident)]
+        if alike:
+            replicas = workloads.replicas_of(alike[-1])
+    return evolve(incident, replicas=replicas)
+
+
+def _has_recorded_sizes(pod: Pod, incident: Incident) -> bool:
+    """Return whether a pod has the requests that an eviction records, or the limit of a kill."""
+    event = incident.event
+    if event.eviction and event.eviction.containers:
+        return all(
+            request_bytes_of(pod, item.name) == recorded_bytes(item.request)
+            for item in event.eviction.containers
+        )
+    return incident.is_own_limit and reached_limit(incident).size_in(pod) == event.limit_bytes
 
 
 def _mark_blamed(incidents: list[Incident]) -> list[Incident]:

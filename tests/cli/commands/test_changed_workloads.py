@@ -9,6 +9,9 @@ from typing import Any
 import pytest
 import yaml
 
+from memqos.memory_qos.inputs import pods_to_audit
+from memqos.triage.postmortem.causes.incident import KnownNode
+from memqos.triage.postmortem.report import explain_text
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.fixes import kind_of_size_advice
@@ -75,6 +78,17 @@ def victim(
     result = pod({**spec, "nodeName": "worker-1"}, minute, phase, **facts)
     result["metadata"]["uid"] = KILLED["metadata"]["uid"]
     return result
+
+
+def eviction_event(name: str) -> Object:
+    return {
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": {},
+        "involvedObject": {"kind": "Pod", "namespace": "shop", "name": name},
+        "reason": "Evicted",
+        "message": EVICTED["status"]["message"],
+    }
 
 
 def write(directory: Path, objects: list[Object], name: str = "pods.json") -> Path:
@@ -253,15 +267,7 @@ def test_advice_for_an_eviction_follows_the_current_pods(
 def test_deleted_victim_belongs_to_the_workload_that_could_have_named_it(
     tmp_path: Path, name: str, owner: str, expected: str
 ) -> None:
-    event = {
-        "apiVersion": "v1",
-        "kind": "Event",
-        "metadata": {},
-        "involvedObject": {"kind": "Pod", "namespace": "shop", "name": name},
-        "reason": "Evicted",
-        "message": EVICTED["status"]["message"],
-    }
-    events = write(tmp_path, [event], "events.json")
+    events = write(tmp_path, [eviction_event(name)], "events.json")
     pods = write(tmp_path, [pod(app("3Gi", "2Gi"), owner=owner)])
 
     assert (
@@ -390,3 +396,29 @@ def test_only_a_later_run_cures_the_kills_of_a_cronjobs_deleted_pods(
     result = memqos("doctor", pod_logs.parents[2], "--kernel-log", log, "-f", file)
 
     assert result.code == exit_code
+
+
+@pytest.mark.parametrize(
+    ("size", "minute", "expected"),
+    [("768Mi", 50, "lowered"), ("768Mi", 10, "partly"), ("800Mi", 50, "partly")],
+)
+def test_replica_with_the_request_of_a_deleted_victim_can_show_that_it_was_lowered(
+    tmp_path: Path, size: str, minute: int, expected: str
+) -> None:
+    pods = [pod(app("3Gi", "2Gi"), 20), pod(app("3Gi", size), minute)]
+    file = write(tmp_path, [eviction_event("web-5d8f7c6b9d-x2x7k"), *pods])
+
+    assert kind_of_size_advice(advice_of("explain-oom", file, code="eviction")) == expected
+
+
+@pytest.mark.parametrize(("minute", "state"), [(50, "lowered"), (10, "partly-applied")])
+def test_replica_with_the_limit_of_a_deleted_victim_can_show_that_it_was_lowered(
+    tmp_path: Path, minute: int, state: str
+) -> None:
+    file = write(tmp_path, [pod(NEW, 20), pod(OLD, minute)])
+    pods = pods_to_audit(json.loads(file.read_text())["items"])
+    node = KnownNode(pod_names={KILLED["metadata"]["uid"]: "shop/web-5d8f7c6b9d-x2x7k"})
+
+    (kill,) = explain_text((NODE / "dmesg.txt").read_text(), pods, node=node).events
+
+    assert kill.diagnoses[0].advice.fix_state == state
