@@ -36,6 +36,15 @@ _QUOTED_OBJECT_KEYS = (
     *("Name:  ", "apiVersion: ", "exitCode:", "involvedObject:", "caller:"),
     *("message: ", "Message:  ", "annotations:"),
 )
+# `  phase: Running`, in the status of a pod.
+_POD_PHASE = re.compile(r"\n +phase: (?:Pending|Running|Succeeded|Failed)\b")
+
+
+def has_yaml_pods(text: str) -> bool:
+    """Return whether a text has a pod with its status, as ``kubectl get -o yaml`` prints it."""
+    if "kind: Pod" not in text:
+        return False
+    return any(map(_POD_PHASE.search, re.findall(_YAML_OBJECT, text, re.MULTILINE)))
 
 
 def blank_quoted_objects(text: str) -> str:

@@ -422,3 +422,13 @@ def test_replica_with_the_limit_of_a_deleted_victim_can_show_that_it_was_lowered
     (kill,) = explain_text((NODE / "dmesg.txt").read_text(), pods, node=node).events
 
     assert kill.diagnoses[0].advice.fix_state == state
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["log-first", "pods-first"])
+def test_yaml_pods_in_a_log_of_kills_are_refused(tmp_path: Path, order: int) -> None:
+    pods = yaml.safe_dump(json.loads((NODE / "pods.json").read_text()))
+    file = tmp_path / "notes.txt"
+    file.write_text("".join([(NODE / "dmesg.txt").read_text(), pods][::order]))
+
+    assert memqos("explain-oom", file).code == 3
+    assert memqos("doctor", NODE / "node.tar.gz", "--kernel-log", file).code == 3

@@ -19,7 +19,7 @@ from memqos.errors import InputError
 from memqos.formats.log_documents import Fragment, PlainText
 from memqos.formats.log_envelope import PROBE_EVENT, RUNS_KUBELET, find_api_objects
 from memqos.formats.long_logs import shorten_log
-from memqos.formats.quoted_objects import blank_quoted_objects
+from memqos.formats.quoted_objects import blank_quoted_objects, has_yaml_pods
 from memqos.manifests.pod import Pod
 from memqos.reporting.advice import MissingInput, MissingInputError, SkippedCheck
 from memqos.triage.postmortem.events import HandlerFailure, Killer, OOMEvent
@@ -126,7 +126,7 @@ def parse_log(text: str) -> ParsedLog:
     if is_newest_first(lines):
         lines.reverse()
     log = _parse_lines(lines)
-    if log.events and has_pods_or_events(objects):
+    if log.events and (has_pods_or_events(objects) or has_yaml_pods(text)):
         # Only `add_statuses` can tell which kills both report, and it needs a parsed pod list.
         raise MissingInputError(
             MissingInput.PODS,
