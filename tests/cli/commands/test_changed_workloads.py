@@ -432,3 +432,16 @@ def test_yaml_pods_in_a_log_of_kills_are_refused(tmp_path: Path, order: int) -> 
 
     assert memqos("explain-oom", file).code == 3
     assert memqos("doctor", NODE / "node.tar.gz", "--kernel-log", file).code == 3
+
+
+@pytest.mark.parametrize(("kind", "is_leak"), [("DaemonSet", True), ("Workflow", False)])
+def test_kills_at_two_limits_are_a_leak_only_in_replicas(
+    tmp_path: Path, kind: str, is_leak: bool
+) -> None:
+    statuses = json.loads(json.dumps(KILLED["status"]["containerStatuses"]).replace("T09", "T10"))
+    later = pod(NEW, 50, "Failed", owner=f"{kind}/web", containerStatuses=statuses)
+    file = write(tmp_path, [victim(owner=f"{kind}/web"), later])
+
+    findings = memqos("explain-oom", file, "-o", "json").json["findings"]
+
+    assert any("earlierLimitBytes" in item["evidence"] for item in findings) is is_leak

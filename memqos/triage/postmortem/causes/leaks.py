@@ -16,7 +16,7 @@ from attrs import evolve
 
 from memqos.base.quantity import format_bytes
 from memqos.formats.timestamps import parse_log_time, parse_timestamp
-from memqos.manifests.owners import workload_name
+from memqos.manifests.owners import REPLICATING_KINDS, workload_name
 from memqos.memory_qos.sizing import only_if
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding
@@ -190,6 +190,9 @@ def _is_rollout(earlier: Stage, later: Stage) -> bool:
     """
     before = earlier.kills.values()
     old, new = earlier.example, later.example
+    pod = old.manifest or old.event.manifest
+    if pod and pod.owner_kind and pod.owner_kind not in REPLICATING_KINDS:
+        return False  # The steps of a workflow, for example, do not replace each other.
     if old.owner and new.owner:
         return old.owner == new.owner and not any(map(_still_runs, before))
     # Without owner references, the names must match, and the old pods must be gone.
