@@ -14,7 +14,7 @@ from memqos.core.expression import OOMClass
 from memqos.core.victim import to_oom_class
 from memqos.formats.talos import talosctl
 from memqos.manifests.pod import Pod, pod_limit, qos_class, to_bytes
-from memqos.memory_qos.plan.pod_edits import IN_TEMPLATE, edit_memory
+from memqos.memory_qos.plan.pod_edits import IN_TEMPLATE, edit_memory, with_statefulset_caution
 from memqos.oom.killable import component_limit, control_plane_limit
 from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
 from memqos.reporting.advice import Advice, Step, command_step, fix
@@ -312,7 +312,7 @@ def _fit_victim(incident: Incident, action: TalosAction, compare_peaks: Step) ->
             f"(resources.limits.memory) that fits the node. {_caveat(action)}",
             side_effects=[_LIMIT_KILLS],
         )
-        return evolve(advice, steps=(compare_peaks,))
+        return with_statefulset_caution(evolve(advice, steps=(compare_peaks,)), pod)
     remedy = "Reduce the load on the control plane, such as large list requests or many objects."
     if action.total_bytes <= _SMALL_NODE_BYTES:
         remedy = "The node may need more RAM to run the control plane."

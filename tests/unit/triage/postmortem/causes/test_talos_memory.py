@@ -411,3 +411,13 @@ def test_record_with_an_unlisted_address_belongs_to_the_only_listed_node(
     analysis = explain(holding(1000, 0, host), guaranteed("2Gi"), *others)
 
     assert is_model_suspected(analysis) == [is_suspected]
+
+
+@pytest.mark.parametrize("kind", ["StatefulSet", "DaemonSet"])
+def test_only_a_statefulsets_victim_may_have_to_be_deleted_to_get_its_limit(kind: str) -> None:
+    victim = pod("db-0", 10)
+    victim["metadata"]["ownerReferences"] = [{"kind": kind, "name": "db", "controller": True}]
+
+    (kill,) = explain(action(0, 10, score=4e9, qos_memory_current={"0": 4 << 30}), victim).events
+
+    assert ("delete" in kill.diagnoses[0].advice.side_effects[-1]) is (kind == "StatefulSet")
