@@ -33,7 +33,7 @@ from tests.support.audit_trees import (
     tree,
     usage,
 )
-from tests.support.plans import STATIC
+from tests.support.plans import STATIC, device_status
 
 
 READINGS = json.loads(
@@ -897,3 +897,15 @@ def test_excess_usage_comes_before_kernel_settings_if_it_is_larger_than_the_gap(
 
     (finding,) = found(result, "eviction-headroom")
     assert finding.advice.explanation.startswith(first)
+
+
+def test_dra_memory_does_not_delay_the_eviction_of_a_pod() -> None:
+    """The source is the review of kubernetes/kubernetes#140009, about exceedMemoryRequests."""
+    cgroups = {"/": root(9800), POD: usage(900), OTHER_POD: usage(200)}
+    with_device = pod_object("device", UID, "100Mi") | {"status": device_status("4Gi")}
+    pods = [with_device, pod_object("plain", OTHER_UID, "100Mi")]
+    config = {"featureGates": {"DRANodeAllocatableResources": True}}
+
+    (finding,) = found(audit(cgroups, config, pods=pods, kubelet_version=38), "eviction-headroom")
+
+    assert finding.evidence["pods"][0] == "default/device"
