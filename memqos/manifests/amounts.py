@@ -49,10 +49,12 @@ _PATCH_PATH = re.compile(r"/resources/((?:requests|limits)(?:/memory)?)$")
 #: An intended quantity, even an invalid one, such as ``512m`` or ``1GB``. Anything else is a
 #: pattern or a variable, such as ``?*`` or ``${MEMORY}``.
 _AMOUNT = re.compile(r" *[+.]?[0-9][\w.,+ ]{0,63}(?:(?<=[eE])-[0-9]+)?")
+#: The annotation in which kubectl repeats an object.
+LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 _SKIPPED_KEYS = (
     "openAPIV3Schema",
     "reservedMemory",  # These limits of kubelet belong to no pod.
-    "kubectl.kubernetes.io/last-applied-configuration",  # It repeats its object.
+    LAST_APPLIED,
 )
 #: ``limits:`` or ``"requests":``
 _SIDE_KEY = re.compile(r"""\b(?:requests|limits)["']? *:""")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Union
@@ -17,7 +16,7 @@ from memqos.formats.client_objects import (
     to_documents,
 )
 from memqos.formats.documents import Document
-from memqos.formats.fields import is_field_name, lookup, member
+from memqos.formats.fields import is_field_name, member
 from memqos.manifests.kinds import is_supported
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import iterate_objects
@@ -40,21 +39,6 @@ def as_documents(manifests: object, name: str) -> Iterable[Document]:
         for document in documents:
             _require_camel_case(document.data, name)
     return documents
-
-
-def as_json_list(documents: Iterable[Document], node_name: str | None = None) -> str:
-    """Write objects as ``kubectl get -o json`` does, without those that are on another node."""
-    items = []
-    for document in documents:
-        for item in iterate_objects(document.data, document.path):
-            node = lookup(item.body, "spec", "nodeName")
-            is_elsewhere = node_name and node and node != node_name
-            if not is_elsewhere:
-                items.append({**item.body, "kind": item.kind})  # A PodList omits the kinds.
-    # A caller's mapping can hold any Python object.
-    return json.dumps(
-        {"apiVersion": "v1", "items": items, "kind": "List"}, default=str, skipkeys=True
-    )
 
 
 def as_node(node: object) -> NodeFacts:

@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 
+#: The fields of a container that can give the JVM an option.
+OPTION_FIELDS = ("env", "command", "args")
 # -XX:MaxRAMPercentage=89.9, but not -XX:MaxRAMPercentage=999999
 _PERCENTAGE = re.compile(r"-XX:MaxRAMPercentage=([0-9]{1,3}(?:\.[0-9]*)?)(?![0-9])")
 _FIXED_HEAP = ("-Xmx", "-XX:MaxHeapSize=")
@@ -21,7 +23,7 @@ def max_ram_percentage(container: Mapping[str, Any]) -> float | None:
     Source: ``Arguments::parse_vm_init_args`` and ``set_heap_size`` in HotSpot.
     """
     options = []
-    for field in ("env", "command", "args"):
+    for field in OPTION_FIELDS:
         items = container.get(field)
         for item in items if isinstance(items, list) else ():
             name, text = (

@@ -58,7 +58,7 @@ _RESOURCES = ("cpu", "memory", "ephemeral-storage")
 # Resources that have a limit but no request.
 _CONTAINER_LIMITS_ONLY = ("swap",)
 _POD_LIMITS_ONLY = ("swap", "pids")
-_CONTAINER_FIELDS = (
+CONTAINER_FIELDS = (
     ("containers", ContainerRole.APP),
     ("initContainers", ContainerRole.INIT),
     ("ephemeralContainers", ContainerRole.EPHEMERAL),
@@ -234,7 +234,7 @@ def _is_critical(spec: Mapping[str, object], annotations: object) -> bool:
 
 def _parse_containers(spec: Mapping[str, object], path: str) -> tuple[Container, ...]:
     containers: dict[str, Container] = {}
-    for field, role in _CONTAINER_FIELDS:
+    for field, role in CONTAINER_FIELDS:
         for index, item in enumerate(fields.items(spec.get(field) or None, f"{path}.{field}")):
             container = _parse_container(item, role, f"{path}.{field}[{index}]")
             if container.name in containers:

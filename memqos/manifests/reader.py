@@ -9,6 +9,7 @@ all pods of a large cluster, so documents are read one at a time and are not kep
 
 from __future__ import annotations
 
+import zlib
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
@@ -25,7 +26,7 @@ from memqos.formats.client_objects import ManifestInput
 from memqos.formats.documents import Document
 from memqos.manifests.admission import parse_overhead
 from memqos.manifests.amounts import MEMORY_KEY, ResourcesBlock, find_resources
-from memqos.manifests.clients import as_documents, as_json_list
+from memqos.manifests.clients import as_documents
 from memqos.manifests.custom_resources import split_templates
 from memqos.manifests.definitions import Definitions, LimitRanges
 from memqos.manifests.events import may_concern_memory
@@ -41,6 +42,7 @@ from memqos.manifests.object_amounts import (
 )
 from memqos.manifests.objects import APIObject, is_manifest, iterate_objects
 from memqos.manifests.pod import Resources, ignore_false_mirrors
+from memqos.manifests.pod_list import compress_pod_list
 from memqos.manifests.pod_spec import may_record_kill
 from memqos.manifests.resolve import admit_valid
 from memqos.manifests.unknown_input import SkippedObjects, UnknownFields
@@ -58,13 +60,18 @@ class Manifests:
         nodes: The Node objects.
         notes: Assumptions and skipped input.
         written: The objects as they are written.
-        text: The same as JSON. `written` lacks the statuses and Events that record kills.
+        compressed_pod_list: The `pod_list`, which is large, and which most checks do not read.
     """
 
     nodes: tuple[NodeFacts, ...]
     notes: tuple[str, ...]
     written: ManifestSet = field(repr=False)
-    text: str = field(repr=False)
+    compressed_pod_list: bytes = field(repr=False)
+
+    @property
+    def pod_list(self) -> str:
+        """The Pods and Events as JSON. `written` lacks the fields that record kills."""
+        return zlib.decompress(self.compressed_pod_list).decode()
 
 
 def parse_manifests(manifests: ManifestInput, *, node_name: str | None = None) -> Manifests:
@@ -92,7 +99,7 @@ def parse_manifests(manifests: ManifestInput, *, node_name: str | None = None) -
         written=written if node_name is None else written.narrowed_to(pods),
         nodes=written.nodes,
         notes=tuple(note.message for note in admitted.report.notes),
-        text=as_json_list(documents, node_name),
+        compressed_pod_list=compress_pod_list(documents, node_name),
     )
 
 

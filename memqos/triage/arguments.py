@@ -8,8 +8,9 @@ from memqos.base.arguments import require_type
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.journal import indent_binary_fields
-from memqos.manifests.clients import as_documents, as_json_list
+from memqos.manifests.clients import as_documents
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.pod_list import encode_pod_list
 from memqos.manifests.reader import Manifests, ReadOptions, read_argument
 
 
@@ -46,7 +47,11 @@ def as_pod_list(pods: object) -> ManifestSet:
             "the input is empty; pass the output of 'kubectl get pods -A -o json'", source="pods"
         )
     options = ReadOptions(validate=FieldValidation.IGNORE, keep_pods=True)
-    return read_argument(pods.text if isinstance(pods, Manifests) else pods, "pods", options)
+    if not isinstance(pods, Manifests):
+        return read_argument(pods, "pods", options)
+    pod_list = read_argument(pods.pod_list, "pods", options)
+    # Manifests of other kinds, such as Deployments, must not pass for a node without pods.
+    return pod_list if pod_list.has_objects else pods.written
 
 
 def pods_as_log(pods: object) -> str:
@@ -54,5 +59,5 @@ def pods_as_log(pods: object) -> str:
     if isinstance(pods, str):
         return as_log(pods, "pods")
     if isinstance(pods, Manifests):
-        return pods.text
-    return as_json_list(as_documents(pods, "pods"))
+        return pods.pod_list
+    return "".join(encode_pod_list(as_documents(pods, "pods")))

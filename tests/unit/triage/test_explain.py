@@ -9,6 +9,7 @@ import yaml
 
 from memqos import Status, explain_oom, parse_manifests
 from memqos.errors import InputError
+from memqos.triage.arguments import as_pod_list
 from tests.support.program import memqos
 
 
@@ -84,6 +85,36 @@ def test_manifests_for_one_node_have_only_its_kills() -> None:
     ("log", "pods"), [("", [replica(0)]), ("\n", ()), (None, ()), (None, ""), (QUIET_LOG, "")]
 )
 def test_empty_input_is_refused(log: str | None, pods: Any) -> None:
+    with pytest.raises(InputError):
+        explain_oom(log, pods)
+
+
+def test_parsed_manifests_keep_the_heap_size_but_no_passwords() -> None:
+    pod = replica(0)
+    pod["metadata"]["annotations"] = {
+        "kubectl.kubernetes.io/last-applied-configuration": "hunter2"
+    }
+    pod["spec"]["containers"][0] |= {
+        "env": [{"name": "JAVA_OPTS", "value": "-Dpassword=hunter2 -XX:MaxRAMPercentage=95"}],
+        "command": ["start", "hunter2"],
+        "args": ["hunter2"],
+    }
+    secret = {"apiVersion": "v1", "kind": "Secret", "stringData": {"password": "hunter2"}}
+
+    parsed = parse_manifests([pod, secret])
+
+    assert "hunter2" not in parsed.pod_list
+    (running,) = as_pod_list(parsed).running()
+    assert running.containers[0].max_ram_percentage == 95
+
+
+@pytest.mark.parametrize("log", [None, QUIET_LOG])
+@pytest.mark.parametrize("form", FORMS)
+def test_workload_without_running_pods_is_refused(form: str, log: str | None) -> None:
+    spec = {"template": {"spec": {"containers": [{"name": "app"}]}}}
+    web = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "a"}, "spec": spec}
+    pods = FORMS[form](pod_list(web))
+
     with pytest.raises(InputError):
         explain_oom(log, pods)
 

@@ -1,0 +1,69 @@
+"""Write the Pods and Events that a program passes as the JSON in which memqos looks for kills.
+
+The result of `parse_manifests` holds this JSON, and a program may keep or pickle that. The JSON
+therefore omits all other objects, and the fields of a pod that commonly have passwords.
+"""
+
+from __future__ import annotations
+
+import json
+import zlib
+from collections.abc import Iterable, Iterator, Mapping
+
+from memqos.formats.documents import Document
+from memqos.formats.fields import lookup
+from memqos.manifests.amounts import LAST_APPLIED
+from memqos.manifests.jvm import OPTION_FIELDS, max_ram_percentage
+from memqos.manifests.objects import iterate_objects
+from memqos.manifests.pod_spec import CONTAINER_FIELDS
+
+
+def encode_pod_list(documents: Iterable[Document], node_name: str | None = None) -> Iterator[str]:
+    """Yield the pieces of a List of the Pods and Events, without the pods of other nodes."""
+    yield '{"apiVersion": "v1", "items": ['
+    separator = ""
+    for document in documents:
+        for item in iterate_objects(document.data, document.path):
+            node = lookup(item.body, "spec", "nodeName")
+            is_elsewhere = node_name and node and node != node_name
+            if item.kind in ("Pod", "Event") and not is_elsewhere:
+                body = _reduce_object(item.body) | {"kind": item.kind}  # client-go can omit it.
+                # A caller's mapping can hold any Python object.
+                yield separator + json.dumps(body, default=str, skipkeys=True)
+                separator = ", "
+    yield '], "kind": "List"}'
+
+
+def compress_pod_list(documents: Iterable[Document], node_name: str | None) -> bytes:
+    """Compress the result of `encode_pod_list` with zlib, without holding all of its text."""
+    compressor = zlib.compressobj(zlib.Z_BEST_SPEED)
+    chunks = [compressor.compress(text.encode()) for text in encode_pod_list(documents, node_name)]
+    return b"".join(chunks) + compressor.flush()
+
+
+def _reduce_object(body: Mapping[str, object]) -> dict[str, object]:
+    reduced = dict(body)
+    if isinstance(metadata := body.get("metadata"), dict):
+        reduced["metadata"] = metadata = _without(metadata, "managedFields")
+        if isinstance(annotations := metadata.get("annotations"), dict):
+            metadata["annotations"] = _without(annotations, LAST_APPLIED)
+    if isinstance(spec := body.get("spec"), dict):
+        reduced["spec"] = spec = dict(spec)
+        for field, _ in CONTAINER_FIELDS:
+            if isinstance(spec.get(field), list):
+                spec[field] = [_reduce_container(container) for container in spec[field]]
+    return reduced
+
+
+def _reduce_container(container: object) -> object:
+    """Of a container's environment and command line, keep only the size of a Java heap."""
+    if not isinstance(container, dict):
+        return container
+    reduced = _without(container, *OPTION_FIELDS)
+    if (percentage := max_ram_percentage(container)) is not None:
+        reduced["args"] = [f"-XX:MaxRAMPercentage={percentage}"]
+    return reduced
+
+
+def _without(body: Mapping[str, object], *keys: str) -> dict[str, object]:
+    return {key: value for key, value in body.items() if key not in keys}
