@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from memqos.memory_manager.reports.reservation import reserve_memory
     from memqos.memory_manager.reports.results import CheckpointValidation
     from memqos.memory_manager.reports.validation import validate_checkpoint
-    from memqos.memory_manager.startup.validate import ValidationInput
+    from memqos.memory_manager.startup.inputs import ValidationInput
     from memqos.memory_qos.audit.auditor import audit_cgroups
     from memqos.memory_qos.audit.pinning import NUMAAssignments
     from memqos.memory_qos.audit.result import Audit
@@ -205,7 +205,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "memory_manager.reports.results": "CheckpointValidation",
             "memory_manager.reports.validation": "validate_checkpoint",
             "memory_manager.policy.result": "NodeDrift ValidationResult",
-            "memory_manager.startup.validate": "ValidationInput",
+            "memory_manager.startup.inputs": "ValidationInput",
             "memory_qos.audit.auditor": "audit_cgroups",
             "memory_qos.audit.pinning": "NUMAAssignments",
             "memory_qos.audit.result": "Audit",

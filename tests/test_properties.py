@@ -18,8 +18,8 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_manager.reasons import Verdict
 from memqos.memory_manager.remediation.rebaseline import rebaseline
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_qos.audit.auditor import draft_audit
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.planner import draft_plan

@@ -17,7 +17,8 @@ from memqos.kubelet.config import parse_kubelet_config
 from memqos.kubelet.validation.rejections import placeholder_fields
 from memqos.memory_manager.remediation.advisor import advise
 from memqos.memory_manager.remediation.reserved_memory import propose_reservation
-from memqos.memory_manager.startup.validate import ValidationInput, evaluate
+from memqos.memory_manager.startup.inputs import ValidationInput
+from memqos.memory_manager.startup.validate import evaluate
 from memqos.memory_qos.model import Plan
 from memqos.reporting.advice import KUBELET_CONFIGURATION, NODE
 from tests.conformance.queries import Query, random_cgroups, random_gates

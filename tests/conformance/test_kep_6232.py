@@ -8,8 +8,8 @@ import pytest
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.core.iomem import parse_iomem
 from memqos.memory_manager.remediation.rebaseline import rebaseline
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.memory_manager.startup.validate import ValidationInput
 from tests.support.vectors import VECTORS_DIR, Case, machine_of
 
 

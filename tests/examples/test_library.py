@@ -34,7 +34,7 @@ from memqos.errors import InputError
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.remediation.advisor import advise
 from memqos.memory_manager.reports.kubelet_log import explain_startup_log
-from memqos.memory_manager.startup.validate import ValidationInput
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.canary.report import measure_events
 from memqos.oom.candidates import select_victim_in_tree

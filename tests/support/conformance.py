@@ -23,8 +23,8 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailur
 from memqos.memory_manager.policy.config import MemoryManagerConfig, check_reserved_memory
 from memqos.memory_manager.policy.machine import Machine, NUMANode
 from memqos.memory_manager.policy.static_policy import check_memory_manager
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.memory_qos.config import resolve_config
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.planner import draft_plan

@@ -7,7 +7,7 @@ from attrs import evolve
 from memqos.core import parse_iomem
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config, with_source
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode
-from memqos.memory_manager.startup.validate import ValidationInput
+from memqos.memory_manager.startup.inputs import ValidationInput
 from tests.support import vectors
 
 

@@ -39,8 +39,9 @@ from memqos.memory_manager.remediation.partial_remedies import (
 from memqos.memory_manager.remediation.rebaseline import for_repair
 from memqos.memory_manager.remediation.remedy import Action, Remedy, has_new_values
 from memqos.memory_manager.remediation.tolerances import try_tolerances
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import require_verdict
-from memqos.memory_manager.startup.validate import ValidationInput, evaluate
+from memqos.memory_manager.startup.validate import evaluate
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.memory_manager import CPU_MANAGER_STATE
 

@@ -31,12 +31,9 @@ from memqos.memory_manager.remediation.cpu_changes import changed_cpu_policy, re
 from memqos.memory_manager.remediation.numa_split import nonzero_amounts
 from memqos.memory_manager.remediation.partial_remedies import remaining_remedies
 from memqos.memory_manager.remediation.remedy import Remedy
-from memqos.memory_manager.startup.prediction import (
-    depends_on_machine,
-    predict_startup,
-    startup_uncertainty,
-)
-from memqos.memory_manager.startup.validate import ValidationInput
+from memqos.memory_manager.startup.assumed_version import startup_uncertainty
+from memqos.memory_manager.startup.inputs import ValidationInput
+from memqos.memory_manager.startup.prediction import depends_on_machine, predict_startup
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map
 from memqos.reporting.advice import UndoStep
 

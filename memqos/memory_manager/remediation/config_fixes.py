@@ -47,12 +47,8 @@ from memqos.memory_manager.remediation.numa_split import (
     split_reservation,
 )
 from memqos.memory_manager.remediation.tolerances import usual_tolerance
-from memqos.memory_manager.startup.validate import (
-    ValidationInput,
-    evaluate,
-    known_hardware,
-    uses_kep_6232,
-)
+from memqos.memory_manager.startup.inputs import ValidationInput, known_hardware, uses_kep_6232
+from memqos.memory_manager.startup.validate import evaluate
 from memqos.memory_manager.state import MEMORY
 from memqos.reporting.findings import Finding
 

@@ -15,8 +15,8 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.choices import CPU_POLICIES
 from memqos.kubelet.validation.cpu_manager import has_cpu_option, unreserved_cpu_errors
 from memqos.memory_manager.checkpoint.cpu import CPUState, parse_cpu_state
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.other_managers import compare_cpus
-from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.reporting.advice import UndoStep
 from memqos.reporting.findings import Finding
 

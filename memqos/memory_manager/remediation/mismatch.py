@@ -29,7 +29,8 @@ from memqos.memory_manager.remediation.tolerances import (
     repair_tolerance,
 )
 from memqos.memory_manager.startup.drift_cause import explain_drift, is_crash_kernel_loss
-from memqos.memory_manager.startup.validate import ValidationInput, evaluate
+from memqos.memory_manager.startup.inputs import ValidationInput
+from memqos.memory_manager.startup.validate import evaluate
 from memqos.memory_manager.state import MEMORY
 
 

@@ -18,7 +18,7 @@ from memqos.kubelet.sources.flags import format_flag
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.remediation.talos import TalosNode
-from memqos.memory_manager.startup.validate import ValidationInput, is_draft
+from memqos.memory_manager.startup.inputs import ValidationInput, is_draft
 from memqos.reporting.advice import Advice, AdviceType, Command, Step
 
 

@@ -34,8 +34,9 @@ from memqos.memory_manager.remediation.config_fixes import repair_config
 from memqos.memory_manager.remediation.mismatch import mismatch_remedy
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.resets import reset_needs_drain, reset_remedy
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.other_managers import explain_lost_policy
-from memqos.memory_manager.startup.validate import ValidationInput, evaluate
+from memqos.memory_manager.startup.validate import evaluate
 from memqos.memory_manager.state import MEMORY
 from memqos.reporting.advice import AdviceType, edited_fields
 from memqos.reporting.findings import NO_FURTHER_CAUSE, Finding

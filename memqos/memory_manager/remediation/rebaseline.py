@@ -23,8 +23,9 @@ from memqos.memory_manager.policy.config import ToleranceSource
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
 from memqos.memory_manager.policy.static_policy import check_memory_manager
 from memqos.memory_manager.reasons import SIZE_DIFFERS, Reason, Verdict
+from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
 from memqos.memory_manager.startup.prediction import require_verdict
-from memqos.memory_manager.startup.validate import ValidationInput, evaluate, with_coverage
+from memqos.memory_manager.startup.validate import evaluate
 from memqos.memory_manager.state import CheckpointContent, MachineState
 
 
@@ -95,7 +96,8 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     settings = inputs.resolved.settings
     # `evaluate` marks a result with `drift_tolerance` as a simulation of KEP-6232. Here that value
     # only limits the update, so only the configuration can make the result assume KEP-6232.
-    decision = evolve(evaluate(inputs), assumption=inputs.configured_assumption)
+    assumption = evolve(inputs, drift_tolerance=None).drift_assumption
+    decision = evolve(evaluate(inputs), assumption=assumption)
     has_no_tolerance = (
         decision.tolerance is not None and decision.tolerance.source is ToleranceSource.UNSET
     )

@@ -41,8 +41,8 @@ from memqos.memory_manager.remediation.reserved_memory import (
 )
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.undo import with_undo_first
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.reading import has_numa_sizes
-from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.reporting.advice import (
     KUBELET_CONFIGURATION,
     Advice,

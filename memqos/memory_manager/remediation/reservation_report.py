@@ -27,16 +27,16 @@ from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.node_access import default_access
 from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.remediation.reserved_memory import Reservation
-from memqos.memory_manager.startup.prediction import startup_uncertainty
-from memqos.memory_manager.startup.reading import has_numa_sizes
-from memqos.memory_manager.startup.validate import (
+from memqos.memory_manager.startup.assumed_version import startup_uncertainty
+from memqos.memory_manager.startup.inputs import (
     ValidationInput,
-    evaluate,
     known_hardware,
     seen_state_files,
     unread_node_files,
     uses_kep_6232,
 )
+from memqos.memory_manager.startup.reading import has_numa_sizes
+from memqos.memory_manager.startup.validate import evaluate
 from memqos.reporting.advice import MissingInput, fix
 from memqos.reporting.findings import Finding, Note, Report
 from memqos.reporting.rules import memory_manager as rules

@@ -37,7 +37,8 @@ from memqos.memory_manager.remediation.numa_split import (
 from memqos.memory_manager.remediation.partial_remedies import explain_reservation
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.resets import reset_needs_drain, with_unseen_cpu_state
-from memqos.memory_manager.startup.validate import ValidationInput, evaluate
+from memqos.memory_manager.startup.inputs import ValidationInput
+from memqos.memory_manager.startup.validate import evaluate, with_new_checkpoint
 from memqos.memory_manager.state import MEMORY, CheckpointContent
 from memqos.reporting.advice import MissingInput, SkippedCheck
 
@@ -246,7 +247,7 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
     result = evaluate(inputs)
     is_complete = inputs.config is not None and not inputs.config.source.is_partial
     if result.reason is Reason.POLICY_MISMATCH and is_complete and inputs.coverage.machine_known:
-        inputs = inputs.with_new_checkpoint()  # the configured policy needs a new checkpoint
+        inputs = with_new_checkpoint(inputs)  # the configured policy needs a new checkpoint
         result = evaluate(inputs)
     cause = result.cause
     if isinstance(cause, LoadFailure):

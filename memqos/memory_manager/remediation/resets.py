@@ -19,7 +19,7 @@ from memqos.kubelet.validation.rejections import (
 )
 from memqos.memory_manager.remediation.config_fixes import with_fields
 from memqos.memory_manager.remediation.remedy import Action, Remedy
-from memqos.memory_manager.startup.validate import ValidationInput, is_draft, seen_state_files
+from memqos.memory_manager.startup.inputs import ValidationInput, is_draft, seen_state_files
 
 
 # Matches "policyName":"Static", even in a state file that is too damaged to parse.

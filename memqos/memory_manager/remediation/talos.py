@@ -18,7 +18,8 @@ from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOI
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.policy.config import configured_reservations, recorded_reservations
 from memqos.memory_manager.remediation.remedy import Action, Remedy
-from memqos.memory_manager.startup.validate import ValidationInput, evaluate
+from memqos.memory_manager.startup.inputs import ValidationInput
+from memqos.memory_manager.startup.validate import evaluate
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.memory_manager import TALOS_DELETES_CHECKPOINT
 

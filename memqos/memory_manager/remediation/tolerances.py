@@ -9,7 +9,8 @@ from memqos.core.iomem import ImageStatus, KernelImage, omits_kernel
 from memqos.memory_manager.policy.config import Tolerance, ToleranceSource, resolve_tolerance
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
 from memqos.memory_manager.remediation.remedy import ToleranceOutcome
-from memqos.memory_manager.startup.validate import ValidationInput, evaluate
+from memqos.memory_manager.startup.inputs import ValidationInput
+from memqos.memory_manager.startup.validate import evaluate
 
 
 #: Kernel images reach about 130Mi. A much larger tolerance could hide failed memory.

@@ -34,7 +34,7 @@ from memqos.memory_manager.remediation.resets import cover_unseen_checkpoints
 from memqos.memory_manager.remediation.steps import has_generic_summary
 from memqos.memory_manager.reports.failures import MemoryFailure
 from memqos.memory_manager.reports.node_context import NodeContext
-from memqos.memory_manager.startup.validate import ValidationInput
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules import memory_manager as rules

@@ -15,11 +15,9 @@ from memqos.memory_manager.remediation.advisor import advise, advise_with_excess
 from memqos.memory_manager.remediation.later_failures import later_failures
 from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.remediation.resets import cover_unseen_checkpoints
-from memqos.memory_manager.startup.prediction import depends_on_machine, hidden_excess
-from memqos.memory_manager.startup.validate import (
-    RESERVATION_FITS,
-    ValidationInput,
-)
+from memqos.memory_manager.startup.inputs import ValidationInput
+from memqos.memory_manager.startup.prediction import depends_on_machine
+from memqos.memory_manager.startup.validate import RESERVATION_FITS, hidden_excess
 from memqos.reporting.advice import MissingInput, SkippedCheck
 
 

@@ -19,7 +19,7 @@ from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal
 from memqos.memory_manager.remediation.reboot_steps import reboot_advice
 from memqos.memory_manager.reports.node_context import NodeContext
-from memqos.memory_manager.startup.validate import ValidationInput
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Edit, Step, fix
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import memory_manager as rules

@@ -16,8 +16,8 @@ from memqos.kubelet.sources.loader import ConfigInput, as_config
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation
+from memqos.memory_manager.startup.inputs import Coverage, ValidationInput
 from memqos.memory_manager.startup.reading import assess_reservation
-from memqos.memory_manager.startup.validate import Coverage, ValidationInput
 from memqos.placement.site import site_of
 from memqos.placement.steps import place_advice
 

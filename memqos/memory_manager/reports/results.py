@@ -17,8 +17,8 @@ from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.remedy import Remedy
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import OtherMachineError
-from memqos.memory_manager.startup.validate import ValidationInput
 from memqos.reporting.findings import Finding, Note, Report
 from memqos.reporting.serialize import document, pick
 

@@ -10,12 +10,10 @@ from attrs import evolve
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.reasons import UnknownReason
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
-from memqos.memory_manager.startup.prediction import (
-    UnknownVerdictError,
-    predict_startup,
-    startup_uncertainty,
-)
-from memqos.memory_manager.startup.validate import ValidationInput, evaluate
+from memqos.memory_manager.startup.assumed_version import startup_uncertainty
+from memqos.memory_manager.startup.inputs import ValidationInput
+from memqos.memory_manager.startup.prediction import UnknownVerdictError, predict_startup
+from memqos.memory_manager.startup.validate import evaluate
 from memqos.reporting.advice import MissingInput
 
 

@@ -12,12 +12,18 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve
 
+from memqos.base.versions import Feature, kubelet_has, kubelet_warning
 from memqos.core.iomem import KernelImage
+from memqos.kubelet.config import config_notes
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, effective_gates, unverified_gates
 from memqos.kubelet.sources.command_line import flag_setting
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.millibytes import millibyte_warnings
 from memqos.kubelet.validation.next_start import explain_failures, new_value, report_next_start
-from memqos.kubelet.validation.rejections import state_caution
+from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, state_caution
+from memqos.kubelet.validation.talos import receives_options
+from memqos.memory_manager.checkpoint.cpu import is_first_format
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.node_access import OPTION_FIELDS, default_access, flag_check
 from memqos.memory_manager.remediation.remedy import Action, Remedy
@@ -27,12 +33,15 @@ from memqos.memory_manager.reports.failures import collect_failures
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.reports.reboot_risk import find_drift_risk, find_threshold_risk
 from memqos.memory_manager.reports.results import CheckpointValidation
-from memqos.memory_manager.startup.prediction import predict_startup, startup_uncertainty
-from memqos.memory_manager.startup.validate import (
+from memqos.memory_manager.startup.assumed_version import startup_uncertainty
+from memqos.memory_manager.startup.inputs import (
     ValidationInput,
     is_existing_node,
     seen_state_files,
+    uses_kep_6232,
 )
+from memqos.memory_manager.startup.other_managers import FIRST_FORMAT
+from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.placement.site import Site, site_of
 from memqos.placement.steps import place, place_finding
 from memqos.reporting.advice import Command, MissingInput, Step, fix
@@ -151,12 +160,67 @@ def _setting_warnings(inputs: ValidationInput, node: NodeContext) -> Iterator[Fi
 def _collect_notes(
     inputs: ValidationInput, result: ValidationResult, remedy: Remedy, node: NodeContext
 ) -> list[Note]:
-    notes = [*inputs.notes, *node.notes, *result.notes]
+    notes = [*input_notes(inputs), *node.notes, *result.notes]
     if remedy.action is Action.NONE:  # A fix that needs this warning has it as a caution.
         notes += state_notes(inputs)
     if result.assumption:
         notes.append(result.assumption.note)
     return notes
+
+
+def input_notes(inputs: ValidationInput) -> Iterator[Note]:
+    """Yield the assumptions, and the inputs that kubelet ignores or handles unexpectedly."""
+    yield from _assumption_notes(inputs)
+    if inputs.config is not None:
+        yield from config_notes(inputs.config)
+    yield from map(Note, _version_warnings(inputs))
+    # If the version is unknown, the report names these gates among its reasons for UNKNOWN.
+    if not inputs.version_assumed:
+        yield from unverified_gates(inputs.resolved.config, inputs.minor_version)
+
+
+def _assumption_notes(inputs: ValidationInput) -> Iterator[Note]:
+    if inputs.config is None:
+        assumption = "this result assumes the Static policy without reservations"
+        if isinstance(inputs.resolved.loaded, LoadedCheckpoint):
+            assumption = "the Memory Manager policy and reservations are taken from the checkpoint"
+        if inputs.coverage.config_gap or inputs.coverage.is_node:
+            # The report is then UNKNOWN, and already says why there is no configuration.
+            yield Note(assumption)
+            return
+        yield Note(
+            f"no kubelet configuration was found, so {assumption}", MissingInput.KUBELET_CONFIG
+        )
+    for name in inputs.coverage.missing_inputs:
+        yield Note(
+            "some node files are missing, so this result is based on assumptions",
+            name,
+            is_detail=name is MissingInput.KUBELET_CONFIG,  # The note above says which.
+        )
+
+
+def _version_warnings(inputs: ValidationInput) -> Iterator[str]:
+    """Yield what this kubelet version, or a later one, drops, ignores or rejects."""
+    loaded = inputs.resolved.loaded
+    if isinstance(loaded, LoadedCheckpoint) and loaded.dropped_pod_entries:
+        yield "kubelet drops the podEntries of the checkpoint because it loads the file as v1"
+    is_rejected = kubelet_has(inputs.minor_version, Feature.NO_CPU_CHECKPOINT_V1)
+    if not is_rejected and is_first_format(inputs.cpu_checkpoint or b""):
+        yield (
+            f"{CPU_CHECKPOINT} {FIRST_FORMAT}. Check the node with that version before you upgrade"
+        )
+    if warning := kubelet_warning(inputs.minor_version):
+        yield warning
+    if uses_kep_6232(inputs):  # The remaining warnings are for a kubelet without the KEP.
+        return
+    if inputs.config is not None and receives_options(inputs.config):
+        yield f"kubelet 1.{inputs.minor_version} ignores memoryManagerPolicyOptions"
+    gates = effective_gates(inputs.resolved.config, inputs.minor_version)
+    if DRIFT_TOLERANCE_GATE in gates and inputs.drift_tolerance is not None:
+        yield (
+            f"kubelet 1.{inputs.minor_version} does not start with the feature gate "
+            f"{DRIFT_TOLERANCE_GATE}; remove it"
+        )
 
 
 def state_notes(inputs: ValidationInput | None) -> list[Note]:

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from memqos.base.quantity import format_bytes
 from memqos.core.iomem import KernelImage
-from memqos.memory_manager.startup.validate import ValidationInput
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.state import memory_totals
 
 

@@ -6,11 +6,16 @@ from collections.abc import Iterator, Sequence
 
 from attrs import evolve, frozen
 
+from memqos.base.versions import DEFAULT_KUBELET
 from memqos.errors import InputError
+from memqos.kubelet.config import KubeletConfig
+from memqos.memory_manager.checkpoint.loader import load
 from memqos.memory_manager.policy.config import recorded_machine
+from memqos.memory_manager.startup.assumed_version import choose_version
+from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
 from memqos.memory_manager.startup.memory_loss import memory_loss_warnings
-from memqos.memory_manager.startup.prediction import choose_version, require_matching_machine
-from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
+from memqos.memory_manager.startup.prediction import require_matching_machine
+from memqos.memory_manager.startup.validate import evaluate
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
 
@@ -80,6 +85,32 @@ def assess_reservation(inputs: ValidationInput) -> ValidationInput:
 def has_numa_sizes(inputs: ValidationInput) -> bool:
     """Return whether the machine or its checkpoint shows the size of each NUMA node."""
     return inputs.coverage.machine_known or bool(inputs.resolved.stored_state)
+
+
+def without_incomplete_config(inputs: ValidationInput) -> ValidationInput:
+    """Treat a failing configuration as unknown if flags that a shell computes can correct it."""
+    if inputs.config is None:
+        return inputs
+    source = inputs.config.source
+    if source.next_start is None or not source.next_start.computes_flags:
+        return inputs
+    if source.faults or source.flag_faults:  # No other flag corrects these.
+        return inputs
+    result = evaluate(inputs)
+    if not (result.memory_failures or result.other_failures):
+        return inputs
+    gap = Note(
+        "a shell computes flags in kubelet's unit, so memqos needs a file with all of the flags",
+        MissingInput.KUBELET_CONFIG,
+    )
+    return with_coverage(evolve(inputs, config=None), config_gap=gap, own_config=None)
+
+
+def fails_on_any_machine(checkpoint: bytes | None, config: KubeletConfig | None) -> bool:
+    """Return whether a Static configuration meets a checkpoint of the policy None."""
+    if checkpoint is None or config is None or config.memory_manager_policy != "Static":
+        return False
+    return load(checkpoint, minor_version=DEFAULT_KUBELET).policy_name == "None"
 
 
 def _missing_inputs(reading: NodeReading) -> Iterator[MissingInput]:

@@ -22,8 +22,9 @@ from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.advisor import advise
 from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.reports.validation import report_validation
+from memqos.memory_manager.startup.inputs import Coverage, ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.memory_manager.startup.validate import Coverage, ValidationInput
+from memqos.memory_manager.startup.validate import with_new_checkpoint
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
@@ -131,7 +132,7 @@ def checkpoints() -> list[bytes | None]:
     }
     configs = map(parse_kubelet_config, ({}, STATIC, reserved))
     nodes = (first_start(config, None, MACHINE) for config in configs)
-    return [b'{"policyName":', *(node.with_new_checkpoint().checkpoint for node in nodes)]
+    return [b'{"policyName":', *(with_new_checkpoint(node).checkpoint for node in nodes)]
 
 
 @pytest.mark.sweep
@@ -159,7 +160,7 @@ def test_excess_reservation_gets_words_whatever_the_checkpoint_hides(
     settings: dict[str, Any],
 ) -> None:
     fresh = first_start(parse_kubelet_config(settings), None, MACHINE)
-    for checkpoint in (None, b'{"policyName":', fresh.with_new_checkpoint().checkpoint):
+    for checkpoint in (None, b'{"policyName":', with_new_checkpoint(fresh).checkpoint):
         inputs = evolve(fresh, checkpoint=checkpoint)
         result = predict_startup(inputs)
         findings = report_validation(inputs, result).report.findings

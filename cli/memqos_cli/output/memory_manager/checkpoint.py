@@ -18,8 +18,8 @@ from memqos.memory_manager.reports.results import (
     scope_of,
 )
 from memqos.memory_manager.reports.validation import state_notes
-from memqos.memory_manager.startup.prediction import depends_on_version
-from memqos.memory_manager.startup.validate import ValidationInput
+from memqos.memory_manager.startup.assumed_version import depends_on_version
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.state import memory_map
 from memqos.reporting.advice import MissingInput, no_action
 from memqos.reporting.findings import Note

@@ -7,7 +7,7 @@ from memqos.base.wording import counted
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, WriteResult
 from memqos.memory_manager.startup.drift_cause import explain_drift
-from memqos.memory_manager.startup.validate import uses_kep_6232
+from memqos.memory_manager.startup.inputs import uses_kep_6232
 from memqos.reporting.rules.memory_manager import REBASELINE_REFUSED
 from memqos_cli.output.memory_manager.checkpoint import (
     drift_table,

@@ -10,7 +10,7 @@ from memqos.core.iomem import ImageStatus
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.remediation.tolerances import repair_tolerance
-from memqos.memory_manager.startup.validate import ValidationInput
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.reporting.advice import MissingInput
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.model import Screen

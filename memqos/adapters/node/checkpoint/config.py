@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.validation.next_start import without_checked
-from memqos.memory_manager.startup.validate import ValidationInput
+from memqos.memory_manager.startup.inputs import ValidationInput
 
 
 def without_passed_edits(

@@ -30,7 +30,7 @@ from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager.policy.machine import Machine, find_logged_machine, parse_machine_info
 from memqos.memory_manager.startup.enforced_cgroups import USAGE_FILES, cgroups_to_read
-from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
+from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
 

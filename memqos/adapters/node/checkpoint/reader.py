@@ -51,12 +51,13 @@ from memqos.errors import HostIOError, InputError
 from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.remediation.node_access import InputNames
-from memqos.memory_manager.startup.prediction import (
+from memqos.memory_manager.startup.inputs import Coverage, ValidationInput
+from memqos.memory_manager.startup.reading import (
+    NodeReading,
+    assess,
     fails_on_any_machine,
     without_incomplete_config,
 )
-from memqos.memory_manager.startup.reading import NodeReading, assess
-from memqos.memory_manager.startup.validate import Coverage, ValidationInput
 from memqos.placement.site import Site, site_of
 from memqos.reporting.findings import Note
 

@@ -27,8 +27,8 @@ from memqos.memory_manager.reports.validation import (
     report_log,
     report_validation,
 )
+from memqos.memory_manager.startup.inputs import is_draft
 from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.memory_manager.startup.validate import is_draft
 
 
 def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:

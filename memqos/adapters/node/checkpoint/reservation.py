@@ -25,7 +25,7 @@ from memqos.memory_manager.remediation.reservation_plan import (
     reservation_advice,
 )
 from memqos.memory_manager.remediation.talos import TalosNode
-from memqos.memory_manager.startup.validate import ValidationInput, is_draft
+from memqos.memory_manager.startup.inputs import ValidationInput, is_draft
 from memqos.placement.site import site_of
 from memqos.placement.steps import place_advice
 from memqos.placement.undo import place_undo

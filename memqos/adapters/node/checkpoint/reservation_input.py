@@ -28,8 +28,8 @@ from memqos.adapters.node.kubelet.root_dir import find_root_dir
 from memqos.adapters.node.memory import has_topology, locate_checkpoint, read_checkpoint
 from memqos.errors import HostIOError
 from memqos.memory_manager.policy.config import placeholder_machine
+from memqos.memory_manager.startup.inputs import Coverage, ValidationInput
 from memqos.memory_manager.startup.reading import assess_reservation
-from memqos.memory_manager.startup.validate import Coverage, ValidationInput
 from memqos.reporting.advice import MissingInput
 
 

@@ -10,8 +10,8 @@ import pytest
 from attrs import evolve
 
 from memqos.memory_manager.policy.config import placeholder_machine
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.memory_manager.startup.validate import ValidationInput
 from tests.support.fixes import other_failures
 from tests.support.nodes import (
     ACTIVE_SWAP,

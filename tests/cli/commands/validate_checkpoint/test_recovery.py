@@ -12,6 +12,7 @@ from memqos import validate_checkpoint
 from memqos.adapters import validate_node
 from memqos.adapters.node.checkpoint.reader import read_validation_input
 from memqos.adapters.node.kubelet.state import REBASELINED
+from memqos.memory_manager.startup.validate import with_new_checkpoint
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.fixes import first_fix
@@ -186,7 +187,7 @@ def test_small_tolerance_is_enough_for_one_numa_node(tmp_path: Path) -> None:
     machine = evolve(inputs.machine, nodes=inputs.machine.nodes[:1])
     inputs = evolve(inputs, machine=machine, config=inputs.config.with_fields(reserved))
 
-    validation = validate_checkpoint(inputs.with_new_checkpoint())
+    validation = validate_checkpoint(with_new_checkpoint(inputs))
 
     assert (validation.starts, validation.reboot_risk) == (True, None)
 

@@ -13,8 +13,8 @@ from memqos.memory_manager.remediation.advisor import advise
 from memqos.memory_manager.remediation.node_access import NodeAccess
 from memqos.memory_manager.remediation.remedy import Action
 from memqos.memory_manager.remediation.steps import plan_steps
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.memory_manager.startup.validate import ValidationInput
 from tests.support import vectors as of
 
 

@@ -10,7 +10,7 @@ from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.remediation.config_fixes import repair_config
 from memqos.memory_manager.remediation.partial_remedies import explain_reservation
 from memqos.memory_manager.remediation.resets import loses_pinning
-from memqos.memory_manager.startup.validate import with_coverage
+from memqos.memory_manager.startup.inputs import with_coverage
 from tests.support.static_node import (
     GIB,
     MIB,

@@ -22,7 +22,7 @@ from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.rebaseline import _ENCODERS, StateChange, rebaseline
 from memqos.memory_manager.remediation.remedy import Action
 from memqos.memory_manager.reports.validation import validate_checkpoint
-from memqos.memory_manager.startup.validate import with_coverage
+from memqos.memory_manager.startup.inputs import with_coverage
 from memqos.memory_manager.state import CheckpointContent
 from tests.support.static_node import (
     GIB,

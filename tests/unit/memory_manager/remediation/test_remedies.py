@@ -13,8 +13,8 @@ from memqos.memory_manager.remediation.later_failures import later_failures
 from memqos.memory_manager.remediation.mismatch import explain_large_drift
 from memqos.memory_manager.remediation.remedy import Action, Remedy, ToleranceOutcome
 from memqos.memory_manager.remediation.resets import reset_needs_drain
+from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
 from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
 from memqos.reporting.advice import AdviceType, MissingInput
 from tests.support.static_node import (
     GIB,

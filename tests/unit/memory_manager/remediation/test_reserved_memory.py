@@ -9,8 +9,8 @@ from memqos.core import parse_iomem
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config, with_source
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, parse_machine_info
 from memqos.memory_manager.remediation.reserved_memory import keep_reservation, propose_reservation
+from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.memory_manager.startup.validate import ValidationInput
 from tests.support.static_node import static_node
 
 

@@ -6,7 +6,7 @@ from memqos.kubelet.config import with_source
 from memqos.kubelet.sources.loader import parse_kubelet
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.remediation.talos import TalosNode
-from memqos.memory_manager.startup.validate import ValidationInput, with_coverage
+from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
 
 
 @pytest.mark.parametrize(("size", "is_draft"), [("1536Mi", False), ("1Gi", True), ("1.5Gi", True)])

@@ -12,7 +12,7 @@ from memqos.base.distributions import BOTTLEROCKET, EKS, GKE, K3S, OPENSHIFT, TA
 from memqos.kubelet.config import with_source
 from memqos.kubelet.faults import EditedFlag, NextStart
 from memqos.memory_manager.remediation.reservation_plan import plan_reservation
-from memqos.memory_manager.startup.validate import with_coverage
+from memqos.memory_manager.startup.inputs import with_coverage
 from memqos.placement.site import ConfigFiles, Site
 from memqos.placement.undo import place_undo
 from memqos.reporting.advice import Undo, fix

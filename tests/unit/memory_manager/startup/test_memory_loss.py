@@ -4,6 +4,7 @@ import pytest
 
 from memqos.core import KernelImage, parse_iomem
 from memqos.memory_manager.startup.memory_loss import cumulative_loss, memory_loss_warnings
+from memqos.memory_manager.startup.validate import with_new_checkpoint
 from tests.support.static_node import MIB, machine, static_node
 
 
@@ -38,7 +39,7 @@ def test_loss_counts_from_one_byte_above_the_tolerance(
 
 
 def test_damaged_backup_does_not_hide_a_gradual_loss() -> None:
-    oldest = static_node(machine=machine((100 * MIB, 0))).with_new_checkpoint().checkpoint
+    oldest = with_new_checkpoint(static_node(machine=machine((100 * MIB, 0)))).checkpoint
     assert oldest is not None
 
     (warning,) = memory_loss_warnings(

@@ -8,18 +8,20 @@ from memqos.core import parse_iomem
 from memqos.kubelet.faults import DecodeFault
 from memqos.memory_manager.checkpoint.encoder import encode_v3
 from memqos.memory_manager.policy.machine import Machine, NUMANode
-from memqos.memory_manager.startup.prediction import (
-    OtherMachineError,
+from memqos.memory_manager.startup.assumed_version import (
     choose_version,
     depends_on_version,
-    fails_on_any_machine,
-    hidden_excess,
+    startup_uncertainty,
+)
+from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
+from memqos.memory_manager.startup.prediction import (
+    OtherMachineError,
     predict_startup,
     require_matching_machine,
     require_verdict,
-    startup_uncertainty,
 )
-from memqos.memory_manager.startup.validate import ValidationInput, evaluate, with_coverage
+from memqos.memory_manager.startup.reading import fails_on_any_machine
+from memqos.memory_manager.startup.validate import evaluate, hidden_excess
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note
 from tests.support.static_node import (

@@ -7,9 +7,9 @@ from attrs import evolve
 
 from memqos.adapters import read_validation_input
 from memqos.memory_manager.policy.machine import Machine
+from memqos.memory_manager.startup.inputs import with_coverage
 from memqos.memory_manager.startup.prediction import OtherMachineError
 from memqos.memory_manager.startup.reading import NodeReading, assess, assess_reservation
-from memqos.memory_manager.startup.validate import with_coverage
 from memqos.reporting.findings import Note
 from tests.support.static_node import machine, static_node
 

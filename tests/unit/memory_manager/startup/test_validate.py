@@ -22,14 +22,15 @@ from memqos.memory_manager.policy.machine import Machine, NUMANode, default_stat
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.policy.static_policy import check_memory_manager
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
-from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.memory_manager.startup.validate import (
-    evaluate,
+from memqos.memory_manager.reports.validation import input_notes
+from memqos.memory_manager.startup.inputs import (
     is_draft,
     seen_state_files,
     uses_kep_6232,
     with_coverage,
 )
+from memqos.memory_manager.startup.prediction import predict_startup
+from memqos.memory_manager.startup.validate import evaluate, with_new_checkpoint
 from memqos.memory_manager.state import (
     Block,
     CheckpointContent,
@@ -525,8 +526,8 @@ def test_configuration_of_a_kubelet_before_1_26_is_refused() -> None:
 
 
 def test_new_checkpoint_is_written_only_for_a_valid_configuration() -> None:
-    assert evaluate(static_node(machine=DRIFTED).with_new_checkpoint()).reason is Reason.EQUAL
-    assert static_node({"reservedMemory": []}).with_new_checkpoint().checkpoint is None
+    assert evaluate(with_new_checkpoint(static_node(machine=DRIFTED))).reason is Reason.EQUAL
+    assert with_new_checkpoint(static_node({"reservedMemory": []})).checkpoint is None
 
 
 def test_hypothetical_machine_replaces_that_of_the_inputs() -> None:
@@ -624,7 +625,7 @@ def test_unknown_machine_skips_the_checks_that_need_its_size(
 def test_assumed_or_ignored_input_gets_a_note_unless_it_is_an_error(
     changes: dict[str, Any], subjects: list[str]
 ) -> None:
-    for note, subject in zip(static_node(**changes).notes, subjects, strict=True):
+    for note, subject in zip(input_notes(static_node(**changes)), subjects, strict=True):
         assert subject in note.message
 
 
