@@ -16,7 +16,7 @@ from attrs import Factory, frozen
 from memqos.formats.fields import lookup
 from memqos.kubelet.config import FIELDS, QOS_GATE, SourceFacts
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
-from memqos.kubelet.sources.arguments import FileRole, ReferencedFile
+from memqos.kubelet.sources.arguments import ReferencedFile
 from memqos.kubelet.sources.talos_memory import TalosMemory
 from memqos.kubelet.sources.unread import NamedSetting
 
@@ -78,11 +78,6 @@ class ConfigFragment(SourceFacts):
     def describes_file(self) -> bool:
         """Whether the source stands for a configuration file or a drop-in, even an empty one."""
         return self.fields is not None
-
-    @property
-    def names_unread_config(self) -> bool:
-        """Whether its flags have a ``--config`` or ``--config-dir`` that was not read."""
-        return any(file.role is not FileRole.ENVIRONMENT for file in self.referenced_files)
 
     @property
     def is_whole_file(self) -> bool:

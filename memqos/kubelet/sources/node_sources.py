@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from attrs import evolve
 
 from memqos.kubelet.faults import DecodeFault
-from memqos.kubelet.sources.arguments import list_flags
+from memqos.kubelet.sources.arguments import FileRole, list_flags
 from memqos.kubelet.sources.flags import Flags, parse_flag
 from memqos.kubelet.sources.fragment import NO_FILE_DEFAULTS, ConfigFragment, find_unread
 from memqos.kubelet.sources.overrides import Overrides
@@ -48,7 +48,8 @@ class NodeSources(NamedTuple):
         overrides = Overrides(command) if self.is_merged else self.overrides
         config = overrides.merge(main_file)
         # kubelet has other defaults without a file. A file that is named but unseen still counts.
-        has_only_flags = config.fields is None and not config.names_unread_config
+        names_file = any(file.role is not FileRole.ENVIRONMENT for file in config.referenced_files)
+        has_only_flags = config.fields is None and not names_file
         if has_only_flags and not config.defaults:
             config = evolve(config, defaults=NO_FILE_DEFAULTS)
         if self.is_rancher and config.fields is not None:

@@ -78,7 +78,7 @@ class Overrides(NamedTuple):
         """
         remaining = self
         # With its own --config or --config-dir, the input decides which files kubelet reads.
-        has_own_drop_ins = given.is_merged or given.names_unread_config
+        has_own_drop_ins = given.is_merged or given.referenced_files
         if has_own_drop_ins:
             remaining = _without_drop_ins(remaining)
         if given.shows_flags:

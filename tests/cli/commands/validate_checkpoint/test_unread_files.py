@@ -16,10 +16,11 @@ from tests.support.installations import (
     FIELDS,
     FLAGS,
     HEALTHY,
+    UNIT,
     config_text,
+    eks,
     kubeadm_deb,
     kubelet_arg,
-    service,
     variable,
     write_node,
 )
@@ -115,20 +116,10 @@ def test_passed_unit_needs_an_optional_file_that_may_not_be_mounted(node: Path) 
     assert asks_for(check(node, KUBEADM_DROP_IN, "draft.yaml"), "/etc/default/kubelet")
 
 
-def test_named_environment_file_does_not_hide_the_drop_ins_of_the_node(node: Path) -> None:
-    files = {
-        "node/etc/default/kubelet": variable(
-            "KUBELET_EXTRA_ARGS", ["--config-dir=/etc/k.d", *FLAGS]
-        ),
-        "node/etc/k.d/b.conf": config_text({"kubeReserved": {"memory": "2Gi"}}),
-        "20-memory.conf": service(
-            "EnvironmentFile=-/var/lib/kubelet/kubeadm-flags.env",
-            f'Environment="KUBELET_EXTRA_ARGS={" ".join(FLAGS)}"',
-        ),
-    }
-    write_files(node.parent, files)
+def test_unit_without_its_environment_file_does_not_fail_a_healthy_node(tmp_path: Path) -> None:
+    root = write_node(tmp_path, eks, HEALTHY)
 
-    assert check(node, "20-memory.conf", "draft.yaml")["status"] == "FAIL"
+    assert check(root, root / UNIT)["status"] == "UNKNOWN"
 
 
 def test_file_does_not_stand_for_another_of_its_name(tmp_path: Path) -> None:
