@@ -78,7 +78,11 @@ def _parse_version(kubelet_version: str | SupportsIndex | None) -> int | None:
 
 @frozen(kw_only=True)
 class Coverage:
-    """How much of a node a `ValidationInput` shows. This is not public API."""
+    """How much of a node a `ValidationInput` shows. This is not public API.
+
+    The defaults describe data that a library caller passes: a real machine, and no further facts
+    about the node. An adapter changes the fields for which it has read something.
+    """
 
     # What is being checked
 
@@ -202,7 +206,12 @@ class ValidationInput:
             return DriftAssumption.UNKNOWN_VERSION
         if assumes_kep_6232(self.known_version):
             return DriftAssumption.NEWER_VERSION
-        return None  # This release is known to implement it.
+        return None  # This release is known to implement it, so its version alone enables it.
+
+    @property
+    def is_kep_6232_assumed(self) -> bool:
+        """Whether the checks apply KEP-6232 regardless of what `minor_version` implements."""
+        return self.drift_assumption is not None
 
     @cached_property
     def resolved(self) -> ResolvedNode:
@@ -254,12 +263,18 @@ class ResolvedNode:
             inputs.machine,
             minor_version=inputs.minor_version,
             drift_tolerance=inputs.drift_tolerance,
-            kep_6232=inputs.drift_assumption is not None,
+            kep_6232=inputs.is_kep_6232_assumed,
             machine_known=inputs.coverage.machine_known,
         )
         if inputs.config is not None:
             return settings
-        # Without a configuration, the policy and the reservations come from the checkpoint.
+        return self._with_recorded_settings(settings)
+
+    def _with_recorded_settings(self, settings: MemoryManagerConfig) -> MemoryManagerConfig:
+        """Take the policy and the reservations from the checkpoint, for lack of a configuration.
+
+        If the checkpoint does not show the policy either, apply the stricter one.
+        """
         loaded = self.loaded
         policy = loaded.policy_name if isinstance(loaded, LoadedCheckpoint) else "Static"
         return evolve(settings, policy_name=policy, system_reserved=recorded_reservations(loaded))
@@ -273,8 +288,9 @@ class ResolvedNode:
         inputs = self._inputs
         if not inputs.coverage.is_repair:
             return Correction(self.config)
-        kep_6232 = inputs.drift_assumption is not None
-        return correct_unrelated(self.config, inputs.minor_version, kep_6232=kep_6232)
+        return correct_unrelated(
+            self.config, inputs.minor_version, kep_6232=inputs.is_kep_6232_assumed
+        )
 
     @cached_property
     def enforcement(self) -> Report:
@@ -299,7 +315,7 @@ def uses_kep_6232(inputs: ValidationInput) -> bool:
 
 
 def known_hardware(inputs: ValidationInput) -> Hardware:
-    """Return the facts of the machine, without those of a placeholder."""
+    """Return the facts of the machine, without a placeholder's made-up size and NUMA nodes."""
     machine = inputs.machine
     if not inputs.coverage.machine_known:
         return Hardware(hugepages=machine.hugepages_bytes, online_cpus=inputs.online_cpus)
