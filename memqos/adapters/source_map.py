@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
-from attrs import evolve, field, frozen
+from attrs import define, evolve, field, frozen
 
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.node.kubelet.setting_lines import find_last_flag, find_last_key
@@ -27,7 +27,7 @@ from memqos.formats.fields import lookup, member
 from memqos.manifests.amounts import ResourcesBlock, is_misplaced_amount
 from memqos.manifests.chart import is_named_after
 from memqos.manifests.kustomization import iterate_containers
-from memqos.manifests.patches import Patch, PatchTrace
+from memqos.manifests.patches import Patch, trace_patches
 from memqos.manifests.pod import Pod
 from memqos.manifests.template_lines import estimate_line
 from memqos.manifests.workload import MEMORY_REQUEST, Workload
@@ -48,9 +48,7 @@ class _PodPart(NamedTuple):
 
     container: str | None  # None for the pod as a whole
     manifest_field: str = "resources"  # where to point in the workload's own manifest
-    override_fields: Sequence[str] = (
-        _MEMORY_FIELDS  # what to find in patches or values, best first
-    )
+    override_fields: Sequence[str] = _MEMORY_FIELDS  # to find in patches or values, best first
 
 
 @frozen(kw_only=True, slots=False)
@@ -65,7 +63,7 @@ class SourceMap:
         patches: The patches of each source that memqos rendered, even if it has none.
         kustomizations: The file of each of those sources that is a kustomization.
         root: If the user rendered the manifests, the directory of the chart or kustomization.
-        documents: A cache of parsed files, by name.
+        documents: The files that are already parsed, by name.
     """
 
     workloads: Mapping[str, Workload] = field(factory=dict)
@@ -75,8 +73,7 @@ class SourceMap:
     patches: Mapping[str, Sequence[Patch]] = field(factory=dict)
     kustomizations: Mapping[str, str] = field(factory=dict)
     root: str = "."
-    documents: dict[str, list[Document]] = field(factory=dict, repr=False, eq=False)
-    _inline_patches: dict[str, list[Document]] = field(factory=dict, init=False, eq=False)
+    documents: Mapping[str, list[Document]] = field(factory=dict, repr=False, eq=False)
 
     @classmethod
     def from_scan(cls, scan: Scan) -> SourceMap:
@@ -102,7 +99,7 @@ class SourceMap:
         subject = finding.pod or ""
         workload = self.workloads.get(subject)
         if workload is None and subject in self.amounts:
-            return self._locate_block(self.amounts[subject], finding)
+            return self._manifests.locate_block(self.amounts[subject], finding)
         if finding.location and not _is_in_rendered_output(finding.location, workload):
             return finding.location
 
@@ -112,12 +109,14 @@ class SourceMap:
         if finding.pod is None:
             config = self.current_config if is_about_current_config else self.config
             return _locate_in_config(config, finding)
-        return self._locate_workload(workload, _part_to_edit(finding)) if workload else None
+        if workload is None:
+            return None
+        return self._manifests.locate_workload(workload, _part_to_edit(finding))
 
     def locate_pod(self, pod: str, container: str | None = None) -> Location | None:
         """Return where a pod or a container's memory is defined, or None for an unknown pod."""
         workload = self.workloads.get(pod)
-        return self._locate_workload(workload, _PodPart(container)) if workload else None
+        return self._manifests.locate_workload(workload, _PodPart(container)) if workload else None
 
     def locate_subjects(self, pods: Iterable[str | None]) -> dict[str, Location | None]:
         """Return where the node's configuration and each pod are defined, by name."""
@@ -128,7 +127,7 @@ class SourceMap:
         """Explain why findings about piped manifests cannot point to their files."""
         piped = [workload for workload in self.workloads.values() if workload.source == _STDIN]
         for workload in piped:
-            if workload.origin and self._find_origin(workload) is None:
+            if workload.origin and self._manifests.find_origin(workload) is None:
                 yield Note(
                     f"{workload.origin} is not in {self.root}, so findings have no line numbers",
                     MissingInput.SOURCE_DIRECTORY,
@@ -140,21 +139,40 @@ class SourceMap:
                 "with kustomize, set buildMetadata: [originAnnotations]"
             )
 
-    def _locate_block(self, block: ResourcesBlock, finding: Finding) -> Location:
+    @cached_property
+    def _manifests(self) -> _ManifestLocator:
+        files = _DocumentCache(self.documents)
+        return _ManifestLocator(self.patches, self.kustomizations, self.root, files)
+
+
+@define(slots=False)
+class _ManifestLocator:
+    """Follows an object back to the file that defines it. `SourceMap` describes the fields.
+
+    If memqos rendered a source, its patches are known. Otherwise, they are read from `root`.
+    """
+
+    patches: Mapping[str, Sequence[Patch]]
+    kustomizations: Mapping[str, str]
+    root: str
+    files: _DocumentCache
+
+    def locate_block(self, block: ResourcesBlock, finding: Finding) -> Location:
         """Locate a finding about a subject without a pod, in its origin if it was rendered."""
-        origin = self._find_origin(block)
+        origin = self.find_origin(block)
         if origin is None or block.owner is None:
             return finding.location or Location(block.source)
-        definition = _find_definition(self._read(origin), block.owner)
+        definition = _find_definition(self.files.read(origin), block.owner)
         if definition is None:
             return _locate_in_template(origin, block.owner, container=None)
         return Location(origin, definition.locate(f"$.{finding.evidence.get('field', '')}"))
 
-    def _locate_workload(self, workload: Workload, part: _PodPart) -> Location:
-        if origin := self._find_origin(workload):
+    def locate_workload(self, workload: Workload, part: _PodPart) -> Location:
+        """Locate a part of a workload, in its source unless it was rendered."""
+        if origin := self.find_origin(workload):
             return self._locate_before_rendering(workload, origin, part)
         if workload.origin and workload.source == _STDIN:
-            return Location(self._below_root(workload.origin), 1)  # `notes` explains this.
+            return Location(self._below_root(workload.origin), 1)  # See `SourceMap.notes`.
         line = workload.lines.get((part.container or "", part.manifest_field), workload.line)
         return Location(workload.source, line)
 
@@ -164,13 +182,15 @@ class SourceMap:
         """Locate a part of a rendered workload in Helm values, in a patch, or in its origin."""
         # The templates of a packaged dependency are in an archive, so its origin is the chart.
         if os.path.basename(origin) == CHART_FILE:
-            return self._locate_in_values(origin, workload.pod, part.override_fields[0])
+            return _locate_in_values(self.files, origin, workload.pod, part.override_fields[0])
 
-        definition = _find_definition(self._read(origin), workload.pod)
+        definition = _find_definition(self.files.read(origin), workload.pod)
         name_in_origin = part.container
         if part.container and (kustomization := self._kustomization_file(workload.source)):
             patches = self._read_patches(workload.source)
-            trace = PatchTrace(workload, part.container, part.override_fields, definition, patches)
+            trace = trace_patches(
+                workload, part.container, part.override_fields, definition, patches
+            )
             if not trace.is_from_base():
                 return trace.find_patch() or Location(kustomization, 1)
             name_in_origin = trace.name_in_base
@@ -179,22 +199,7 @@ class SourceMap:
             return _locate_in_template(origin, workload.pod, part.container)
         return Location(origin, _container_line(definition, name_in_origin, part.manifest_field))
 
-    def _locate_in_values(self, chart_file: str, pod: Pod, field_path: str) -> Location:
-        """Find where a chart's values would set a field for a pod of one of its dependencies."""
-        directory = os.path.dirname(chart_file)
-        values_file = os.path.join(directory, "values.yaml")
-        if not is_file_inside(values_file, repository_root(directory)):
-            return Location(chart_file, 1)
-        for document in self._read(values_file):
-            # The values of a dependency are below its name, such as "db" for the pod "shop-db".
-            sections = map(str, document.data) if isinstance(document.data, dict) else ()
-            matches = [section for section in sections if is_named_after(pod.name, section)]
-            if section := max(matches, key=len, default=None):
-                json_path = f"{member('$', section)}.{field_path}"
-                return Location(values_file, document.locate(json_path))
-        return Location(values_file, 1)
-
-    def _find_origin(self, item: Workload | ResourcesBlock) -> str | None:
+    def find_origin(self, item: Workload | ResourcesBlock) -> str | None:
         """Return the path of an object's origin, or None if it has none that memqos may read."""
         if not item.origin:
             return None
@@ -220,19 +225,7 @@ class SourceMap:
             patches = self.patches[source]
         else:
             patches = list(self._root_kustomization.inputs.patches.values())
-        return [(patch, document) for patch in patches for document in self._read_patch(patch)]
-
-    def _read_patch(self, patch: Patch) -> Sequence[Document]:
-        if patch.text is None:
-            return self._read(patch.location.file)
-        if patch.text not in self._inline_patches:
-            self._inline_patches[patch.text] = _parse_or_empty(patch.text)
-        return self._inline_patches[patch.text]
-
-    def _read(self, file: str) -> Sequence[Document]:
-        if file not in self.documents:
-            self.documents[file] = _parse_or_empty(_read_or_empty(file))
-        return self.documents[file]
+        return [(patch, item) for patch in patches for item in self.files.read_patch(patch)]
 
     def _is_rendered_by_memqos(self, source: str) -> bool:
         return source in self.patches
@@ -249,6 +242,26 @@ class SourceMap:
         return repository_root(self.root)
 
 
+class _DocumentCache:
+    """Parses each file and inline patch once. One that is unreadable has no documents."""
+
+    def __init__(self, parsed_files: Mapping[str, list[Document]]) -> None:
+        self._by_file = dict(parsed_files)
+        self._by_text: dict[str, list[Document]] = {}
+
+    def read(self, file: str) -> Sequence[Document]:
+        if file not in self._by_file:
+            self._by_file[file] = _parse_or_empty(_read_or_empty(file))
+        return self._by_file[file]
+
+    def read_patch(self, patch: Patch) -> Sequence[Document]:
+        if patch.text is None:
+            return self.read(patch.location.file)
+        if patch.text not in self._by_text:
+            self._by_text[patch.text] = _parse_or_empty(patch.text)
+        return self._by_text[patch.text]
+
+
 def _is_in_rendered_output(location: Location, workload: Workload | None) -> bool:
     if workload is None or workload.origin is None:
         return False
@@ -256,6 +269,7 @@ def _is_in_rendered_output(location: Location, workload: Workload | None) -> boo
 
 
 def _part_to_edit(finding: Finding) -> _PodPart:
+    # The fix for these rules is to lower an existing request, so they point at its own line.
     is_large_request = finding.rule in (REQUEST_ABOVE_ALLOCATABLE, INIT_PEAK)
     return _PodPart(
         # A finding about the whole pod points at the container that its fix changes.
@@ -315,6 +329,24 @@ def _container_line(definition: Document, name: str | None, field_path: str) -> 
         if container.get("name") == name:
             return definition.locate(f"{json_path}.{field_path}") or definition.line
     return definition.line
+
+
+def _locate_in_values(
+    files: _DocumentCache, chart_file: str, pod: Pod, field_path: str
+) -> Location:
+    """Find where a chart's values would set a field for a pod of one of its dependencies."""
+    directory = os.path.dirname(chart_file)
+    values_file = os.path.join(directory, "values.yaml")
+    if not is_file_inside(values_file, repository_root(directory)):
+        return Location(chart_file, 1)
+    for document in files.read(values_file):
+        # The values of a dependency are below its name, such as "db" for the pod "shop-db".
+        sections = map(str, document.data) if isinstance(document.data, dict) else ()
+        matches = [section for section in sections if is_named_after(pod.name, section)]
+        if section := max(matches, key=len, default=None):
+            json_path = f"{member('$', section)}.{field_path}"
+            return Location(values_file, document.locate(json_path))
+    return Location(values_file, 1)
 
 
 def _locate_in_template(file: str, pod: Pod, container: str | None) -> Location:

@@ -14,9 +14,12 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
 
+from attrs import frozen
+
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup
 from memqos.manifests.kustomization import iterate_containers
+from memqos.manifests.pod import Pod
 from memqos.manifests.rendering import has_template_syntax
 from memqos.manifests.workload import Workload
 from memqos.reporting.findings import Location
@@ -59,36 +62,54 @@ class _Candidate(NamedTuple):
     is_certain: bool  # whether it is known to select the workload
 
 
+class _Container(NamedTuple):
+    """A container of a rendered workload, at one step between the base and the output."""
+
+    workload: Workload
+    name_in_output: str
+    name: str  # at this step
+
+
+def trace_patches(
+    workload: Workload,
+    name: str,
+    fields: Sequence[str],
+    base: Document | None,
+    patches: Sequence[tuple[Patch, Document]],
+) -> PatchTrace:
+    """Trace the container `name` through `patches`, which Kustomize applies in the given order."""
+    base_data = base.data if base else None
+    container = _Container(workload, name_in_output=name, name=name)
+    candidates = []
+    # A patch can rename the container, and only its final name is known, so start at the end.
+    for patch, document in reversed(patches):
+        selector = patch.selector or _implied_selector(document.data)
+        if not _may_select(selector, workload.pod, base_data):
+            continue
+        if assignments := _read_assignments(patch, document, container, fields):
+            is_certain = _is_certain(selector, workload.pod.namespace)
+            candidates.append(_Candidate(assignments, is_certain))
+        container = _before_patch(container, document.data, base_data)
+    rendered = {"resources": workload.rendered_resources.get(name)}
+    return PatchTrace(container.name, fields, base_data, rendered, candidates)
+
+
+@frozen
 class PatchTrace:
-    """What the base and the patches of a rendered workload say about some fields of a container.
+    """What the base and the patches of a workload say about some fields of a container."""
 
-    Attributes:
-        name_in_base: The container's name before any patch has renamed it.
-    """
-
-    def __init__(
-        self,
-        workload: Workload,
-        container: str,
-        fields: Sequence[str],
-        base: Document | None,
-        patches: Sequence[tuple[Patch, Document]],
-    ) -> None:
-        """Read `patches`, which are in the order in which Kustomize applies them."""
-        self.name_in_base = container
-        self._workload = workload
-        self._container = container
-        self._fields = fields
-        self._base = base.data if base else None
-        self._candidates: list[_Candidate] = []  # The last patch comes first.
-        for patch, document in reversed(patches):
-            self._add(patch, document)
+    name_in_base: str  # the container's name before any patch has renamed it
+    _fields: Sequence[str]
+    _base: object
+    _rendered_container: Mapping[str, object]
+    _candidates: Sequence[_Candidate]  # The last patch comes first.
 
     def find_patch(self) -> Location | None:
         """Return the line of the last patch that has set one of the fields, if that is known."""
         candidates = self._candidates_in_output()
         if candidates and candidates[0].is_certain:
             return candidates[0].assignments[0].location
+        # The patches may be for other workloads, so only a value with one source is evidence.
         for candidate in candidates:
             for assignment in candidate.assignments:
                 if self._is_only_source(assignment):
@@ -102,66 +123,6 @@ class PatchTrace:
         if not any(iterate_containers(self._base)):
             return True  # There is nothing to compare, as in a custom resource's nested template.
         return all(self._is_in_output(name, self._base_value(name)) for name in self._fields)
-
-    def _add(self, patch: Patch, document: Document) -> None:
-        pod = self._workload.pod
-        selector = patch.selector or _implied_selector(document.data)
-        names = {pod.name, str(lookup(self._base, "metadata", "name") or pod.name)}
-        kind = pod.kind.partition(".")[0]
-        if not (_selects(selector.get("kind"), [kind]) and _selects(selector.get("name"), names)):
-            return
-
-        assignments = []
-        for field in self._fields:
-            if isinstance(document.data, list):
-                values = list(self._json_patch_values(document.data, field))
-            else:
-                values = list(_merge_patch_values(document.data, self.name_in_base, field))
-            if values:
-                json_path, value = values[-1]
-                line = document.locate(json_path) or document.line
-                assignments.append(_Assignment(field, value, patch.locate(line)))
-        if assignments:
-            self._candidates.append(_Candidate(assignments, _is_certain(selector, pod.namespace)))
-        if isinstance(document.data, list):
-            self._undo_rename(document.data)
-
-    def _json_patch_values(
-        self, operations: Sequence[object], field: str
-    ) -> Iterator[tuple[str, object]]:
-        """Yield the JSON path and the value wherever a JSON Patch sets or removes a field."""
-        keys = field.split(".")
-        for index, operation in enumerate(operations):
-            if lookup(operation, "op") == "test":
-                continue
-            path, value = _target_path(operation), lookup(operation, "value")
-            is_whole_container = lookup(value, "name") == self.name_in_base
-            if is_whole_container and lookup(value, *keys) is not None:
-                yield f"$[{index}].value.{field}", lookup(value, *keys)
-            if self._workload.container_at(path) not in (self._container, None):
-                continue
-            # An operation can divide the field anywhere between its path and its value. For
-            # example, it can have the path .../resources/limits and the value {memory: 1Gi}.
-            for depth in range(1, len(keys) + 1):
-                keys_in_path, keys_in_value = keys[:depth], keys[depth:]
-                if path.split(".")[-depth:] != keys_in_path:
-                    continue
-                amount = lookup(value, *keys_in_value)
-                is_removal = not value
-                if is_removal or amount is not None:
-                    yield ".".join([f"$[{index}].value", *keys_in_value]), amount
-
-    def _undo_rename(self, operations: Sequence[object]) -> None:
-        """Go back to the name that the container had before a JSON Patch."""
-        renamed = {
-            _target_path(item) for item in operations if lookup(item, "value") == self.name_in_base
-        }
-        for path, item in iterate_containers(self._base):
-            # An earlier patch can shift the indexes, so this may be another container.
-            is_in_output = item.get("name") in self._workload.container_names.values()
-            if f"{path}.name" in renamed and not is_in_output:
-                self.name_in_base = str(item.get("name"))
-                return
 
     def _candidates_in_output(self) -> list[_Candidate]:
         return [
@@ -182,8 +143,7 @@ class PatchTrace:
     def _is_in_output(self, field: str, value: object) -> bool:
         if isinstance(value, str) and has_template_syntax(value.encode("utf-8", "replace")):
             return True  # A later tool, such as envsubst, can make anything of ${LIMIT}.
-        container = {"resources": self._workload.rendered_resources.get(self._container)}
-        return bool(value == lookup(container, *field.split(".")))
+        return bool(value == lookup(self._rendered_container, *field.split(".")))
 
     def _base_value(self, field: str) -> object:
         for _, item in iterate_containers(self._base):
@@ -201,6 +161,13 @@ def _implied_selector(data: object) -> dict[str, object]:
     }
 
 
+def _may_select(selector: Mapping[str, object], pod: Pod, base: object) -> bool:
+    """Return whether a selector matches a workload's kind, and its name in the output or base."""
+    names = {pod.name, str(lookup(base, "metadata", "name") or pod.name)}
+    kind = pod.kind.partition(".")[0]
+    return _selects(selector.get("kind"), [kind]) and _selects(selector.get("name"), names)
+
+
 def _selects(pattern: object, names: Collection[str]) -> bool:
     """Match the usual forms of a selector's regular expression. Running it could hang."""
     globs = str(pattern or "*").replace(".*", "*").split("|")
@@ -213,6 +180,63 @@ def _is_certain(selector: Mapping[str, object], namespace: str) -> bool:
         return False
     # A patch that names no workload may belong to another base, and apply only there.
     return bool(selector.get("name")) and _selects(selector.get("namespace"), [namespace])
+
+
+def _read_assignments(
+    patch: Patch, document: Document, container: _Container, fields: Sequence[str]
+) -> list[_Assignment]:
+    """Return the last value that a patch gives to each of the fields."""
+    assignments = []
+    for field in fields:
+        if isinstance(document.data, list):
+            values = list(_json_patch_values(document.data, container, field))
+        else:
+            values = list(_merge_patch_values(document.data, container.name, field))
+        if values:
+            json_path, value = values[-1]
+            line = document.locate(json_path) or document.line
+            assignments.append(_Assignment(field, value, patch.locate(line)))
+    return assignments
+
+
+def _json_patch_values(
+    operations: Sequence[object], container: _Container, field: str
+) -> Iterator[tuple[str, object]]:
+    """Yield the JSON path and the value wherever a JSON Patch sets or removes a field."""
+    keys = field.split(".")
+    for index, operation in enumerate(operations):
+        if lookup(operation, "op") == "test":
+            continue
+        path, value = _target_path(operation), lookup(operation, "value")
+        is_whole_container = lookup(value, "name") == container.name
+        if is_whole_container and lookup(value, *keys) is not None:
+            yield f"$[{index}].value.{field}", lookup(value, *keys)
+        name_at_path = container.workload.container_at(path)
+        if name_at_path is not None and name_at_path != container.name_in_output:
+            continue  # In the output, the index in the path is that of another container.
+        # An operation can divide the field anywhere between its path and its value. For
+        # example, it can have the path .../resources/limits and the value {memory: 1Gi}.
+        for depth in range(1, len(keys) + 1):
+            keys_in_path, keys_in_value = keys[:depth], keys[depth:]
+            if path.split(".")[-depth:] != keys_in_path:
+                continue
+            amount = lookup(value, *keys_in_value)
+            is_removal = not value
+            if is_removal or amount is not None:
+                yield ".".join([f"$[{index}].value", *keys_in_value]), amount
+
+
+def _before_patch(container: _Container, patch: object, base: object) -> _Container:
+    """Return the container with its name in the base, if this is a JSON Patch that renames it."""
+    if not isinstance(patch, list):
+        return container
+    renamed = {_target_path(item) for item in patch if lookup(item, "value") == container.name}
+    for path, item in iterate_containers(base):
+        # An earlier patch can shift the indexes, so this may be another container.
+        keeps_its_name = item.get("name") in container.workload.container_names.values()
+        if f"{path}.name" in renamed and not keeps_its_name:
+            return container._replace(name=str(item.get("name")))
+    return container
 
 
 def _target_path(operation: object) -> str:
