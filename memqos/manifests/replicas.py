@@ -51,6 +51,8 @@ class Replicas:
         if len(fixed) == len(self.current):
             state = FixState.APPLIED if self.can_run else FixState.NOT_RUNNING
         elif all(map(self._predates_victim_sizes, fixed)):
+            # The victim's smaller sizes came after the pods with the fix, so the operator has
+            # probably lowered them. This is no rollout of the fix that only needs to finish.
             state = FixState.LOWERED
         else:
             state = FixState.PARTLY_APPLIED
@@ -112,36 +114,58 @@ class Workloads:
         """Look up the workload of a victim, by its ``namespace/name`` if its spec is unknown."""
         key = _workload_key(victim) if victim else self.find(pod_name or "")
         if key not in self._histories:  # A workload can have thousands of evicted pods.
-            self._histories[key] = _read_history(self._by_workload.get(key, ()))
-        current, first_created = self._histories[key]
+            pods = self._by_workload.get(key, ())
+            self._histories[key] = _History(_current_pods(pods), _oldest_by_sizes(pods))
+        current, oldest_by_sizes = self._histories[key]
         # Deleting the victim does not make an earlier run of its CronJob the newest pod.
         if victim is None:
             return Replicas(tuple(pod for pod in current if not _is_past_run(pod, pod_name or "")))
         current = tuple(pod for pod in current if pod.active or _time(pod) >= _time(victim))
         if _sizes(victim) not in map(_sizes, current):
             return Replicas(current)
-        return Replicas(current, first_created[_sizes(victim)])
+        return Replicas(current, victim_sizes_since=oldest_by_sizes[_sizes(victim)].created)
 
 
 class _History(NamedTuple):
     current: tuple[Pod, ...]
-    first_created: dict[Hashable, float | None]  # by sizes; None if such a pod has no timestamp
+    oldest_by_sizes: dict[Hashable, Pod]
 
 
-def _read_history(pods: Sequence[Pod]) -> _History:
-    # Of two pods with the same time, one without limits comes first, because it may be the newer.
-    pods = sorted(pods, key=lambda pod: (-_time(pod), limits_declared(pod)))
-    first_created = {_sizes(pod): pod.created for pod in pods}
+class _Traits(NamedTuple):
+    """Pods with the same traits are alike, so the newest one stands for the others."""
 
-    remaining = [pod for pod in pods if not pod.is_being_deleted]
-    distinct: dict[Hashable, Pod] = {}
+    sizes: Hashable
+    is_active: bool
+    runs_or_succeeded: bool
+    is_dated: bool
+
+
+def _current_pods(pods: Sequence[Pod]) -> tuple[Pod, ...]:
+    remaining = sorted((pod for pod in pods if not pod.is_being_deleted), key=_newest_first)
+    newest_by_traits: dict[_Traits, Pod] = {}
     for pod in remaining:
         is_dated = pod.created is not None
         # Timestamps have whole seconds, so several pods can be the newest.
         is_newest = is_dated and pod.created == remaining[0].created
         if pod.active or is_newest:
-            distinct.setdefault((_sizes(pod), pod.active, pod.runs_or_succeeded, is_dated), pod)
-    return _History(tuple(distinct.values()), first_created)
+            traits = _Traits(_sizes(pod), pod.active, pod.runs_or_succeeded, is_dated)
+            newest_by_traits.setdefault(traits, pod)
+    return tuple(newest_by_traits.values())
+
+
+def _newest_first(pod: Pod) -> tuple[float, bool]:
+    # With equal or missing timestamps, either pod of a rollout may be the newer one. A memory
+    # limit that only one of them has may have been removed, so the pod without it comes first.
+    return -_time(pod), limits_declared(pod)
+
+
+def _oldest_by_sizes(pods: Sequence[Pod]) -> dict[Hashable, Pod]:
+    oldest: dict[Hashable, Pod] = {}
+    for pod in pods:
+        sizes = _sizes(pod)
+        if sizes not in oldest or _time(pod) < _time(oldest[sizes]):
+            oldest[sizes] = pod
+    return oldest
 
 
 def _is_past_run(pod: Pod, victim_name: str) -> bool:
@@ -161,6 +185,7 @@ def _time(pod: Pod) -> float:
 
 
 def _sizes(pod: Pod) -> Hashable:
+    """Return an opaque key that is equal for pods with the same sizes."""
     containers = frozenset(
         (item.name, item.requests.memory, item.limits.memory)
         for item in pod.containers
