@@ -13,10 +13,7 @@ from attrs import evolve
 
 from memqos.base.quantity import bytes_quantity
 from memqos.base.versions import Feature, kubelet_has
-from memqos.kubelet.config import (
-    KubeletConfig,
-    unknown_reservations,
-)
+from memqos.kubelet.config import KubeletConfig, unknown_reservations
 from memqos.kubelet.reservation_repairs import (
     changed_reservation_fields,
     with_excess_removed,
@@ -67,16 +64,22 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
     # `advisor.complete_remedy`.
     review = _review(inputs, ANY_HARDWARE)
     setting_edits = combine_edits(review.setting_errors)
-    if inputs.resolved.settings.config_rejection and _has_uncertain_totals(
-        inputs, review.corrected
-    ):
-        return setting_edits  # A new reservedMemory could replace a correct one in an unseen file.
-    setting_edits = _with_usable_tolerance(inputs, setting_edits)
+    fails_before_memory_manager = inputs.resolved.settings.config_rejection is not None
+    if fails_before_memory_manager and _has_uncertain_totals(inputs, review.corrected):
+        # The wrong settings explain the failure, and the totals cannot be checked. Leave them,
+        # because a new reservedMemory could replace a correct one in an unseen file.
+        return setting_edits
 
-    total_edits = _total_edits(inputs, review.corrected.with_fields(setting_edits))
-    if total_edits is None:
+    # The review proposes a drift tolerance without knowing this node's kernel image.
+    setting_edits = _with_usable_tolerance(inputs, setting_edits)
+    after_settings = review.corrected.with_fields(setting_edits)
+    if _settings_were_the_only_cause(inputs, after_settings):
+        return setting_edits
+
+    after_totals = _with_valid_totals(inputs, after_settings)
+    if _is_rejected(inputs, after_totals):
         return {}
-    return setting_edits | total_edits
+    return setting_edits | changed_reservation_fields(after_settings, after_totals)
 
 
 def _checkpoint_reserves_hugepages(inputs: ValidationInput) -> bool:
@@ -97,20 +100,14 @@ def _with_usable_tolerance(inputs: ValidationInput, edits: dict[str, object]) ->
     return {**edits, OPTIONS_FIELD: {DRIFT_TOLERANCE: usual_tolerance(inputs)}}
 
 
-def _total_edits(inputs: ValidationInput, config: KubeletConfig) -> dict[str, object] | None:
-    """Return the reservations to change in `config`, whose other settings are already corrected.
-
-    Return None if kubelet would reject the configuration even then.
-    """
-    original = inputs.resolved.config
-    settings_were_the_cause = _is_rejected(inputs, original) and not _is_rejected(inputs, config)
-    # kubelet compares the totals with the node's capacity later than `_is_rejected` looks.
-    if settings_were_the_cause and not excess_reservation(config, inputs.machine):
-        return {}
-    repaired = _with_valid_totals(inputs, config)
-    if _is_rejected(inputs, repaired):
-        return None
-    return changed_reservation_fields(config, repaired)
+def _settings_were_the_only_cause(inputs: ValidationInput, corrected: KubeletConfig) -> bool:
+    """Return whether kubelet rejects the original configuration, but accepts the corrected one."""
+    return (
+        _is_rejected(inputs, inputs.resolved.config)
+        and not _is_rejected(inputs, corrected)
+        # kubelet compares the totals with the node's capacity later than `_is_rejected` looks.
+        and not excess_reservation(corrected, inputs.machine)
+    )
 
 
 def _with_valid_totals(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
