@@ -37,7 +37,7 @@ from memqos.memory_manager.startup.inputs import (
 )
 from memqos.memory_manager.startup.reading import has_numa_sizes
 from memqos.memory_manager.startup.validate import evaluate
-from memqos.reporting.advice import MissingInput, fix
+from memqos.reporting.advice import Advice, MissingInput, fix
 from memqos.reporting.findings import Finding, Note, Report
 from memqos.reporting.rules import memory_manager as rules
 from memqos.reporting.rules.kubelet import GATE_INVALID
@@ -85,7 +85,9 @@ def report_reservation(
     notes = list(_config_notes(inputs, reservation))
     proposes_reservation = bool(reservation.fields)
     if proposes_reservation:
-        notes += _policy_notes(inputs, reservation, rollout)
+        if policy_note := _policy_note(inputs):
+            notes.append(policy_note)
+        notes += _checkpoint_notes(inputs, reservation, rollout)
         notes += _size_notes(inputs, reservation)
     else:
         notes += _current_state_notes(inputs, reservation)
@@ -180,23 +182,28 @@ def _size_notes(inputs: ValidationInput, reservation: Reservation) -> Iterator[N
         yield _NO_HUGEPAGES
 
 
-def _policy_notes(
+def _policy_note(inputs: ValidationInput) -> Note | None:
+    """Return a note unless the configuration is known to have the Static policy."""
+    config = inputs.config
+    if config is None:
+        return _NO_CONFIG
+    if config.memory_manager_policy == "Static":
+        return None
+    message = _NOT_STATIC.format(config.memory_manager_policy)
+    if inputs.resolved.content.policy_name == "Static":
+        return Note(f"{message}. {_RESTORE_STATIC}")
+    if inputs.checkpoint is None or config.source.distribution.rollout_resets_checkpoints:
+        return Note(message)  # memqos knows of no checkpoint that the operator must replace.
+    return Note(f"{message}. {_ENABLE_STATIC}", MissingInput.KUBELET_CONFIG)
+
+
+def _checkpoint_notes(
     inputs: ValidationInput, reservation: Reservation, rollout: Remedy | None
 ) -> Iterator[Note]:
-    """Yield what the Static policy needs apart from the advice."""
-    config = inputs.config
+    """Yield a caution about the checkpoints that are neither checked nor reset by the rollout."""
     checked_or_reset = (*seen_state_files(inputs), *(rollout.state_files if rollout else ()))
-    if config is None:
-        yield _NO_CONFIG
+    if inputs.config is None:
         checked_or_reset = ()  # Without a configuration, no checkpoint was compared.
-    elif config.memory_manager_policy != "Static":
-        message = _NOT_STATIC.format(config.memory_manager_policy)
-        if inputs.resolved.content.policy_name == "Static":
-            yield Note(f"{message}. {_RESTORE_STATIC}")
-        elif inputs.checkpoint is None or config.source.distribution.rollout_resets_checkpoints:
-            yield Note(message)
-        else:
-            yield Note(f"{message}. {_ENABLE_STATIC}", MissingInput.KUBELET_CONFIG)
     # The reservation is meant for Static, so the caution applies even before that is set.
     static = evolve(reservation.config, memory_manager_policy="Static")
     yield from map(Note, state_caution(static, checked_or_reset))
@@ -207,17 +214,14 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
     if inputs.config is None or reservation.refusal:
         return Report()
     config, version = reservation.config, inputs.minor_version
-    has_kep = inputs.drift_assumption is not None or uses_kep_6232(inputs)
-    report = review_config(config, version, known_hardware(inputs), kep_6232=has_kep).report
+    # Only a kubelet with KEP-6232 accepts the gate and the option that tolerate memory drift.
+    # Assume such a kubelet if the caller simulates a tolerance, or the configuration asks for it.
+    kep_6232 = inputs.drift_tolerance is not None or uses_kep_6232(inputs)
+    report = review_config(config, version, known_hardware(inputs), kep_6232=kep_6232).report
     kubelet = f"kubelet 1.{version}{' (assumed)' if inputs.version_assumed else ''}"
-    gate_repair = describe_gate_repairs(effective_gates(config, version), version)
     errors = []
     for error in report.findings:
-        advice = error.advice
-        if error.rule is GATE_INVALID:
-            advice = fix(f"{gate_repair}.")
-        elif advice.edits:  # The edit alone could invalidate the reservation or a checkpoint.
-            advice = fix("For the steps, run memqos validate-checkpoint with this configuration.")
+        advice = _advice_without_edit(error, config, version)
         message = f"{kubelet} rejects the configuration. {error.message}"
         errors.append(evolve(error, message=message, advice=advice))
     # A value that only a newer kubelet may accept makes the result UNKNOWN. The review's other
@@ -225,3 +229,12 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
     unknown_values = new_values(config, version).values()
     other_doubts = [note for note in report.unchecked if note not in unknown_values]
     return Report(findings=errors, unchecked=unknown_values, notes=other_doubts)
+
+
+def _advice_without_edit(error: Finding, config: KubeletConfig, version: int) -> Advice:
+    """Replace an error's edit, which alone could invalidate the reservation or a checkpoint."""
+    if error.rule is GATE_INVALID:  # Words are enough to say which gates to rename or remove.
+        return fix(f"{describe_gate_repairs(effective_gates(config, version), version)}.")
+    if error.advice.edits:
+        return fix("For the steps, run memqos validate-checkpoint with this configuration.")
+    return error.advice
