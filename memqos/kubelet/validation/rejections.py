@@ -1,4 +1,4 @@
-"""Build, confirm and correct a *rejection*: the finding that a setting stops kubelet.
+"""Build and confirm a *rejection*: the finding that a setting stops kubelet.
 
 A rejection advises an edit if the intended value is evident. Otherwise, it gives an *instruction*
 in words, and keeps *placeholder* values, which are never advised, but let later checks run.
@@ -14,7 +14,7 @@ from typing import NamedTuple
 from attrs import evolve, field, frozen
 
 from memqos.base.wording import intended_name, join_words, sentence
-from memqos.kubelet.config import RESERVATION_FIELDS, ConfigSource, KubeletConfig
+from memqos.kubelet.config import ConfigSource, KubeletConfig
 from memqos.kubelet.sources.flags import flag_form, flag_name
 from memqos.kubelet.validation.choices import new_values
 from memqos.reporting.advice import (
@@ -39,8 +39,6 @@ REPORTS = "At startup, kubelet reports: "
 POOL_ASSUMPTION = "this assumes that no other file configures kubelet"
 #: The settings that reserve CPU.
 RESERVED_CPU = ("reservedSystemCPUs", "systemReserved.cpu", "kubeReserved.cpu")
-#: The fields that the Memory Manager's checks read, and that their edits change.
-MEMORY_FIELDS = ("memoryManagerPolicy", "memoryManagerPolicyOptions", *RESERVATION_FIELDS)
 
 # The side effects of changing a field, and of setting a policy to "none".
 UNPINNED = "The memory of Guaranteed pods will no longer be pinned to NUMA nodes."
@@ -79,6 +77,18 @@ class Rejection(Finding):
     fields: Mapping[str, object] = field(eq=False)  # values that kubelet would accept
     instruction: Instruction | None = field(eq=False)
     cures: tuple[str, ...]
+
+
+def placeholder_fields(error: Finding) -> Mapping[str, object]:
+    """Return the placeholders of a rejection that advises no edit. Never advise these guesses."""
+    return error.fields if isinstance(error, Rejection) and not error.advice.edits else {}
+
+
+def needs_startup_fix(finding: Finding) -> bool:
+    """Return whether a finding is a rejected setting, whose fix the startup checks can refine."""
+    if not finding.prevents_startup:
+        return False
+    return bool(edited_fields(finding.advice) or placeholder_fields(finding))
 
 
 # Building a rejection
@@ -272,40 +282,3 @@ def name_flags(error: Finding, source: ConfigSource) -> Finding:
             hints.append(f"The flag is in {location.file}.")
         hints.append(f"Use a form such as {flag_form(flag)}.")
     return evolve(error, message=message, advice=fix(" ".join([request, *hints])))
-
-
-# Applying the corrections
-
-
-def with_corrections(config: KubeletConfig, errors: Iterable[Finding]) -> KubeletConfig:
-    """Return the configuration after the edits that the errors advise."""
-    fields = combine_edits(list(errors))
-    return config.with_fields(fields) if fields else config
-
-
-def combine_edits(errors: Sequence[Finding]) -> dict[str, object]:
-    """Return the last advised value of each field, unless it has a mistake without an edit."""
-    left_to_operator = {name for error in errors for name in placeholder_fields(error)}
-    combined: dict[str, object] = {}
-    for error in errors:
-        edit = edited_fields(error.advice)
-        if left_to_operator.isdisjoint(edit):
-            combined.update(edit)
-    return combined
-
-
-def placeholder_fields(error: Finding) -> Mapping[str, object]:
-    """Return the placeholders of a rejection that advises no edit. Never advise these guesses."""
-    return error.fields if isinstance(error, Rejection) and not error.advice.edits else {}
-
-
-def has_placeholder_memory(errors: Iterable[Finding]) -> bool:
-    """Return whether one of the `MEMORY_FIELDS` has a mistake without an edit."""
-    return any(name in MEMORY_FIELDS for error in errors for name in placeholder_fields(error))
-
-
-def needs_startup_fix(finding: Finding) -> bool:
-    """Return whether a finding is a rejected setting, whose fix the startup checks can refine."""
-    if not finding.prevents_startup:
-        return False
-    return bool(edited_fields(finding.advice) or placeholder_fields(finding))

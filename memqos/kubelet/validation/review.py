@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from attrs import evolve, frozen
 
 from memqos.base.wording import join_words
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import RESERVATION_FIELDS, KubeletConfig
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.validation import validate_config
 from memqos.kubelet.validation.choices import MEMORY_POLICIES
@@ -20,12 +20,7 @@ from memqos.kubelet.validation.cpu_manager import (
 from memqos.kubelet.validation.decoding import decode_errors
 from memqos.kubelet.validation.memory_manager import unknown_policy_errors
 from memqos.kubelet.validation.policy_options import policy_option_errors
-from memqos.kubelet.validation.rejections import (
-    combine_edits,
-    confirm_rejections,
-    has_placeholder_memory,
-    with_corrections,
-)
+from memqos.kubelet.validation.rejections import confirm_rejections, placeholder_fields
 from memqos.kubelet.validation.topology import numa_limit_error
 from memqos.kubelet.validation.totals import total_errors
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Edit, Step, edited_fields, fix
@@ -34,6 +29,8 @@ from memqos.reporting.findings import Finding, Report
 
 #: How often to check a configuration again, because correcting one error can reveal another.
 MAX_CORRECTIONS = 10
+#: The fields that the Memory Manager's checks read, and that their edits change.
+MEMORY_FIELDS = ("memoryManagerPolicy", "memoryManagerPolicyOptions", *RESERVATION_FIELDS)
 
 
 @frozen(kw_only=True)
@@ -190,3 +187,25 @@ def combine_stages(*stages: Report) -> Report:
         return evolve(error.advice, steps=(Step(edit=edit),))
 
     return sum(stages, Report()).with_advice(combine)
+
+
+def with_corrections(config: KubeletConfig, errors: Iterable[Finding]) -> KubeletConfig:
+    """Return the configuration after the edits that the errors advise."""
+    fields = combine_edits(list(errors))
+    return config.with_fields(fields) if fields else config
+
+
+def combine_edits(errors: Sequence[Finding]) -> dict[str, object]:
+    """Return the last advised value of each field, unless it has a mistake without an edit."""
+    left_to_operator = {name for error in errors for name in placeholder_fields(error)}
+    combined: dict[str, object] = {}
+    for error in errors:
+        edit = edited_fields(error.advice)
+        if left_to_operator.isdisjoint(edit):
+            combined.update(edit)
+    return combined
+
+
+def has_placeholder_memory(errors: Iterable[Finding]) -> bool:
+    """Return whether one of the `MEMORY_FIELDS` has a mistake without an edit."""
+    return any(name in MEMORY_FIELDS for error in errors for name in placeholder_fields(error))

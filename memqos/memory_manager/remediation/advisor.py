@@ -17,13 +17,8 @@ from attrs import evolve
 
 from memqos.base.arguments import require_type
 from memqos.base.wording import sentence
-from memqos.kubelet.validation.rejections import (
-    MEMORY_FIELDS,
-    combine_edits,
-    describe_changes,
-    placeholder_fields,
-)
-from memqos.kubelet.validation.review import MAX_CORRECTIONS
+from memqos.kubelet.validation.rejections import describe_changes, placeholder_fields
+from memqos.kubelet.validation.review import MAX_CORRECTIONS, MEMORY_FIELDS, combine_edits
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.config_fixes import (
     repair_config,

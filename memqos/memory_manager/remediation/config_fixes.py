@@ -22,13 +22,16 @@ from memqos.kubelet.reservation_repairs import (
 )
 from memqos.kubelet.reservations import reserved_hugepages
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, OPTIONS_FIELD
-from memqos.kubelet.validation.rejections import (
+from memqos.kubelet.validation.rejections import name_flags
+from memqos.kubelet.validation.review import (
+    ANY_HARDWARE,
+    Hardware,
+    Review,
     combine_edits,
     has_placeholder_memory,
-    name_flags,
+    review_config,
     with_corrections,
 )
-from memqos.kubelet.validation.review import ANY_HARDWARE, Hardware, Review, review_config
 from memqos.kubelet.validation.totals import total_errors, unclear_size_error
 from memqos.memory_manager.policy.config import (
     excess_reservation,

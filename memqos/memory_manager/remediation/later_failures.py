@@ -17,8 +17,7 @@ from attrs import evolve
 
 from memqos.base.wording import sentence
 from memqos.kubelet.config import RESERVATION_FIELDS
-from memqos.kubelet.validation.rejections import combine_edits, has_placeholder_memory
-from memqos.kubelet.validation.review import MAX_CORRECTIONS
+from memqos.kubelet.validation.review import MAX_CORRECTIONS, combine_edits, has_placeholder_memory
 from memqos.memory_manager.policy.assignments import AssignmentFailure
 from memqos.memory_manager.policy.config import excess_reservation
 from memqos.memory_manager.policy.result import ValidationResult

@@ -13,8 +13,7 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.base.versions import unsupported_config
-from memqos.kubelet.validation.rejections import with_corrections
-from memqos.kubelet.validation.review import cpu_errors
+from memqos.kubelet.validation.review import cpu_errors, with_corrections
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.policy.config import MemoryManagerConfig, excess_reservation
 from memqos.memory_manager.policy.machine import Machine
