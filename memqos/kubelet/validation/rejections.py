@@ -105,12 +105,13 @@ def reject(
     explanation: str | None = None,
     side_effects: Iterable[str] = (),
     alternative: Step | None = None,
-) -> Finding:
+) -> Rejection:
     """Build the finding for a setting that kubelet rejects.
 
     Args:
         rule: The kind of error.
         message: The problem, as a clause or as sentences. Introduce kubelet's text with `REPORTS`.
+            Write ``FIELD is invalid`` where `name_flags` may name a flag instead.
         fields: The KubeletConfiguration fields that correct it; None removes a field.
         setting: The rejected field, if it is not the first of `fields`.
         unless: The cures, each as ``FIELD`` or ``FIELD.KEY``.
@@ -153,7 +154,7 @@ def reject_choice(
     choices: Sequence[str],
     message: str,
     side_effects: Iterable[str] = (),
-) -> Finding:
+) -> Rejection:
     """Reject an unknown policy or scope of a manager, with an edit only if it is misspelled."""
     intended = intended_name(value, choices)
     return reject(
@@ -212,7 +213,7 @@ def state_caution(config: KubeletConfig, handled: Container[str] = ()) -> tuple[
 
 
 def confirm_rejections(
-    config: KubeletConfig, rejections: Iterable[Finding], minor_version: int | None = None
+    config: KubeletConfig, errors: Iterable[Finding], minor_version: int | None = None
 ) -> Report:
     """Decide which rejections stand, although kubelet may have settings that were not seen.
 
@@ -226,23 +227,26 @@ def confirm_rejections(
     missing_input = MissingInput.COMPLETE_KUBELET_CONFIG
     settings_with_new_values = tuple(new_values(config, minor_version))
     confirmed, skipped, unchecked = [], [], []
-    for rejection in rejections:
+    for error in errors:
         # As a prefix, cpuManagerPolicy also covers cpuManagerPolicyOptions.
-        if rejection.setting and rejection.setting.startswith(settings_with_new_values):
+        if error.setting and error.setting.startswith(settings_with_new_values):
             continue
-        error = name_flags(rejection, source)
-        cures = error.cures if isinstance(error, Rejection) else ()
-        unset_cures = [cure for cure in cures if source.is_unset(cure)]
+        if not isinstance(error, Rejection):  # It has no cure, like a missing --config-dir.
+            confirmed.append(error)
+            continue
+        rejection = name_flags(error, source)
+        unset_cures = [cure for cure in rejection.cures if source.is_unset(cure)]
         if any(_is_expected_elsewhere(cure, source) for cure in unset_cures):
-            skipped.append(SkippedCheck(error.code, missing_input))
+            skipped.append(SkippedCheck(rejection.code, missing_input))
         elif unset_cures and _has_unseen_files(source):
             condition = f"unless another file sets {' or '.join(unset_cures)}"
-            problem = error.message.removesuffix(".")
+            problem = rejection.message.removesuffix(".")
             unchecked.append(Note(f"kubelet will not start {condition}. {problem}", missing_input))
         elif unset_cures and source.is_pool:
-            confirmed.append(evolve(error, message=f"{error.message} {sentence(POOL_ASSUMPTION)}"))
+            message = f"{rejection.message} {sentence(POOL_ASSUMPTION)}"
+            confirmed.append(evolve(rejection, message=message))
         else:
-            confirmed.append(error)
+            confirmed.append(rejection)
     return Report(findings=confirmed, skipped=skipped, unchecked=unchecked)
 
 
@@ -258,12 +262,14 @@ def _has_unseen_files(source: ConfigSource) -> bool:
     return source.is_overlay or bool(source.missing_files)
 
 
-def name_flags(error: Finding, source: ConfigSource) -> Finding:
+def name_flags(error: Rejection, source: ConfigSource) -> Rejection:
     """Make an instruction name the flag, its file and its form, if a flag has the mistake.
 
     The checks see the merged configuration, so they call each setting by its field's name.
+    That name is replaced throughout the instruction, but in the message only in the phrase
+    ``FIELD is invalid``.
     """
-    if not isinstance(error, Rejection) or error.instruction is None:
+    if error.instruction is None:
         return error
     flag_by_field = {}
     for name in error.fields:

@@ -37,6 +37,7 @@ from memqos.kubelet.validation.millibytes import ask_for_unit, sizes_in_millibyt
 from memqos.kubelet.validation.rejections import (
     POOL_ASSUMPTION,
     REPORTS,
+    Rejection,
     placeholder_fields,
     reject,
     state_caution,
@@ -116,7 +117,7 @@ def _known_reservation(
     return None if capacity_bytes is None and config.has_relative_threshold else reservation
 
 
-def unclear_size_error(config: KubeletConfig, capacity_bytes: int | None) -> Finding | None:
+def unclear_size_error(config: KubeletConfig, capacity_bytes: int | None) -> Rejection | None:
     """Blame a rejected total on a size that cannot have been meant, if there is one."""
     if oversized := oversized_error(config, capacity_bytes):
         return oversized
@@ -133,7 +134,7 @@ def unclear_size_error(config: KubeletConfig, capacity_bytes: int | None) -> Fin
     )
 
 
-def oversized_error(config: KubeletConfig, capacity_bytes: int | None) -> Finding | None:
+def oversized_error(config: KubeletConfig, capacity_bytes: int | None) -> Rejection | None:
     """Reject more reserved memory than the node has. Only the operator knows what was meant."""
     message = capacity_errors(config, capacity_bytes, None).get(_MEMORY)
     if capacity_bytes is None or message is None:
