@@ -12,7 +12,6 @@ from typing import NamedTuple
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import join_words
-from memqos.manifests.pod import pod_request, to_bytes
 from memqos.memory_qos.audit.audited import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.headroom.signals import active_cache_bytes, working_set_bytes
 from memqos.memory_qos.hierarchy import CgroupNames
@@ -53,8 +52,7 @@ def measure_pods(node: AuditedNode, names: CgroupNames) -> Iterator[PodUsage]:
         if working_set is None:
             working_set = audited.usage or 0
         if pod is not None:
-            # kubelet's exceedMemoryRequests reads only the spec, so DRA memory does not count.
-            request = to_bytes(pod_request(pod, pod_level=node.plan.config.pod_level_resources))
+            request = node.plan.config.request_bytes(pod)
             priority, is_evictable = pod.priority, not pod.critical
         else:
             request = _estimate_request(audited, identity.qos)

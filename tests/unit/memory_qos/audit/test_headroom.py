@@ -899,13 +899,15 @@ def test_excess_usage_comes_before_kernel_settings_if_it_is_larger_than_the_gap(
     assert finding.advice.explanation.startswith(first)
 
 
-def test_dra_memory_does_not_delay_the_eviction_of_a_pod() -> None:
-    """The source is the review of kubernetes/kubernetes#140009, about exceedMemoryRequests."""
+@pytest.mark.parametrize(("version", "first"), [(37, "default/device"), (38, "default/plain")])
+def test_dra_memory_delays_the_eviction_of_a_pod_from_1_38(version: int, first: str) -> None:
+    """The source is GetResourceRequestQuantity, in kubelet 1.37.3 and 1.38.0-rc.0."""
     cgroups = {"/": root(9800), POD: usage(900), OTHER_POD: usage(200)}
     with_device = pod_object("device", UID, "100Mi") | {"status": device_status("4Gi")}
     pods = [with_device, pod_object("plain", OTHER_UID, "100Mi")]
     config = {"featureGates": {"DRANodeAllocatableResources": True}}
 
-    (finding,) = found(audit(cgroups, config, pods=pods, kubelet_version=38), "eviction-headroom")
+    result = audit(cgroups, config, pods=pods, kubelet_version=version)
 
-    assert finding.evidence["pods"][0] == "default/device"
+    (finding,) = found(result, "eviction-headroom")
+    assert finding.evidence["pods"][0] == first
