@@ -20,10 +20,8 @@ if [ ! -e "$root/opt/builder" ]; then
 fi
 rm -rf "$root/build"
 mkdir "$root/build"
-"$PYTHON" -m hack.release.zipapp "$root/build/memqos.pyz"
-"$PYTHON" -m zipfile -e "$root/build/memqos.pyz" "$root/build/memqos"
-find "$root/build/memqos" -name '*.pyc' -delete # The binary has another version of Python.
-"$PYTHON" -m hack.release.install_cel "$root/build/memqos" 3.9
+"$PYTHON" -m hack.release.packages "$root/build/memqos" 3.9
+cp cli/memqos_cli/__main__.py "$root/build/memqos"
 
 # Use a private mount namespace, so that the mounts disappear when the command exits.
 unshare --mount sh -euc '

@@ -19,8 +19,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from hack.release.install_cel import install_cel
-from hack.release.zipapp import ROOT, copy_packages, install
+from hack.release.packages import install_memqos
+from hack.release.zipapp import ROOT
 from memqos import __version__
 
 
@@ -45,11 +45,7 @@ def make_root(directory: Path) -> None:
     subprocess.run([script, "bookworm", directory, *_PACKAGES], check=True)
     for name in _UNUSED:
         shutil.rmtree(directory / name, ignore_errors=True)
-    site = directory / "site"
-    install(site)
-    copy_packages(site, directory / "usr/lib/python3/dist-packages")
-    shutil.rmtree(site)
-    install_cel(directory / "usr/lib/python3/dist-packages", "3.11")
+    install_memqos(directory / "usr/lib/python3/dist-packages", "3.11")
     program = directory / "usr/local/bin/memqos"
     program.parent.mkdir(parents=True, exist_ok=True)
     program.write_text(_PROGRAM)

@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from urllib.parse import quote, unquote
 
-from hack.release.install_cel import install_cel
+from hack.release.packages import install_cel
 from hack.release.zipapp import ROOT, install
 from memqos import __version__
 

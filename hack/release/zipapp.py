@@ -14,8 +14,7 @@ from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 ROOT = Path(__file__).parents[2]
 _SOURCES = (ROOT / "memqos", ROOT / "cli" / "memqos_cli")
-# Compiled files are not portable. PyYAML falls back to pure Python.
-_EXCLUDED = ("__pycache__", "*.so", "bin", "RECORD", "direct_url.json")
+_EXCLUDED = ("__pycache__", "bin", "RECORD", "direct_url.json")
 _DOWNLOAD_SECONDS = 600
 # Valid syntax in every Python version, so that an old one prints a clear error.
 _MAIN = """\
@@ -55,6 +54,9 @@ def build(target: Path, site: Path) -> None:
     """Build a zipapp from memqos and a directory of packages, reproducibly for one Python."""
     with TemporaryDirectory() as work_dir:
         copy_packages(site, Path(work_dir))
+        # Python cannot load native code from an archive, so PyYAML falls back to pure Python.
+        for library in Path(work_dir).rglob("*.so"):
+            library.unlink()
         Path(work_dir, "__main__.py").write_text(_MAIN, encoding="utf-8")
         _compile(work_dir)
         _pack(Path(work_dir), target)

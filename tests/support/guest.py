@@ -20,7 +20,7 @@ from pathlib import Path
 
 from attrs import field, frozen
 
-from hack.release.install_cel import install_cel
+from hack.release.packages import install_cel
 from tests.support.guest_image import CACHE, Image, compile_python, guest_image, locked, make_disk
 
 

@@ -11,7 +11,7 @@ from zipimport import zipimporter
 
 import pytest
 
-from hack.release.install_cel import install_cel
+from hack.release.packages import install_cel
 from hack.release.zipapp import build, install
 from memqos.adapters.package_data import schema_kinds, schema_text
 from memqos_cli.main import cli

@@ -1,6 +1,7 @@
-"""Install cel-python for another Python: python -m hack.release.install_cel DIRECTORY VERSION.
+"""Install memqos for another Python: python -m hack.release.packages DIRECTORY VERSION.
 
-Its dependencies contain native code, so the zipapp cannot include it.
+Unlike the zipapp, the binary and the image include native code, which must match their Python:
+PyYAML's libyaml, and the dependencies of cel-python.
 """
 
 from __future__ import annotations
@@ -10,7 +11,15 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from hack.release.zipapp import install
+from hack.release.zipapp import copy_packages, install
+
+
+def install_memqos(directory: Path, python_version: str) -> None:
+    """Add memqos and all of its pinned dependencies to a directory of packages."""
+    with TemporaryDirectory() as staging:
+        install(Path(staging), python_version=python_version)
+        copy_packages(Path(staging), directory)
+    install_cel(directory, python_version)
 
 
 def install_cel(directory: Path, python_version: str) -> None:
@@ -28,4 +37,4 @@ def _unneeded(directory: str, names: list[str]) -> set[str]:
 
 
 if __name__ == "__main__":
-    install_cel(Path(sys.argv[1]), sys.argv[2])
+    install_memqos(Path(sys.argv[1]), sys.argv[2])
