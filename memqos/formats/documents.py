@@ -262,10 +262,10 @@ def _item_locator(item: JSONValue, item_path: str) -> Callable[[str], int | None
 def _parse_yaml(
     text: TextStream, raw_keys: Container[str], hint: str, allow_repeated_keys: bool
 ) -> Iterator[Document]:
-    from memqos.formats.goyaml import decode_stream  # noqa: PLC0415 - slow to import
+    from memqos.formats import goyaml  # noqa: PLC0415 - slow to import
 
     try:
-        documents = decode_stream(text, raw_keys, allow_repeated_keys=allow_repeated_keys)
+        documents = goyaml.decode_stream(text, raw_keys, allow_repeated_keys=allow_repeated_keys)
         for number, document in enumerate(documents, start=1):
             template = text.helm_sources.pop_before(document.line)
             if document.data is not None:
@@ -280,10 +280,17 @@ def _parse_yaml(
                     strings=document.strings,
                 )
     except YAMLSyntaxError as error:
-        fix = SYNTAX_HINTS.get(error.message)
-        if text.has_template_syntax:
-            fix = "{{ }} looks like a template, so render it first, for example with helm template"
-        error.message = "; ".join(filter(None, [f"this is not YAML: {error.message}", fix, hint]))
+        if goyaml.stopped_at_tab(error):
+            error.message = goyaml.describe_unreadable(error)
+        else:
+            error.message = _describe_invalid_yaml(error, text, hint)
         raise error.locate(source=text.source) from None
     except InputError as error:
         raise error.locate(source=text.source) from None
+
+
+def _describe_invalid_yaml(error: YAMLSyntaxError, text: TextStream, hint: str) -> str:
+    fix = SYNTAX_HINTS.get(error.message)
+    if text.has_template_syntax:
+        fix = "{{ }} looks like a template, so render it first, for example with helm template"
+    return "; ".join(filter(None, [f"this is not YAML: {error.message}", fix, hint]))

@@ -111,6 +111,18 @@ def go_may_accept(data: bytes, error: YAMLSyntaxError) -> bool:
     return error.message == _UNEXPECTED_COLON or b"\\'" in line
 
 
+def stopped_at_tab(error: YAMLSyntaxError) -> bool:
+    """Return whether PyYAML refused a tab, as it does even in valid YAML if it lacks libyaml."""
+    return repr("\t") in error.message  # libyaml does not quote the character that it found.
+
+
+def describe_unreadable(error: YAMLSyntaxError) -> str:
+    """Return the message for text that PyYAML refused, but that may be valid for Kubernetes."""
+    if stopped_at_tab(error):
+        return "memqos cannot read this YAML; remove the tab in this line, and use spaces instead"
+    return f"memqos cannot read this YAML: {error.message}"
+
+
 def require_go_values(data: bytes) -> None:
     """Raise InputError if Go may reject the first mapping that `decode_stream` accepted."""
     depth = 0

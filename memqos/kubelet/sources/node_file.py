@@ -161,8 +161,7 @@ def _parse_yaml(data: bytes, *, is_drop_in: bool) -> Document:
         first = next(goyaml.decode_stream(data, allow_repeated_keys=not is_drop_in), None)
     except YAMLSyntaxError as error:
         if goyaml.go_may_accept(data, error):
-            message = f"memqos cannot read this YAML: {error.message}"
-            raise InputError(message, line=error.line) from None
+            raise InputError(goyaml.describe_unreadable(error), line=error.line) from None
         raise
     if first is None:
         return Document(None, 1, 1, lambda _path: 1)

@@ -120,6 +120,23 @@ def test_only_invalid_yaml_fails_without_libyaml(
     assert "hunter2" not in result.out
 
 
+@pytest.mark.parametrize("text", ["maxPods: 110\t# default", "providerID: |\t# comment\n  a"])
+@pytest.mark.parametrize("is_on_node", [True, False])
+def test_valid_tab_is_to_be_removed_only_without_libyaml(
+    text: str, is_on_node: bool, root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make_node(root, [HEADER + text])
+    (root / "draft.yaml").write_text(HEADER + text)
+    source = ("--root", root) if is_on_node else ("--kubelet-config", root / "draft.yaml")
+    assert memqos("validate-checkpoint", *source).code == 0
+    monkeypatch.setattr(goyaml, "_LOADER", yaml.SafeLoader)
+
+    result = memqos("validate-checkpoint", *source, "-ojson")
+
+    assert result.code == 3
+    assert "remove the tab" in result.out
+
+
 @pytest.mark.parametrize("text", [*WRONG_TYPES, "a: ["])
 @pytest.mark.parametrize(
     "command",
