@@ -304,6 +304,23 @@ def test_gitlab_job_reports_a_mistake_and_adds_nothing_to_the_package(
     }
 
 
+@pytest.mark.slow
+def test_gitlab_job_reads_a_tab_and_imports_nothing_from_the_checkout(
+    work_tree: Path, tmp_path: Path
+) -> None:
+    (job,) = yaml.safe_load(snippet("docs/ci.md", "artifacts:")).values()
+    Path(".memqos").mkdir()
+    shutil.copy(build_here(tmp_path), ".memqos")
+    manifests = (CI / "pods.yaml").read_text()
+    Path("pods.yaml").write_text(manifests.replace("apps/v1", "apps/v1\t# comment"))
+    for name in ("zipfile", "yaml", "memqos"):
+        Path(f"{name}.py").write_text("raise SystemExit(9)")
+
+    log = run_shell("\n".join(job["script"]), work_tree)
+
+    assert verdicts(log) == ["OK"]
+
+
 def test_documented_annotation_ignores_the_finding(repository: Path) -> None:
     command = "memqos plan-cgroups deploy --kubelet-config node/kubelet.yaml"
     command += " --fail-on min-equals-max"
