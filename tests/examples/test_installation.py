@@ -51,7 +51,7 @@ def test_make_demo_installs_only_runtime_dependencies(clone: Path) -> None:
 
 
 def test_pip_installs_the_program_the_plugin_and_completion(clone: Path) -> None:
-    install = snippet("docs/installation.md", "pip install")
+    install = snippet("docs/installation.md", "pip install .")
     completion = snippet("docs/installation.md", "completion")
     inspect = "memqos version; command -v kubectl-memqos; complete -p memqos"
 

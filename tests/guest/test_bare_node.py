@@ -2,17 +2,15 @@
 
 import json
 import os
-import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.guest.scripts.kubelet import CONFIG
-from tests.support.debian import APT_FAILED
 from tests.support.guest import Guest, GuestResult
 from tests.support.program import memqos
+from tests.support.release_files import build_binary
 from tests.support.snippets import run_shell, snippet, verdicts
 from tests.support.zipapp import build_here
 
@@ -21,20 +19,10 @@ ROOT = Path(__file__).parents[2]
 SCRIPT = Path(__file__).parent / "scripts" / "bare_node.py"
 
 
-def build_binary(directory: Path) -> dict[str, bytes]:
-    """Build the standalone binary. Return no files if it cannot be built here."""
-    if os.geteuid() != 0:
-        return {}
-    command = [ROOT / "hack" / "release" / "binary.sh", directory / "memqos"]
-    process = subprocess.run(command, check=False, env={**os.environ, "PYTHON": sys.executable})
-    assert process.returncode in (0, APT_FAILED)
-    return {path.name: path.read_bytes() for path in directory.iterdir()}
-
-
 @pytest.fixture(scope="module")
 def result(guest: Guest, tmp_path_factory: pytest.TempPathFactory) -> GuestResult:
     """Run the scenario once."""
-    files = build_binary(tmp_path_factory.mktemp("binary"))
+    files = {"memqos": build_binary()} if os.geteuid() == 0 else {}
     files |= {
         "dist/memqos.pyz": build_here(tmp_path_factory.mktemp("zipapp")).read_bytes(),
         "examples/collect.sh": (ROOT / "examples" / "collect.sh").read_bytes(),

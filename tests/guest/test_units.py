@@ -1,7 +1,8 @@
-"""Test the shipped units under a real systemd."""
+"""Test the shipped units under a real systemd, with the wheel and with the binary."""
 
 import json
 import re
+import subprocess
 import sys
 from pathlib import Path
 from typing import Any
@@ -9,9 +10,12 @@ from typing import Any
 import pytest
 
 from tests.support.guest import Guest
+from tests.support.release_files import INSTALLED_PROGRAM, install_binary, install_wheel
 from tests.support.snippets import snippet
 from tests.support.watchers import run_watchers
 
+
+pytestmark = pytest.mark.root
 
 UNITS = Path(__file__).parents[2] / "examples" / "systemd"
 NAME = "memqos-watch-oom.service"
@@ -23,9 +27,24 @@ POD = (
 )
 
 
+@pytest.fixture(scope="module", params=["wheel", "binary"])
+def installation(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> bytes:
+    """Return a tar archive of what the installation of a release file adds to a node."""
+    root = tmp_path_factory.mktemp(request.param) / "root"
+    if request.param == "wheel":
+        install_wheel(root)
+        paths = [INSTALLED_PROGRAM, "opt/memqos"]
+    else:
+        install_binary(root)
+        paths = [INSTALLED_PROGRAM]
+    return subprocess.check_output(["tar", "-c", *paths], cwd=root)
+
+
 @pytest.fixture(scope="module")
-def results(guest: Guest) -> dict[str, Any]:
-    """Boot systemd once."""
+def results(guest: Guest, installation: bytes) -> dict[str, Any]:
+    """Boot systemd once for each installation."""
     # Emulation needs longer timeouts.
     texts = {
         f"examples/systemd/{path.relative_to(UNITS)}": path.read_text().replace(
@@ -41,6 +60,7 @@ def results(guest: Guest) -> dict[str, Any]:
     texts["k3s.sh"] = snippet("docs/systemd.md", "add-wants").replace("sudo ", "")
     texts["root-dir.conf"] = snippet("docs/systemd.md", "[Unit]").replace("/data/", "/scratch/")
     files = {name: text.encode() for name, text in texts.items()}
+    files["memqos.tar"] = installation
     result = run_watchers(guest, "units.py", files=files, systemd=True, timeout=1200)
     sys.stdout.write(f"\nguest: {result['transcript']}")
     return result

@@ -173,6 +173,7 @@ def _prepare_root(root: Path) -> None:
     for name in (
         "dev",
         "job",
+        "opt",
         "proc",
         "run",
         "scratch",

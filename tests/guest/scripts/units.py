@@ -51,11 +51,6 @@ StandardError=append:{LOG}
 """
 TEXTFILE = Path("/var/lib/node_exporter/textfile_collector/memqos.prom")
 DRIFT_MIB = 20
-# Like the binary, run code from the temporary directory. The guest's /tmp is mounted noexec.
-UNPACK = """\
-[Service]
-ExecStartPre=/bin/bash -ec 'cd $${TMPDIR:-/tmp}; cp /usr/bin/true .; ./true'
-"""
 GKE = Path("/home/kubernetes")
 # Runs in a unit's sandbox, and prints each file in /home with what the unit may do to it.
 LIST_HOME = """\
@@ -126,6 +121,13 @@ def metrics() -> str:
     return text
 
 
+def watcher_pid() -> str:
+    """Return the process that watches. With the binary, it is the main process's child."""
+    main_pid = state(WATCH)["MainPID"]
+    children = set((MOUNT / WATCH / "cgroup.procs").read_text().split()) - {main_pid}
+    return children.pop() if children else main_pid
+
+
 def process(pid: str) -> dict[str, Any]:
     """Return the memory protection and capabilities of a process."""
     status = f"/proc/{pid}/status"
@@ -159,7 +161,7 @@ def watch() -> dict[str, Any]:
     install()
     answer: dict[str, Any] = {"start": systemctl("start", WATCH), "started": state(WATCH)}
     begin = time.monotonic()
-    answer["process"] = process(answer["started"]["MainPID"])
+    answer["process"] = process(watcher_pid())
     answer["memory_min"] = int((MOUNT / WATCH / "memory.min").read_text())
     answer["metrics"] = metrics()
     run(f"{POD}/main.scope", "memtool", "anon", str(POD_MIB))
@@ -178,7 +180,7 @@ def watch() -> dict[str, Any]:
     answer["killed"] = wait_for(lambda: actions()[-1]["outcome"] != "dry-run")
     answer["kill"] = actions()
     answer["after_kill"] = populated(POD)[POD]
-    pid = state(WATCH)["MainPID"]
+    pid = watcher_pid()
     answer["kill_process"] = process(pid)
     answer["private"] = kill_private_pod()
     os.kill(int(pid), signal.SIGSTOP)
@@ -231,9 +233,16 @@ def watch_home() -> None:
         )
 
 
+def remount_tmp(option: str) -> None:
+    """Change a mount option of /tmp, into which the binary unpacks itself."""
+    subprocess.run(["mount", "-o", f"remount,{option}", "/tmp"], check=True)  # noqa: S108 - the guest's
+
+
 def run_units(config: Path) -> dict[str, Any]:
     """Start kubelet with the rebaseline unit, and then run the validation unit."""
+    remount_tmp("noexec")  # Only the rebaseline unit gives the binary another directory.
     answer = {**start_kubelet(config=config), "state": state(REBASELINE)}
+    remount_tmp("exec")
     TEXTFILE.unlink(missing_ok=True)
     return {
         **answer,
@@ -258,9 +267,6 @@ def rebaseline() -> dict[str, Any]:
     (KUBELET / "config.yaml").write_text(KUBELET_CONFIG)
     Path("/run/kubelet").write_text('#!/bin/sh\n[ "$1" = --version ] || sleep 1000\n')
     Path("/run/kubelet").chmod(0o755)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "noexec", "none", "/tmp"], check=True)  # noqa: S108 - the guest's
-    (UNITS / f"{REBASELINE}.d").mkdir()
-    (UNITS / f"{REBASELINE}.d" / "unpack.conf").write_text(UNPACK)
     watch_home()
     answer = {"unit": run_units(KUBELET / "config.yaml"), "gke": run_units_on_gke()}
     shutil.copy(INPUTS / "root-dir.conf", UNITS / f"{REBASELINE}.d")
@@ -269,6 +275,15 @@ def rebaseline() -> dict[str, Any]:
     put("kubelet.service.d/10-memqos.conf")
     answer["drop-in"] = start_kubelet()
     return answer
+
+
+def install_memqos() -> None:
+    """Replace the guest's own memqos, which is on a read-only disk, with a release file."""
+    shutil.copytree("/usr/local/bin", "/job/bin", ignore=shutil.ignore_patterns("memqos"))
+    subprocess.run(["mount", "--bind", "/job/bin", "/usr/local/bin"], check=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "none", "/opt"], check=True)
+    subprocess.run(["tar", "-xf", INPUTS / "memqos.tar", "-C", "/"], check=True)
+    (INPUTS / "memqos.tar").unlink()  # It takes up memory.
 
 
 def install_as_documented() -> dict[str, Any]:
@@ -287,6 +302,7 @@ def install_as_documented() -> dict[str, Any]:
 
 
 def main() -> None:
+    install_memqos()
     answer = {
         "installation": install_as_documented(),
         "rebaseline": rebaseline(),
