@@ -44,7 +44,7 @@ test-slow: $(STAMP) ## Run the exhaustive and slow tests that need only Python
 	$(BIN)/python -m pytest -m "$(ONLY_PYTHON) and slow" $(PYTEST_ARGS)
 
 test-tools: $(STAMP) ## Run the tests that need other tools, such as Helm
-	$(BIN)/python -m pytest -m tools $(PYTEST_ARGS)
+	$(BIN)/python -m pytest -m "tools and not full" $(PYTEST_ARGS)
 
 test-cluster: $(STAMP) ## Test against a real API server (needs micromamba)
 	$(BIN)/python -m pytest -m cluster
