@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -71,8 +72,8 @@ def test_webhook_warns_about_a_bad_pod_and_not_about_a_good_one(
 
     gated = {"schedulingGates": [{"name": "example.com/quota"}]}
     for placement in ({}, {"nodeName": "node-2"}, gated):
-        tiny = pod | pod_object("default/tiny", "", "256Ki", "512Ki")
-        sound = pod | pod_object("default/sound", "", "256Mi", "512Mi")
+        tiny: dict[str, Any] = pod | pod_object("default/tiny", "", "256Ki", "512Ki")
+        sound: dict[str, Any] = pod | pod_object("default/sound", "", "256Mi", "512Mi")
         tiny["spec"] |= placement
         sound["spec"] |= placement
 

@@ -22,8 +22,8 @@ def results(guest: Guest) -> dict[str, Any]:
 
 def reports(results: dict[str, Any], scenario: str) -> list[dict[str, Any]]:
     """Return the kill reports of a race scenario. The last kill was undisturbed."""
-    disturbed: list[dict[str, Any]]
-    *disturbed, undisturbed = results[scenario]
+    kills: list[dict[str, Any]] = results[scenario]
+    *disturbed, undisturbed = kills
     assert len(disturbed) > 20
     assert (undisturbed["outcome"], undisturbed["names"]) == ("killed", BOTH)
     assert undisturbed["alive"] == []

@@ -40,7 +40,8 @@ SYSTEM: dict[str, Any] = {
 def planned(settings: Mapping[str, Any], *pods: Any, minor_version: int = 37, **node: Any) -> Plan:
     """Plan a node with 16Gi of memory."""
     driver = node.pop("driver", None)
-    facts = NodeFacts(**({"capacity_bytes": 16 << 30} | node))
+    node.setdefault("capacity_bytes", 16 << 30)
+    facts = NodeFacts(**node)
     parsed = [parse_pod("Pod", {"name": "p"}, item["spec"], item["status"]) for item in pods]
     return draft_plan(
         parse_kubelet_config(settings), facts, parsed, kubelet_version=minor_version, driver=driver

@@ -183,7 +183,7 @@ class StandaloneNode(GuestNode):
 
     def status(self, pod: str, name: str) -> dict[str, Any]:
         """Return the status of a container."""
-        statuses = self.pods()[pod]["status"]["containerStatuses"]
+        statuses: list[dict[str, Any]] = self.pods()[pod]["status"]["containerStatuses"]
         return next(status for status in statuses if status["name"] == name)
 
     def cgroup(self, pod: str, name: str) -> str:

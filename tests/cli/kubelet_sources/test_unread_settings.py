@@ -120,7 +120,9 @@ def test_unread_setting_blocks_neither_repair_nor_metrics(is_named: bool, tmp_pa
     root = make_node(tmp_path, NODES["kubelet unit"], "--v=2" if is_named else UNREAD)
     file = tmp_path / "named.yaml"
     file.write_text(f"{CONFIG}maxPods: 9\nmore: {UNREAD}", encoding="utf-8")
-    options = ("--root", root, *(("--kubelet-config", file) if is_named else ()))
+    options: list[str | Path] = ["--root", root]
+    if is_named:
+        options += ["--kubelet-config", file]
     checkpoint = root / "var/lib/kubelet/memory_manager_state"
     drifted = checkpoint.read_bytes()
 

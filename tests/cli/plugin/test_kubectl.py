@@ -123,7 +123,8 @@ def test_help_needs_no_cluster(plugin: Plugin, arguments: str, text: str) -> Non
 def fake_kubectl(monkeypatch: pytest.MonkeyPatch, system: str) -> Mock:
     """Replace kubectl with a mock that knows one node, which runs the given operating system."""
     mock = Mock()
-    mock.get.return_value = node = node_object("node-1") | {"kind": "Node"}
+    node: dict[str, Any] = node_object("node-1") | {"kind": "Node"}
+    mock.get.return_value = node
     node["status"]["nodeInfo"]["operatingSystem"] = system
     mock.run.return_value.stdout = b"yes"
     mock.read.return_value = b'{"metadata": {"uid": "1"}}'

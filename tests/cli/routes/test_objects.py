@@ -50,7 +50,8 @@ def test_objects_show_the_same_kills_with_f_as_they_do_as_the_log(tmp_path: Path
         nodes = {kill["node"] for kill in as_log.get("kills", ())}
         if len(nodes) != 1:
             continue
-        healthy = killed_pod("healthy", uid="f", node=nodes.pop()) | {"status": {}}
+        healthy = killed_pod("healthy", uid="f", node=nodes.pop())
+        healthy["status"] = {}
 
         with_f = explain(quiet_log, "-f", "-", stdin=as_list([*objects, healthy]))
 

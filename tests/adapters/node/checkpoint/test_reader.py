@@ -115,8 +115,9 @@ def test_origin_says_whether_the_machine_is_the_node(
         "/snapshot/var/lib/kubelet",
     ):
         fs.create_dir(path)
+    arguments: dict[str, Any] = {"machine_info": None, **options}
 
-    found = find_origin(Host(root), checkpoint, **{"machine_info": None, **options})
+    found = find_origin(Host(root), checkpoint, **arguments)
 
     assert [name for name, value in found._asdict().items() if value] == origin.split()
 

@@ -381,7 +381,8 @@ def is_model_suspected(analysis: OOMAnalysis) -> list[bool]:
 def test_unrecorded_pod_is_suspected_if_it_can_outweigh_the_record(
     model: dict[str, Any], variables: dict[str, Any], is_suspected: bool
 ) -> None:
-    record = action(0, 10, **({"qos_memory_current": {"0": 1 << 30}} | variables))
+    defaults: dict[str, Any] = {"qos_memory_current": {"0": 1 << 30}}
+    record = action(0, 10, **(defaults | variables))
 
     assert is_model_suspected(explain(record, model, pod("a", 50))) == [is_suspected]
 
