@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     )
     from memqos.formats.client_objects import ClientObject
     from memqos.kubelet.config import KubeletConfig
-    from memqos.kubelet.sources.loader import parse_kubelet
+    from memqos.kubelet.sources.files.loader import parse_kubelet
     from memqos.manifests.node import NodeFacts
     from memqos.manifests.pod import Pod
     from memqos.manifests.reader import Manifests, parse_manifests
@@ -191,7 +191,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "parse_iomem select_victim",
             "formats.client_objects": "ClientObject",
             "kubelet.config": "KubeletConfig",
-            "kubelet.sources.loader": "parse_kubelet",
+            "kubelet.sources.files.loader": "parse_kubelet",
             "manifests.node": "NodeFacts",
             "manifests.pod": "Pod",
             "manifests.reader": "Manifests parse_manifests",

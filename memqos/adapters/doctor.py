@@ -21,8 +21,8 @@ from memqos.adapters.node.checkpoint.report import report_node
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kernel_log import KMSG, has_kernel_log, read_kernel_log
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.adapters.node.kubelet.node_name import read_node_name
-from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
+from memqos.adapters.node.kubelet.service.node_name import read_node_name
+from memqos.adapters.node.kubelet.service.state import is_rebaselined, read_kubelet_state
 from memqos.base.arguments import require_booleans
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.formats.long_logs import shorten_log

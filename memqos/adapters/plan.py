@@ -18,7 +18,7 @@ from memqos.adapters.node.cgroup.usage import read_usage
 from memqos.adapters.node.cpus import read_cpu_checkpoint
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.given_config import read_config_texts
-from memqos.adapters.node.kubelet.root_dir import find_root_dir
+from memqos.adapters.node.kubelet.service.root_dir import find_root_dir
 from memqos.adapters.node.startup_fixes import complete_fixes
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap

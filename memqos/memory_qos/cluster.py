@@ -17,10 +17,10 @@ from memqos.errors import InputError, MemqosError
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.config import find_misspelled_fields, with_source
-from memqos.kubelet.sources.configz import parse_configz
-from memqos.kubelet.sources.effective import effective_config
-from memqos.kubelet.sources.fragment import ConfigFragment
-from memqos.kubelet.sources.merging import apply_overlay
+from memqos.kubelet.sources.settings.configz import parse_configz
+from memqos.kubelet.sources.settings.effective import effective_config
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
+from memqos.kubelet.sources.settings.merging import apply_overlay
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod, owner_path, pod_limit

@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from memqos.kubelet.config import FIELDS, RESERVATION_FIELDS, KubeletConfig
-from memqos.kubelet.sources.flags import flag_name
-from memqos.kubelet.sources.fragment import ConfigFragment
-from memqos.kubelet.sources.overrides import is_drop_in
+from memqos.kubelet.sources.flags.conversion import flag_name
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
+from memqos.kubelet.sources.settings.overrides import is_drop_in
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Edit
 
 

@@ -8,7 +8,7 @@ from attrs import evolve
 
 from memqos.base.distributions import TALOS
 from memqos.kubelet.config import may_be_static
-from memqos.kubelet.sources.flags import flag_name, format_flag
+from memqos.kubelet.sources.flags.conversion import flag_name, format_flag
 from memqos.placement.platforms import current_reservation
 from memqos.placement.settings import where_to_set
 from memqos.placement.site import Site

@@ -10,7 +10,7 @@ import re
 
 from attrs import evolve
 
-from memqos.kubelet.sources.flags import flag_name
+from memqos.kubelet.sources.flags.conversion import flag_name
 from memqos.placement.platforms import RANCHER_PLACE, is_rancher_file
 from memqos.placement.precedence import fields_to_set_as_flags
 from memqos.placement.site import Site

@@ -6,7 +6,7 @@ from attrs import frozen
 
 from memqos.base.distributions import UPSTREAM, Distribution, first_recognized
 from memqos.kubelet.config import KubeletConfig, with_source
-from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
 
 
 @frozen

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from memqos.base.distributions import BOTTLEROCKET, TALOS
 from memqos.kubelet.sources.field_names import flag_spelling
-from memqos.kubelet.sources.flags import flag_name, format_flags
+from memqos.kubelet.sources.flags.conversion import flag_name, format_flags
 from memqos.placement.precedence import flags_in
 from memqos.reporting.advice import KERNEL_COMMAND_LINE, NODE, Edit
 

@@ -18,7 +18,7 @@ from attrs import evolve
 from memqos.base.distributions import BOTTLEROCKET, TALOS, UPSTREAM, Distribution
 from memqos.base.wording import join_words
 from memqos.kubelet.config import with_source
-from memqos.kubelet.sources.flags import flag_name
+from memqos.kubelet.sources.flags.conversion import flag_name
 from memqos.placement.places import PlacedEdit, choose_places, describe_place
 from memqos.placement.precedence import KUBELET_FLAGS, flags_in
 from memqos.placement.site import Site

@@ -18,7 +18,7 @@ import yaml
 
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.kubelet.sources._type_table import KUBELET_TYPES
-from memqos.kubelet.sources.field_types import LIST, MAP, struct_fields
+from memqos.kubelet.sources.settings.field_types import LIST, MAP, struct_fields
 from tests.support.control_plane import VERSION
 from tests.support.kubelet_files import (
     ACCEPTED,

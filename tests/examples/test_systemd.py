@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.node.kubelet.services import DISTRIBUTION_UNITS
+from memqos.adapters.node.kubelet.service.discovery import DISTRIBUTION_UNITS
 from tests.support.examples import SYSTEMD, check_command, commands
 from tests.support.tools import run_tool, tool
 

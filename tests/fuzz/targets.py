@@ -27,18 +27,18 @@ from memqos.formats import documents, gojson, log_documents, log_envelope
 from memqos.formats.cpu_list import parse_cpu_list
 from memqos.formats.journal import indent_binary_fields
 from memqos.formats.json_stream import JSONStream
-from memqos.kubelet.sources import flags as kubelet_flags
-from memqos.kubelet.sources import loader as kubelet
-from memqos.kubelet.sources.arguments import split_flags
-from memqos.kubelet.sources.command_line import CommandLine, check_flags
-from memqos.kubelet.sources.effective import effective_config
-from memqos.kubelet.sources.node_file import parse_node_file
-from memqos.kubelet.sources.snapshot_records import (
+from memqos.kubelet.sources.files import loader as kubelet
+from memqos.kubelet.sources.files.node_file import parse_node_file
+from memqos.kubelet.sources.flags import conversion as kubelet_flags
+from memqos.kubelet.sources.flags.arguments import split_flags
+from memqos.kubelet.sources.flags.systemd import parse_unit
+from memqos.kubelet.sources.node.command_line import CommandLine, check_flags
+from memqos.kubelet.sources.node.snapshot_records import (
     decode_faults,
     decode_next_start,
     decode_overrides,
 )
-from memqos.kubelet.sources.systemd import parse_unit
+from memqos.kubelet.sources.settings.effective import effective_config
 from memqos.manifests.clients import as_documents, as_node
 from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
 from memqos.manifests.node import parse_node

@@ -12,9 +12,9 @@ from memqos.base.quantity import parse_exact_quantity
 from memqos.cgroup.drivers import Driver
 from memqos.core.iomem import parse_iomem
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
-from memqos.kubelet.sources.effective import effective_config
-from memqos.kubelet.sources.loader import parse_fragment
-from memqos.kubelet.sources.merging import apply_overlay
+from memqos.kubelet.sources.files.loader import parse_fragment
+from memqos.kubelet.sources.settings.effective import effective_config
+from memqos.kubelet.sources.settings.merging import apply_overlay
 from memqos.manifests.admission import default_requests
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod_spec import parse_pod

@@ -10,7 +10,7 @@ import click
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint.access import read_pod_names
-from memqos.adapters.node.kubelet.node_name import read_node_name
+from memqos.adapters.node.kubelet.service.node_name import read_node_name
 from memqos.adapters.oom.reader import select_host_victim
 from memqos.oom.candidates import Guards
 from memqos_cli.options.common import (

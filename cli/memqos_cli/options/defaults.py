@@ -153,7 +153,7 @@ def _applied_presets(ctx: click.Context) -> Iterator[tuple[str, click.Option]]:
 def _require_in_repository(name: str, paths: Iterable[str]) -> None:
     """Confine the paths of a setting. A pull request can choose them, and errors quote keys."""
     from memqos.adapters.repository import boundary  # noqa: PLC0415  # slow to import
-    from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX  # noqa: PLC0415  # slow to import
+    from memqos.kubelet.sources.settings.overrides import DROP_IN_SUFFIX  # noqa: PLC0415  # slow to import
 
     for path in paths:
         if boundary.leaves_work_tree(path):

@@ -17,7 +17,7 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.memory import IOMEM
 from memqos.base.wording import did_you_mean, sentence
 from memqos.errors import InputError
-from memqos.kubelet.sources.flags import parse_flag
+from memqos.kubelet.sources.flags.conversion import parse_flag
 from memqos_cli.options.common import (
     INPUT_PATH,
     combine,

@@ -17,8 +17,8 @@ from memqos.adapters.cluster.reader_snapshot import record_node_name, without_po
 from memqos.adapters.fs.roots import open_piped
 from memqos.base.wording import counted
 from memqos.errors import HostIOError, MemqosError
-from memqos.kubelet.sources.configz import parse_configz
-from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.kubelet.sources.settings.configz import parse_configz
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.reporting.findings import Note
 from memqos_cli.options.plugin import (

@@ -14,9 +14,9 @@ from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.kubelet.sources.effective import effective_config
-from memqos.kubelet.sources.loader import parse_fragment
-from memqos.kubelet.sources.merging import merge_patch
+from memqos.kubelet.sources.files.loader import parse_fragment
+from memqos.kubelet.sources.settings.effective import effective_config
+from memqos.kubelet.sources.settings.merging import merge_patch
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos.memory_qos.plan.usage import NodeUsage, parse_summary

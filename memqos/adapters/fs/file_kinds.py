@@ -24,7 +24,7 @@ from memqos.adapters.fs.files import (
 from memqos.errors import FileKind, MemqosError
 from memqos.formats.compression import is_tar
 from memqos.formats.long_logs import shorten_log
-from memqos.kubelet.sources.loader import parse_fragment
+from memqos.kubelet.sources.files.loader import parse_fragment
 from memqos.manifests.kinds import WORKLOAD_KINDS
 from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.memory_manager.checkpoint.cpu import is_cpu_checkpoint

@@ -19,7 +19,7 @@ from memqos.adapters.node.cgroup.tree import (
 )
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.adapters.node.kubelet.root_dir import find_root_dir
+from memqos.adapters.node.kubelet.service.root_dir import find_root_dir
 from memqos.adapters.node.memory import (
     NOT_A_NODE,
     is_live_node,
@@ -31,7 +31,7 @@ from memqos.base.arguments import require_booleans
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import MemqosError
 from memqos.kubelet.config import KubeletConfig, require_settings, unread_file_notes
-from memqos.kubelet.sources.loader import ConfigInput, as_config
+from memqos.kubelet.sources.files.loader import ConfigInput, as_config
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeChoice, NodeFacts
 from memqos.manifests.pod import Pod, ignore_false_mirrors

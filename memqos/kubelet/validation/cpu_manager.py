@@ -11,7 +11,7 @@ from memqos.errors import InputError, redact
 from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import RESERVABLE, KubeletConfig, with_source
 from memqos.kubelet.feature_gates import gate_error, resolve_gates
-from memqos.kubelet.sources.flag_values import GO_BOOLEANS
+from memqos.kubelet.sources.flags.values import GO_BOOLEANS
 from memqos.kubelet.validation.choices import CPU_POLICIES
 from memqos.kubelet.validation.rejections import (
     RESERVED_CPU,

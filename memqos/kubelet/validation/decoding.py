@@ -5,7 +5,7 @@ from __future__ import annotations
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault, FlagFault, FlagProblem
-from memqos.kubelet.sources.flags import flag_form, how_to_set, mistaken_field
+from memqos.kubelet.sources.flags.conversion import flag_form, how_to_set, mistaken_field
 from memqos.kubelet.validation.talos import talos_errors
 from memqos.reporting.advice import MissingInput, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Location, Note, Report

@@ -12,7 +12,7 @@ from attrs import evolve
 from memqos.base.quantity import parse_exact_quantity
 from memqos.errors import InputError
 from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig
-from memqos.kubelet.sources.flags import flag_name
+from memqos.kubelet.sources.flags.conversion import flag_name
 from memqos.reporting.advice import ReservationChange, fix
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.kubelet import RESERVATION_IN_MILLIBYTES

@@ -15,9 +15,15 @@ from attrs import evolve
 from memqos.base.wording import join_words
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import EditedFlag, NextStart
-from memqos.kubelet.sources.command_line import READ_FLAGS, flag_setting
-from memqos.kubelet.sources.flags import FLAGS, flag_form, how_to_set, mistaken_field, parse_flag
-from memqos.kubelet.sources.kubeadm import KUBEADM_CONFIG, NO_CONFIG_FLAG
+from memqos.kubelet.sources.flags.conversion import (
+    FLAGS,
+    flag_form,
+    how_to_set,
+    mistaken_field,
+    parse_flag,
+)
+from memqos.kubelet.sources.node.command_line import READ_FLAGS, flag_setting
+from memqos.kubelet.sources.node.kubeadm import KUBEADM_CONFIG, NO_CONFIG_FLAG
 from memqos.kubelet.validation.decoding import RELOAD_CAUTION
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.kubelet.validation.unit_mistakes import after_unit_fix, mistakes_in, unit_mistakes

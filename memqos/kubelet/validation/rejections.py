@@ -15,7 +15,7 @@ from attrs import evolve, field, frozen
 
 from memqos.base.wording import intended_name, join_words, sentence
 from memqos.kubelet.config import ConfigSource, KubeletConfig
-from memqos.kubelet.sources.flags import flag_form, flag_name
+from memqos.kubelet.sources.flags.conversion import flag_form, flag_name
 from memqos.kubelet.validation.choices import new_values
 from memqos.reporting.advice import (
     KUBELET_CONFIGURATION,

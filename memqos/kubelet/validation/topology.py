@@ -10,7 +10,7 @@ from memqos.base.versions import NEWEST_KUBELET, Feature, kubelet_has
 from memqos.base.wording import sentence
 from memqos.errors import redact
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.sources.flag_values import GO_BOOLEANS
+from memqos.kubelet.sources.flags.values import GO_BOOLEANS
 from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES, TOPOLOGY_SCOPES
 from memqos.kubelet.validation.rejections import describe_entries, reject, reject_choice
 from memqos.reporting.findings import Finding

@@ -28,7 +28,7 @@ from memqos.kubelet.reservations import (
     capacity_errors,
     listed_memory_bytes,
 )
-from memqos.kubelet.sources.flags import flag_name
+from memqos.kubelet.sources.flags.conversion import flag_name
 from memqos.kubelet.validation.memory_manager import (
     static_policy_error,
     static_policy_uncertainty,

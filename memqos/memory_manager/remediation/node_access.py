@@ -14,7 +14,7 @@ from attrs import Factory, evolve, frozen
 
 from memqos.base.distributions import TALOS, UPSTREAM, Distribution
 from memqos.kubelet.config import RESERVATION_FIELDS
-from memqos.kubelet.sources.flags import format_flag
+from memqos.kubelet.sources.flags.conversion import format_flag
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.remediation.talos import TalosNode

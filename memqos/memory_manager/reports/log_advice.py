@@ -13,7 +13,7 @@ from memqos.base._util import parse_int
 from memqos.base.quantity import format_bytes, format_change
 from memqos.base.versions import Feature, first_kubelet
 from memqos.core.iomem import KernelImage
-from memqos.kubelet.sources.kubeadm import KUBEADM_CONFIG
+from memqos.kubelet.sources.node.kubeadm import KUBEADM_CONFIG
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import ConfigRejection, Reason

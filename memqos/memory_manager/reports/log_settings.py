@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 
 from memqos.base.versions import REMOVED_FLAGS
-from memqos.kubelet.sources.flags import CONFIG_ONLY_FIELDS, FLAGS
+from memqos.kubelet.sources.flags.conversion import CONFIG_ONLY_FIELDS, FLAGS
 
 
 # kubelet passes on Go's errors about an eviction setting without naming the setting, as in:

@@ -12,7 +12,7 @@ from typing import SupportsIndex
 from attrs import evolve
 
 from memqos.base.arguments import plain_int, require_type, require_unsigned
-from memqos.kubelet.sources.loader import ConfigInput, as_config
+from memqos.kubelet.sources.files.loader import ConfigInput, as_config
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan, plan_reservation

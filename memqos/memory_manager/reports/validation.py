@@ -16,7 +16,7 @@ from memqos.base.versions import Feature, kubelet_has, kubelet_warning
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.config import config_notes
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, effective_gates, unverified_gates
-from memqos.kubelet.sources.command_line import flag_setting
+from memqos.kubelet.sources.node.command_line import flag_setting
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.millibytes import millibyte_warnings
 from memqos.kubelet.validation.next_start import explain_failures, new_value, report_next_start

@@ -33,7 +33,7 @@ from memqos.core.iomem import KernelImage
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig, unread_file_notes
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
-from memqos.kubelet.sources.loader import parse_kubelet
+from memqos.kubelet.sources.files.loader import parse_kubelet
 from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.cpu_manager import has_cpu_option, reserved_cpu_count
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT, MEMORY_CHECKPOINT

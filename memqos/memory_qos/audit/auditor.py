@@ -16,7 +16,7 @@ from memqos.base.arguments import require_booleans, require_optional, require_ty
 from memqos.cgroup.tree import CgroupTree
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.sources.loader import ConfigInput, as_config
+from memqos.kubelet.sources.files.loader import ConfigInput, as_config
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.millibytes import millibyte_warnings
 from memqos.manifests.clients import NodeInput, as_node

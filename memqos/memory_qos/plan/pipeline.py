@@ -13,7 +13,7 @@ from memqos.cgroup.drivers import Driver
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import unchecked_upgrade
-from memqos.kubelet.sources.loader import ConfigInput, as_config, as_proposed_config
+from memqos.kubelet.sources.files.loader import ConfigInput, as_config, as_proposed_config
 from memqos.kubelet.validation.next_start import report_next_start
 from memqos.manifests.clients import NodeInput, as_node
 from memqos.manifests.node import NodeFacts, resolve_node

@@ -8,7 +8,7 @@ import pytest
 
 from memqos.adapters.cluster.reader_snapshot import record_node_name, without_pod_cgroups
 from memqos.adapters.fs.roots import open_host
-from memqos.adapters.node.kubelet.node_name import read_node_name
+from memqos.adapters.node.kubelet.service.node_name import read_node_name
 
 
 @pytest.mark.parametrize("cgroup", ["pod12-34", "kubepods-burstable-pod12_34.slice"])

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from memqos.kubelet.sources.flags import format_flag
+from memqos.kubelet.sources.flags.conversion import format_flag
 from tests.support.archives import extract_archive
 from tests.support.nodes import HEAD
 from tests.support.program import CommandResult, memqos

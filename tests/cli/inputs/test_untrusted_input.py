@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from memqos import plan_cgroups
 from memqos.kubelet.config import same_settings
-from memqos.kubelet.sources.loader import parse_kubelet
+from memqos.kubelet.sources.files.loader import parse_kubelet
 from memqos.manifests.reader import parse_manifests
 from memqos.oom.config_loader import find_configs
 from tests.support.examples import EXAMPLES

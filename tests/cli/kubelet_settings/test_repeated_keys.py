@@ -9,7 +9,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.errors import InputError
 from memqos.kubelet.config import require_settings
-from memqos.kubelet.sources.loader import parse_kubelet
+from memqos.kubelet.sources.files.loader import parse_kubelet
 from tests.support.boots import EXAMPLE
 from tests.support.program import memqos
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.kubelet.sources.command_line import CommandLine, check_flags
+from memqos.kubelet.sources.node.command_line import CommandLine, check_flags
 from tests.support.cases import CASES
 from tests.support.program import memqos
 

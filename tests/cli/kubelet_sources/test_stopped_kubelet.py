@@ -7,7 +7,7 @@ import pytest
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cpus import read_hardware
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.adapters.node.kubelet.root_dir import find_root_dir
+from memqos.adapters.node.kubelet.service.root_dir import find_root_dir
 from memqos.kubelet.validation.next_start import explain_failures
 from memqos.kubelet.validation.review import review_config
 from tests.support import installations as nodes

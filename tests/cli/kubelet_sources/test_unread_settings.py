@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.kubelet.sources.loader import parse_kubelet
+from memqos.kubelet.sources.files.loader import parse_kubelet
 from tests.support.archives import extract_archive
 from tests.support.input_formats import KUBELET_FORMATS, ROOT, documented_formats
 from tests.support.program import memqos

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from memqos.kubelet.sources.flags import flag_name, format_flag
-from memqos.kubelet.sources.loader import parse_kubelet
+from memqos.kubelet.sources.files.loader import parse_kubelet
+from memqos.kubelet.sources.flags.conversion import flag_name, format_flag
 from memqos.kubelet.validation import validate_config
 from tests.support.program import memqos
 

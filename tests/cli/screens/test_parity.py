@@ -19,7 +19,7 @@ from memqos.adapters.node.checkpoint.reader import InputOverrides, read_node_inp
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.base.versions import NEWEST_KUBELET, parse_version_argument
 from memqos.errors import MemqosError
-from memqos.kubelet.sources.overrides import is_drop_in
+from memqos.kubelet.sources.settings.overrides import is_drop_in
 from memqos.manifests.node import NodeFacts
 from memqos.reporting.advice import KUBELET_CONFIGURATION
 from memqos.reporting.findings import Note

@@ -16,7 +16,7 @@ from memqos import NodeFacts, explain_oom, parse_quantity, plan_cgroups, reserve
 from memqos.adapters import Host, diagnose_node
 from memqos.adapters.node.checkpoint.machine import read_topology
 from memqos.errors import HostIOError, InputError
-from memqos.kubelet.sources.overrides import is_drop_in
+from memqos.kubelet.sources.settings.overrides import is_drop_in
 from tests.support.cases import case_directories, load_case
 from tests.support.program import memqos
 

@@ -4,7 +4,7 @@ import ast
 import re
 from pathlib import Path
 
-from memqos.kubelet.sources.flags import FLAGS
+from memqos.kubelet.sources.flags.conversion import FLAGS
 from tests.support.program import memqos
 
 

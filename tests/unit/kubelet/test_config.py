@@ -12,7 +12,7 @@ from memqos.kubelet.config import (
     parse_kubelet_config,
     same_settings,
 )
-from memqos.kubelet.sources.loader import parse_kubelet
+from memqos.kubelet.sources.files.loader import parse_kubelet
 
 
 @pytest.mark.parametrize(

@@ -10,10 +10,10 @@ from attrs import evolve
 
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
-from memqos.kubelet.sources.effective import effective_config
-from memqos.kubelet.sources.fragment import ConfigFragment
-from memqos.kubelet.sources.loader import parse_fragment
-from memqos.kubelet.sources.merging import apply_overlay
+from memqos.kubelet.sources.files.loader import parse_fragment
+from memqos.kubelet.sources.settings.effective import effective_config
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
+from memqos.kubelet.sources.settings.merging import apply_overlay
 from memqos.manifests.node import NodeFacts
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.policy.machine import Machine, NUMANode

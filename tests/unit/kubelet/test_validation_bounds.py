@@ -10,7 +10,7 @@ import pytest
 
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.kubelet.sources.loader import parse_kubelet
+from memqos.kubelet.sources.files.loader import parse_kubelet
 from memqos.kubelet.validation import misspellings, validate_config
 from memqos.kubelet.validation.cpu_manager import (
     cpu_manager_errors,

@@ -15,7 +15,7 @@ from memqos.adapters.fs.host import Host, explain_placeholder, list_or_empty
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.capture_time import read_capture_time
 from memqos.adapters.node.cgroup.mount import CGROUP_MOUNT, MOUNT_TABLES, read_mount
-from memqos.adapters.node.kubelet.node_name import read_node_name
+from memqos.adapters.node.kubelet.service.node_name import read_node_name
 from memqos.adapters.node.page_size import read_page_size
 from memqos.cgroup.paths import MOUNT
 from memqos.cgroup.tree import CgroupFiles, CgroupTree

@@ -6,10 +6,10 @@ import re
 from collections.abc import Mapping
 
 from memqos.adapters.fs.host import Host, list_or_empty
-from memqos.adapters.node.kubelet.node_name import read_node_name
-from memqos.adapters.node.kubelet.processes import find_kubelet
-from memqos.adapters.node.kubelet.root_dir import find_root_dir, read_recorded_root_dir
-from memqos.adapters.node.kubelet.services import DISTRIBUTION_UNITS, find_process_service
+from memqos.adapters.node.kubelet.service.discovery import DISTRIBUTION_UNITS, find_process_service
+from memqos.adapters.node.kubelet.service.node_name import read_node_name
+from memqos.adapters.node.kubelet.service.processes import find_kubelet
+from memqos.adapters.node.kubelet.service.root_dir import find_root_dir, read_recorded_root_dir
 from memqos.adapters.node.memory import locate_checkpoint
 from memqos.memory_manager.remediation.node_access import NodeAccess
 

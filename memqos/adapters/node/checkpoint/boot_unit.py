@@ -13,10 +13,10 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.ownership import is_replaceable, traverse
 from memqos.adapters.node.checkpoint.access import read_node_access
 from memqos.adapters.node.distribution import read_distribution
-from memqos.adapters.node.kubelet.services import DISTRIBUTION_UNITS
+from memqos.adapters.node.kubelet.service.discovery import DISTRIBUTION_UNITS
 from memqos.base.distributions import BootService
 from memqos.errors import InputError
-from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
+from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR
 
 
 #: The executable in the unit as it is shipped.

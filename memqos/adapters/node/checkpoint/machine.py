@@ -17,8 +17,8 @@ from memqos.adapters.node.cgroup.mount import (
 )
 from memqos.adapters.node.cpus import read_online_cpus
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.adapters.node.kubelet.state import is_rebaselined, read_kubelet_state
-from memqos.adapters.node.kubelet.version import read_kubelet_version
+from memqos.adapters.node.kubelet.service.state import is_rebaselined, read_kubelet_state
+from memqos.adapters.node.kubelet.service.version import read_kubelet_version
 from memqos.adapters.node.memory import IOMEM, read_image, read_image_file, read_machine
 from memqos.adapters.node.swap import has_swap
 from memqos.base.versions import NEWEST_KUBELET

@@ -11,9 +11,9 @@ import os
 from typing import NamedTuple
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.processes import find_kubelet
+from memqos.adapters.node.kubelet.service.processes import find_kubelet
 from memqos.adapters.node.memory import CHECKPOINT, is_live_node
-from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
+from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR
 
 
 class Origin(NamedTuple):

@@ -42,13 +42,13 @@ from memqos.adapters.node.checkpoint.state_files import (
 )
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.adapters.node.kubelet.node_name import read_node_name
-from memqos.adapters.node.kubelet.root_dir import find_root_dir, read_recorded_root_dir
-from memqos.adapters.node.kubelet.snapshot_sources import require_saved_flags
+from memqos.adapters.node.kubelet.service.node_name import read_node_name
+from memqos.adapters.node.kubelet.service.root_dir import find_root_dir, read_recorded_root_dir
+from memqos.adapters.node.kubelet.sources.snapshot import require_saved_flags
 from memqos.adapters.node.memory import locate_checkpoint, read_kernel
 from memqos.core import KernelImage
 from memqos.errors import HostIOError, InputError
-from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
+from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.remediation.node_access import InputNames
 from memqos.memory_manager.startup.inputs import Coverage, ValidationInput

@@ -24,7 +24,7 @@ from memqos.adapters.node.checkpoint.state_files import (
     read_named_checkpoint,
 )
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.adapters.node.kubelet.root_dir import find_root_dir
+from memqos.adapters.node.kubelet.service.root_dir import find_root_dir
 from memqos.adapters.node.memory import has_topology, locate_checkpoint, read_checkpoint
 from memqos.errors import HostIOError
 from memqos.memory_manager.policy.config import placeholder_machine

@@ -21,8 +21,8 @@ from memqos.adapters.node.checkpoint.backups import (
     parent_directory,
     shorten_name,
 )
-from memqos.adapters.node.kubelet.processes import find_kubelet
-from memqos.adapters.node.kubelet.root_dir import find_root_dir
+from memqos.adapters.node.kubelet.service.processes import find_kubelet
+from memqos.adapters.node.kubelet.service.root_dir import find_root_dir
 from memqos.errors import HostIOError, MemqosError
 
 

@@ -18,16 +18,16 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cpus import read_hardware
 from memqos.adapters.node.kubelet.config_layers import ConfigLayers
 from memqos.adapters.node.kubelet.given_config import read_given_config
-from memqos.adapters.node.kubelet.installation import find_malformed_file
-from memqos.adapters.node.kubelet.sources import next_sources, running_sources
-from memqos.adapters.node.kubelet.version import read_kubelet_version
+from memqos.adapters.node.kubelet.service.installation import find_malformed_file
+from memqos.adapters.node.kubelet.service.version import read_kubelet_version
+from memqos.adapters.node.kubelet.sources.selection import next_sources, running_sources
 from memqos.base.versions import unsupported_config
 from memqos.errors import InputError, MemqosError, UnreadSettingError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, require_settings, with_source
-from memqos.kubelet.sources.fragment import ConfigFragment
-from memqos.kubelet.sources.merging import apply_proposed_patch
-from memqos.kubelet.sources.removed_flags import faults_for_version
+from memqos.kubelet.sources.node.removed_flags import faults_for_version
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
+from memqos.kubelet.sources.settings.merging import apply_proposed_patch
 from memqos.kubelet.validation import assume_version
 from memqos.kubelet.validation.review import review_config
 from memqos.placement.site import ConfigFiles

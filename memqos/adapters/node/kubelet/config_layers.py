@@ -23,22 +23,22 @@ from memqos.adapters.node.kubelet.given_config import (
     apply_node_overrides,
     read_given_config,
 )
-from memqos.adapters.node.kubelet.node_config import (
+from memqos.adapters.node.kubelet.references import resolve_references
+from memqos.adapters.node.kubelet.sources.node_config import (
     SourceFinder,
     find_node_config,
     read_node_files,
     runs_k0s,
 )
-from memqos.adapters.node.kubelet.references import resolve_references
-from memqos.adapters.node.kubelet.snapshot_sources import may_hide_config_dir
-from memqos.adapters.node.kubelet.sources import next_sources, running_sources
+from memqos.adapters.node.kubelet.sources.selection import next_sources, running_sources
+from memqos.adapters.node.kubelet.sources.snapshot import may_hide_config_dir
 from memqos.errors import MemqosError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig, with_source
-from memqos.kubelet.sources.effective import effective_config
-from memqos.kubelet.sources.fragment import ConfigFragment
-from memqos.kubelet.sources.merging import apply_overlay
-from memqos.kubelet.sources.overrides import keep_reserved_cpu
+from memqos.kubelet.sources.settings.effective import effective_config
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
+from memqos.kubelet.sources.settings.merging import apply_overlay
+from memqos.kubelet.sources.settings.overrides import keep_reserved_cpu
 from memqos.placement.precedence import main_file_fields
 from memqos.placement.site import ConfigFiles, with_distribution
 from memqos.reporting.advice import MissingInput, MissingInputError

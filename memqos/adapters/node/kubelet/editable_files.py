@@ -16,8 +16,8 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.given_config import list_config_files
 from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.adapters.node.records import FLAGS_SOURCE_RECORD
-from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
-from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.kubelet.sources.files.distribution_formats import parse_rancher_arguments
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
 from memqos.placement.site import ConfigFiles
 
 

@@ -22,17 +22,21 @@ from attrs import evolve
 from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution, read_talos_version
-from memqos.adapters.node.kubelet.config_files import parse_file
-from memqos.adapters.node.kubelet.installation import read_next_start
-from memqos.adapters.node.kubelet.node_config import SourceFinder, find_overrides, read_node_files
 from memqos.adapters.node.kubelet.references import PassedFiles, resolve_references
+from memqos.adapters.node.kubelet.service.installation import read_next_start
+from memqos.adapters.node.kubelet.sources.config_files import parse_file
+from memqos.adapters.node.kubelet.sources.node_config import (
+    SourceFinder,
+    find_overrides,
+    read_node_files,
+)
 from memqos.base.distributions import EKS, TALOS, Distribution, first_recognized
 from memqos.errors import HostIOError, MemqosError
-from memqos.kubelet.sources.distribution_formats import parse_rancher_arguments
-from memqos.kubelet.sources.fragment import ConfigFragment, find_unread, includes_flags
-from memqos.kubelet.sources.merging import apply_overlay
-from memqos.kubelet.sources.overrides import DROP_IN_SUFFIX, Overrides, is_drop_in
-from memqos.kubelet.sources.talos_patch import TalosPatchError
+from memqos.kubelet.sources.files.distribution_formats import parse_rancher_arguments
+from memqos.kubelet.sources.settings.fragment import ConfigFragment, find_unread, includes_flags
+from memqos.kubelet.sources.settings.merging import apply_overlay
+from memqos.kubelet.sources.settings.overrides import DROP_IN_SUFFIX, Overrides, is_drop_in
+from memqos.kubelet.sources.settings.talos_patch import TalosPatchError
 from memqos.reporting.advice import MissingInputError
 
 

@@ -14,11 +14,11 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.config_files import list_drop_ins, parse_file
-from memqos.adapters.node.kubelet.services import find_service
+from memqos.adapters.node.kubelet.service.discovery import find_service
+from memqos.adapters.node.kubelet.sources.config_files import list_drop_ins, parse_file
 from memqos.errors import MemqosError
-from memqos.kubelet.sources.arguments import FileRole, ReferencedFile
-from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.kubelet.sources.flags.arguments import FileRole, ReferencedFile
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
 
 
 class PassedFiles(NamedTuple):

@@ -9,10 +9,10 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.given_config import read_config_texts
-from memqos.adapters.node.kubelet.node_config import find_node_config
+from memqos.adapters.node.kubelet.sources.node_config import find_node_config
 from memqos.errors import MemqosError
-from memqos.kubelet.sources.flags import flag_name
-from memqos.kubelet.sources.fragment import ConfigFragment
+from memqos.kubelet.sources.flags.conversion import flag_name
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
 from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding, Location
 

@@ -24,10 +24,14 @@ from memqos.adapters.node.cgroup.mount import (
 )
 from memqos.adapters.node.cgroup.tree import LOG_DIRECTORIES, TREE_FILES, read_mglru, read_tree
 from memqos.adapters.node.cpus import ONLINE_CPUS, read_cpu_checkpoint
-from memqos.adapters.node.kubelet.node_name import read_node_name
-from memqos.adapters.node.kubelet.root_dir import find_root_dir, read_recorded_root_dir
-from memqos.adapters.node.kubelet.state import REBASELINED, is_rebaselined, read_kubelet_state
-from memqos.adapters.node.kubelet.version import read_kubelet_version
+from memqos.adapters.node.kubelet.service.node_name import read_node_name
+from memqos.adapters.node.kubelet.service.root_dir import find_root_dir, read_recorded_root_dir
+from memqos.adapters.node.kubelet.service.state import (
+    REBASELINED,
+    is_rebaselined,
+    read_kubelet_state,
+)
+from memqos.adapters.node.kubelet.service.version import read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
@@ -53,7 +57,7 @@ from memqos.adapters.node.snapshot.kubelet_config import add_kubelet_config, add
 from memqos.adapters.node.swap import SWAPS
 from memqos.core import parse_iomem
 from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.kubelet.sources.flags import DEFAULT_ROOT_DIR
+from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 
 

@@ -16,15 +16,15 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution
-from memqos.adapters.node.kubelet.installation import read_next_start
-from memqos.adapters.node.kubelet.node_config import (
+from memqos.adapters.node.kubelet.service.installation import read_next_start
+from memqos.adapters.node.kubelet.sources.node_config import (
     SourceFinder,
     find_node_config,
     find_overrides,
     runs_k0s,
 )
-from memqos.adapters.node.kubelet.snapshot_sources import may_hide_config_dir
-from memqos.adapters.node.kubelet.sources import next_sources, running_sources
+from memqos.adapters.node.kubelet.sources.selection import next_sources, running_sources
+from memqos.adapters.node.kubelet.sources.snapshot import may_hide_config_dir
 from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.adapters.node.records import (
     DISTRIBUTION_RECORD,
@@ -40,11 +40,15 @@ from memqos.adapters.node.snapshot.contents import Snapshot
 from memqos.base.distributions import OPENSHIFT, UPSTREAM, Distribution, first_recognized
 from memqos.errors import InputError, MemqosError
 from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, NextStart
-from memqos.kubelet.sources.distribution_formats import openshift_reservations
-from memqos.kubelet.sources.effective import effective_config
-from memqos.kubelet.sources.fragment import ConfigFragment
-from memqos.kubelet.sources.overrides import Overrides
-from memqos.kubelet.sources.snapshot_records import encode_faults, encode_overrides, used_fields
+from memqos.kubelet.sources.files.distribution_formats import openshift_reservations
+from memqos.kubelet.sources.node.snapshot_records import (
+    encode_faults,
+    encode_overrides,
+    used_fields,
+)
+from memqos.kubelet.sources.settings.effective import effective_config
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
+from memqos.kubelet.sources.settings.overrides import Overrides
 from memqos.reporting.serialize import pick
 
 

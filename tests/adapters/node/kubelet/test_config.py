@@ -9,7 +9,7 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.config import KubeletReader
-from memqos.adapters.node.kubelet.node_config import find_node_config
+from memqos.adapters.node.kubelet.sources.node_config import find_node_config
 from memqos.errors import HostIOError
 from memqos.kubelet.config import KubeletConfig
 from tests.support.processes import add_process

@@ -11,7 +11,7 @@ from attrs import evolve
 from memqos import validate_checkpoint
 from memqos.adapters import validate_node
 from memqos.adapters.node.checkpoint.reader import read_validation_input
-from memqos.adapters.node.kubelet.state import REBASELINED
+from memqos.adapters.node.kubelet.service.state import REBASELINED
 from memqos.memory_manager.startup.validate import with_new_checkpoint
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from memqos.adapters.fs.roots import open_host
-from memqos.adapters.node.kubelet.sources import next_sources
+from memqos.adapters.node.kubelet.sources.selection import next_sources
 from memqos.errors import MemqosError
 from tests.support.cases import CASES
 from tests.support.installations import (

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from memqos.base.versions import NEWEST_KUBELET
-from memqos.kubelet.sources.talos_patch import DELETE
+from memqos.kubelet.sources.settings.talos_patch import DELETE
 from memqos.kubelet.validation.talos import receives_options, talos_errors, talos_warnings
 from tests.support.plans import TIERED
 from tests.support.rejections import config_of

@@ -3,7 +3,7 @@
 import pytest
 
 from memqos.kubelet.config import with_source
-from memqos.kubelet.sources.loader import parse_kubelet
+from memqos.kubelet.sources.files.loader import parse_kubelet
 from memqos.memory_manager.policy.machine import Machine
 from memqos.memory_manager.remediation.talos import TalosNode
 from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from memqos import audit_cgroups
-from memqos.kubelet.sources.loader import as_config
+from memqos.kubelet.sources.files.loader import as_config
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod

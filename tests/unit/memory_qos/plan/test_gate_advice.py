@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from memqos import plan_cgroups
-from memqos.kubelet.sources.loader import as_config
+from memqos.kubelet.sources.files.loader import as_config
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.plan.targets import ProposedChange, plan_targets
 from tests.support.plans import OFF, TIERED

@@ -6,7 +6,7 @@ import pytest
 
 from memqos.base.versions import NEWEST_KUBELET
 from memqos.errors import InputError
-from memqos.kubelet.sources.loader import parse_kubelet
+from memqos.kubelet.sources.files.loader import parse_kubelet
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.comparison import compare_plans

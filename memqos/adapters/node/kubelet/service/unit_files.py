@@ -1,0 +1,259 @@
+"""Read the files of a systemd service: its unit, its drop-ins and its environment files.
+
+memqos does not always see what systemd sees. It can run without root, in a container, in the
+sandbox of its own units, or on a partial copy of a node. So a file that is *absent* here counts
+as *missing* only if systemd will not find it either. Paths are relative to the node's root.
+"""
+
+from __future__ import annotations
+
+import errno
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from memqos.adapters.fs.host import Host
+from memqos.errors import HostIOError, InputError, MemqosError
+from memqos.kubelet.sources.flags.conversion import has_flag
+from memqos.kubelet.sources.flags.systemd import (
+    Unit,
+    last_file_that_sets,
+    parse_node_unit,
+    pre_start_commands,
+)
+from memqos.kubelet.sources.node.kubeadm import (
+    KUBEADM_CONFIG_FILE,
+    KUBEADM_GENERATED_FLAGS,
+    find_replacing_file,
+)
+from memqos.kubelet.sources.node.launchers import Service
+
+
+#: In order of increasing precedence, as in systemd.unit(5).
+UNIT_DIRECTORIES = (
+    "lib/systemd/system",
+    "usr/lib/systemd/system",
+    "usr/local/lib/systemd/system",
+    "run/systemd/system",
+    "etc/systemd/system",
+)
+#: memqos' own units set ProtectHome=, which hides the files below these directories.
+_HOME_DIRECTORIES = ("home/", "root/", "var/home/")
+#: These directories still exist in that sandbox, but without all of their files. On GKE, the units
+#: see only kubelet's program and configuration in /home/kubernetes.
+_PARTLY_VISIBLE = ("home", "home/kubernetes", "root")
+
+
+class _ServiceFiles(NamedTuple):
+    texts: dict[str, str]  # by path: the unit, the drop-ins in effect, then the environment files
+    unit: Unit | None
+    unit_text: str  # the unit and the drop-ins in effect, joined
+    drop_ins: list[str]  # including those that another one with the same name hides
+    environment_files: list[str]
+    unreadable: list[str]
+
+
+def read_service(host: Host, name: str, *, is_running: bool = False) -> Service:
+    """Read the service `name`, such as ``kubelet``. `is_running` says that it has a process.
+
+    An error is returned in `Service.error`, because it matters only if the service is in use.
+    """
+    try:
+        files = _read_service_files(host, name)
+        service = _build_service(host, name, files, is_running=is_running)
+    except MemqosError as error:
+        service = Service(name, {}, error=error)
+
+    is_wanted = _is_wanted(host, name)
+    mask = _find_mask(host, name)
+    if mask is None:
+        return service._replace(is_enabled=is_wanted)
+    is_used = is_wanted or (service.unit and has_flag(service.flags))
+    if host.is_link(mask) and not is_used:
+        return service  # It was masked on purpose, and something else starts kubelet.
+    return service._replace(masking_file=host.display(mask))
+
+
+def _find_mask(host: Host, name: str) -> str | None:
+    """Return the unit file with the highest precedence, if it masks the unit."""
+    for directory in reversed(UNIT_DIRECTORIES):
+        path = f"{directory}/{name}.service"
+        if host.has_file(path):
+            return path if _is_masked(host, path) else None
+    return None
+
+
+def _is_masked(host: Host, path: str) -> bool:
+    """Return whether a unit's file is empty or a link to /dev/null; see systemd.unit(5)."""
+    try:
+        return not host.read(path)
+    except HostIOError:
+        target = posixpath.join("/", posixpath.dirname(path), host.link_target(path) or "")
+        return posixpath.normpath(target) == "/dev/null"
+
+
+def _is_wanted(host: Host, name: str) -> bool:
+    """Return whether a unit has the link from ``systemctl enable``, which masking keeps."""
+    links = (f"{path}/multi-user.target.wants/{name}.service" for path in UNIT_DIRECTORIES)
+    return any(map(host.link_target, links))
+
+
+def _read_service_files(host: Host, name: str) -> _ServiceFiles:
+    unreadable = []
+
+    def read(path: str) -> str:
+        try:
+            return host.read_text(path)
+        except HostIOError as error:
+            # A private file of kubelet's own unit could set --root-dir, so it is an error. It is
+            # not for other units, because k3s always keeps its environment file private.
+            if error.errno == errno.EACCES and name == "kubelet":
+                raise
+            if error.errno != errno.ENOENT and host.link_target(path) != "/dev/null":
+                unreadable.append(path)
+            return ""
+
+    unit_paths = [f"{path}/{name}.service" for path in UNIT_DIRECTORIES if host.exists(path)]
+    drop_ins = _list_drop_ins(host, unit_paths)
+    texts = {}
+    for path in unit_paths:
+        if text := read(path):
+            texts = {path: text}  # A unit file replaces those of lower precedence.
+    last_drop_in_by_name = {posixpath.basename(path): path for path in drop_ins}
+    for path in last_drop_in_by_name.values():
+        texts[path] = read(path)
+
+    # The header keeps a section from continuing into the next file. %N is the unit's name.
+    unit_text = "\n\n[Unit]\n".join(texts.values()).replace("%N", name)
+    try:
+        # The first pass finds the environment files, and the second expands their variables.
+        unit = parse_node_unit(unit_text, ())
+        environment_files = [file.lstrip("/") for file in unit.environment_files] if unit else []
+        texts |= {file: read(file) for file in environment_files}
+        unit = parse_node_unit(unit_text, [texts[file] for file in environment_files])
+    except InputError as error:
+        source = host.display(last_file_that_sets("ExecStart", texts) or next(iter(texts)))
+        raise error.locate(source=source) from None
+    return _ServiceFiles(texts, unit, unit_text, drop_ins, environment_files, unreadable)
+
+
+def _list_drop_ins(host: Host, units: Iterable[str]) -> list[str]:
+    """Return the drop-ins of a unit's files in order. Each hides earlier ones with its name."""
+    directories = filter(host.exists, (f"{unit}.d" for unit in units))
+    paths = (f"{directory}/{name}" for directory in directories for name in host.list(directory))
+    return sorted((path for path in paths if path.endswith(".conf")), key=posixpath.basename)
+
+
+def _build_service(host: Host, name: str, files: _ServiceFiles, *, is_running: bool) -> Service:
+    """Return the service, with `sees_files` set only if nothing unseen can change its command."""
+    unit = files.unit
+    incomplete = Service(
+        name,
+        by_display_name(host, files.texts),
+        unit,
+        sees_files=False,
+        unreadable_files=tuple(files.unreadable),
+    )
+    if unit is None:
+        return incomplete
+
+    absent = [
+        file
+        for file in files.environment_files
+        if not host.exists(file) and file not in files.unreadable
+    ]
+    absent_required = [file for file in absent if f"/{file}" in unit.required_files]
+    for file in absent_required:
+        if _is_missing(host, file, is_running=is_running, is_required=True):
+            return incomplete._replace(missing_file=host.display(file))
+    if absent_required or _may_have_unseen_changes(unit, files):
+        return incomplete
+
+    # Only optional files are absent now. If systemd finds one, it can set any variable.
+    knows_environment = all(_is_missing(host, file, is_running=is_running) for file in absent)
+    uses_variables = any("$" in word for word in unit.words)
+    if uses_variables and not knows_environment:
+        return incomplete
+    if knows_environment and files.environment_files:
+        # A variable that none of the files sets, such as $KUBELET_EXTRA_ARGS, adds no flags.
+        unit = unit.with_empty_variables()
+    replacing_file = _find_file_that_loses_config(host, incomplete, unit, files.drop_ins)
+    return incomplete._replace(unit=unit, sees_files=True, replacing_file=replacing_file)
+
+
+def _may_have_unseen_changes(unit: Unit, files: _ServiceFiles) -> bool:
+    """Return whether a file is unreadable, or an ``ExecStartPre`` may change the environment."""
+    if files.unreadable:
+        return True
+    commands = pre_start_commands([files.unit_text])
+    return any(unit.changes_environment(command) for command in commands)
+
+
+def _is_missing(host: Host, file: str, *, is_running: bool, is_required: bool = False) -> bool:
+    """Return whether systemd will also fail to find an environment file that is absent here.
+
+    If in doubt, return False. A missing required file is reported as a mistake in the unit, and a
+    missing optional one (``EnvironmentFile=-PATH``) is taken to set nothing.
+    """
+    if file.startswith(("run/", "var/run/")) and not is_running:
+        return False  # At boot, it may not have been generated yet.
+    directory = posixpath.dirname(file)
+    if host.exists(directory):  # memqos sees the place where the file would be.
+        return not _is_pattern(file) and directory not in _PARTLY_VISIBLE
+
+    # The whole directory is absent, which proves nothing if only parts of the node are visible.
+    sees_whole_node = host.exists("etc/passwd")  # It is taken as the sign of a whole root.
+    if not sees_whole_node or may_be_hidden(file):
+        return False
+    if is_required:
+        return True
+    # An optional file is ruled out only in the usual places, and once the service has started.
+    return is_running and file.startswith(("etc/", "run/"))
+
+
+def may_be_hidden(file: str) -> bool:
+    """Return whether systemd may find a file at a path at which memqos finds none."""
+    return _is_pattern(file) or file.startswith(_HOME_DIRECTORIES)
+
+
+def _is_pattern(path: str) -> bool:
+    """Return whether a path has a wildcard or a specifier such as %S, which systemd expands."""
+    return any(character in path for character in "*?[%")
+
+
+def _find_file_that_loses_config(
+    host: Host, service: Service, unit: Unit, drop_ins: Sequence[str]
+) -> str:
+    """Return the file because of which kubelet ignores kubeadm's configuration, or ""."""
+    if not host.exists(KUBEADM_CONFIG_FILE):
+        return ""
+    drop_in_texts = by_display_name(host, {path: host.find_text(path) for path in drop_ins})
+    if drop_in := find_replacing_file(unit, drop_in_texts):
+        return drop_in
+    passes_no_flags = unit.program_name == "kubelet" and len(unit.words) == 1
+    if passes_no_flags and _expects_kubeadm_drop_in(host, service.name, drop_ins):
+        return next(iter(service.texts))  # That drop-in was deleted, so name the unit file.
+    return ""
+
+
+def _expects_kubeadm_drop_in(host: Host, name: str, drop_ins: Iterable[str]) -> bool:
+    """Return whether kubeadm set up the node, and memqos would see its drop-in if it existed."""
+    # A copy without /etc/systemd lacks the drop-in too, but also the link that enables the unit.
+    sees_drop_ins = _is_wanted(host, name) and all(map(host.exists, drop_ins))
+    return sees_drop_ins and host.exists(KUBEADM_GENERATED_FLAGS)
+
+
+def read_unit_programs(host: Host, names: Iterable[str]) -> Iterator[str]:
+    """Yield the program in ``ExecStart`` of each installed unit that can be read."""
+    units = (read_service(host, name).unit for name in names)
+    return (unit.arguments[0] for unit in units if unit and unit.arguments)
+
+
+def display_unit(host: Host, name: str) -> str:
+    """Return the name of a unit to show in messages."""
+    return host.display(f"{UNIT_DIRECTORIES[-1]}/{name}.service")
+
+
+def by_display_name(host: Host, texts: Mapping[str, str]) -> dict[str, str]:
+    """Return the texts that are not empty, by the name of their file in messages."""
+    return {host.display(path): text for path, text in texts.items() if text}

@@ -1,0 +1,90 @@
+"""Read the sources of kubelet's configuration from a snapshot of a node.
+
+A snapshot has no processes or units. It stores the configuration, merged with its drop-ins, at
+kubeadm's path, and the flags in *records*, which are files below ``memqos/``. What could not be
+saved leaves a trace, so that it is not mistaken for a node that runs with defaults.
+"""
+
+from __future__ import annotations
+
+import errno
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.kubelet.service.installation import find_malformed_file, read_next_start
+from memqos.adapters.node.records import (
+    FAULTS_RECORD,
+    NEXT_START_RECORD,
+    NO_CONFIG_DIR_RECORD,
+    OVERRIDES_RECORD,
+    RUNNING_PREFIX,
+)
+from memqos.errors import HostIOError, InputError
+from memqos.kubelet.faults import NextStart
+from memqos.kubelet.sources.node.kubeadm import KUBEADM_CONFIG_FILE
+from memqos.kubelet.sources.node.snapshot_records import decode_faults, decode_overrides
+from memqos.kubelet.sources.node.sources import NodeSources
+
+
+def saved_next_sources(host: Host) -> NodeSources | None:
+    """Return the sources of kubelet's next start, or None unless a snapshot recorded them."""
+    sources = _read_saved_sources(host, prefix="")
+    if sources is None:
+        return None
+    start = read_next_start(host)
+    was_running = sources.overrides.command.running_gates is not None
+    if start is None and was_running:
+        # memqos 0.7.0 saved the running flags, and recorded the next start only after an edit.
+        start = NextStart(checks_file_flags=False)
+    return sources.with_command(next_start=start)
+
+
+def saved_running_sources(host: Host) -> NodeSources | None:
+    """Return the running kubelet's sources, which a snapshot records only if they differ."""
+    return _read_saved_sources(host, RUNNING_PREFIX)
+
+
+def _read_saved_sources(host: Host, prefix: str) -> NodeSources | None:
+    record = prefix + OVERRIDES_RECORD
+    if host.is_local or not host.exists(record):
+        return None
+    overrides = decode_overrides(host.read(record), host.display(record))
+    file = prefix + KUBEADM_CONFIG_FILE
+    sources = NodeSources(
+        host.display(file), file, overrides, lacks_file=not host.has_file(file), is_merged=True
+    )
+
+    # The merged file no longer shows why kubelet could not decode the originals.
+    faults_record = prefix + FAULTS_RECORD
+    if not host.exists(faults_record):
+        return sources
+    in_file, in_drop_ins = decode_faults(host.read(faults_record), host.display(faults_record))
+    return sources.with_command(faults=in_drop_ins)._replace(file_faults=in_file)
+
+
+def require_saved_flags(host: Host) -> None:
+    """Raise InputError if a syntax error kept kubelet's flags out of a snapshot."""
+    lacks_flags = host.exists(NEXT_START_RECORD) and not host.exists(OVERRIDES_RECORD)
+    if lacks_flags and (file := find_malformed_file(host)):
+        message = "this file has a syntax error. Correct it on the node, and take a new snapshot"
+        raise InputError(message, source=file)
+
+
+def require_saved_config(host: Host, file: str) -> None:
+    """Raise HostIOError if a snapshot marks `file` as not saved, by a directory in its place."""
+    if file != KUBEADM_CONFIG_FILE or not host.is_snapshot():
+        return
+    try:
+        host.read(file)
+    except HostIOError as error:
+        if error.errno != errno.EISDIR:
+            raise
+        message = (
+            "the kubelet configuration is not in this snapshot, because memqos could not read or "
+            "parse it; to see why, run memqos on the node"
+        )
+        raise HostIOError(error.path, message, error.errno) from None
+
+
+def may_hide_config_dir(host: Host) -> bool:
+    """Return whether a ``--config-dir`` that is absent here may just not have been copied."""
+    return not host.is_local and not host.exists(NO_CONFIG_DIR_RECORD)

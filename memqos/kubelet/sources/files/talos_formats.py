@@ -1,0 +1,201 @@
+"""Read kubelet's settings from the documents of Talos Linux.
+
+Talos generates kubelet's file from its own defaults and the *machine configuration*. The user's
+settings are in ``machine.kubelet`` of the main document or, since Talos 1.14, in a KubeletConfig
+document. A *patch* has the same format, but is partial, and can use the ``$patch`` directive.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from attrs import evolve
+
+from memqos.base.distributions import TALOS
+from memqos.base.quantity import NANO, bytes_quantity, nearest_quantity
+from memqos.errors import InputError
+from memqos.formats import fields
+from memqos.kubelet.reservations import TALOS_MEMORY, TALOS_RESERVED
+from memqos.kubelet.sources.files.document_fields import (
+    Field,
+    check_field_names,
+    config_fragment,
+    flags_fragment,
+    unchecked_config_fragment,
+)
+from memqos.kubelet.sources.files.hidden_settings import (
+    reject_named_settings,
+)
+from memqos.kubelet.sources.flags.conversion import FlagError
+from memqos.kubelet.sources.settings.fragment import (
+    KIND,
+    TALOS_CONFLICT,
+    ConfigFragment,
+)
+from memqos.kubelet.sources.settings.merging import reserialize
+from memqos.kubelet.sources.settings.talos_patch import (
+    DELETE,
+    DIRECTIVE,
+    TalosPatchError,
+    has_directive,
+)
+
+
+_ABSENT: Final = Field(None)
+_MAIN_DOCUMENT_KEYS: Final = frozenset({"version", "machine", "cluster", "debug"})
+
+
+def find_machine_config(documents: Sequence[Field]) -> Field:
+    """Return the main document of a machine configuration, or an absent field."""
+    for document in documents:
+        body = document.value
+        if isinstance(body, dict) and "machine" in body and "kind" not in body:
+            return document
+    return _ABSENT
+
+
+def is_kubelet_config(document: Field) -> bool:
+    """Return whether this is the KubeletConfig of Talos. OpenShift has the same kind."""
+    header = [fields.lookup(document.value, key) for key in ("apiVersion", "kind")]
+    return header == ["v1alpha1", "KubeletConfig"]
+
+
+def read_machine_config(document: Field) -> ConfigFragment | None:
+    """Read ``machine.kubelet``. Return None if there is neither that nor Talos' ``version``."""
+    kubelet = document.get("machine", "kubelet")
+    if document.get("version").value != "v1alpha1" and kubelet.value is None:
+        return None
+    _reject_directives(kubelet, "extraConfig")
+    notes = check_field_names("machine.kubelet", kubelet)
+    config = _with_talos_defaults(document, kubelet.get("extraConfig"), kubelet.get("extraArgs"))
+    sections = () if kubelet.value is None else ("machine.kubelet",)
+    return evolve(config, notes=notes, talos_sections=frozenset(sections))
+
+
+def read_kubelet_config(document: Field, machine: Field) -> ConfigFragment:
+    """Read the document that replaces ``machine.kubelet`` since Talos 1.14.
+
+    Source: ``KubeletConfigV1Alpha1`` in pkg/machinery/config/types/k8s/kubelet.go of Talos.
+    """
+    if machine.get("machine", "kubelet").value not in (None, DELETE):
+        raise InputError(TALOS_CONFLICT)
+    _reject_directives(document, "config")
+    notes = check_field_names("Talos KubeletConfig", document)
+    config = _with_talos_defaults(machine, document.get("config"), document.get("extraArgs"))
+    return evolve(config, notes=notes, talos_sections=frozenset({"KubeletConfig"}))
+
+
+def unrelated_talos_patch(documents: Sequence[Field]) -> ConfigFragment | None:
+    """Return a Talos patch that has no kubelet section, or None if the documents are not one."""
+    if not documents or not all(map(_is_talos_document, documents)):
+        return None
+    for document in documents:
+        reject_named_settings(document, "outside the kubelet section of a Talos patch")
+    return _with_talos_defaults(find_machine_config(documents), _ABSENT, _ABSENT)
+
+
+def _is_talos_document(document: Field) -> bool:
+    has_talos_version = document.get("apiVersion").value == "v1alpha1"
+    return has_talos_version or _MAIN_DOCUMENT_KEYS.issuperset(document.value)
+
+
+def _with_talos_defaults(machine: Field, settings: Field, extra_args: Field) -> ConfigFragment:
+    """Combine kubelet's fields and flags with the defaults for the main document, `machine`.
+
+    Source: ``NewKubeletConfiguration`` in controllers/k8s/kubelet_spec.go of Talos.
+    """
+    _check_extra_args(extra_args)
+    machine_type = machine.get("machine", "type").value
+    # Some patches repeat the version, so that alone does not show a complete configuration.
+    is_complete = machine.get("version").value == "v1alpha1" and bool(machine_type)
+    config = unchecked_config_fragment(
+        settings,
+        talos_settings=fields.mapping(settings.value, settings.path),
+        flags=flags_fragment(extra_args).flags,
+        defaults={"failSwapOn": False, "systemReserved": _default_reservation(machine_type)},
+        distribution=TALOS,
+        is_partial=not is_complete,
+        is_pool=is_complete,
+    )
+    if not machine_type and not settings.get("systemReserved").value:
+        # The patch fits either type of machine, so the size that Talos will add is unknown.
+        config = evolve(config, added_reservations=("systemReserved",))
+    return reserialize(config)
+
+
+def _default_reservation(machine_type: object) -> Mapping[str, str]:
+    if not machine_type:
+        return TALOS_RESERVED
+    role = "controlplane" if machine_type in ("controlplane", "init") else "worker"
+    return {**TALOS_RESERVED, "memory": TALOS_MEMORY[role]}
+
+
+def _reject_directives(section: Field, settings_key: str) -> None:
+    """Raise TalosPatchError for a ``$patch`` that does more than delete a kubelet field."""
+    if (
+        section.get(DIRECTIVE).value
+        or has_directive(section.get("extraArgs").value)
+        or has_directive(section.get(settings_key).value, allows_delete=True)
+    ):
+        raise TalosPatchError(f"uses {DIRECTIVE} other than to delete a field of {settings_key}")
+
+
+def _check_extra_args(extra_args: Field) -> None:
+    """Raise FlagError unless Talos' ``extraArgs`` is a map whose keys have no leading dash.
+
+    Source: ``Args`` in pkg/argsbuilder of Talos, which puts two dashes before every key.
+    """
+    if extra_args.value is None:
+        return
+    if not isinstance(extra_args.value, dict):
+        raise FlagError(
+            "Talos will reject this value, because it is not a map. Write each flag as "
+            "'NAME: VALUE', without leading dashes",
+            path=extra_args.path,
+        )
+    for key in map(str, extra_args.value):
+        if key.startswith("-"):
+            # A key that is more than a name can hold a secret.
+            place = extra_args.get(key) if fields.is_field_name(key) else extra_args
+            raise FlagError(
+                "Talos adds two dashes to each key, so kubelet will reject this flag. "
+                "Remove the leading dashes",
+                path=place.path,
+            )
+
+
+def read_workload_resources(document: Field) -> ConfigFragment:
+    """Read the document from which Talos 1.15 derives the memory in ``systemReserved``.
+
+    With a limit for kubepods, that depends on the machine's memory, and so is unknown.
+    Source: "Workload Memory Limits" in the documentation of Talos 1.15.
+    """
+    sections = [document.get(name).value for name in ("reserved", "kubepods")]
+    if document.get(DIRECTIVE).value or has_directive(sections):
+        raise TalosPatchError(f"uses {DIRECTIVE} in a WorkloadResourceConfig")
+    config = ConfigFragment(is_partial=True, distribution=TALOS, has_workload_resources=True)
+    if document.get("kubepods", "memory").value not in (None, {}):
+        return evolve(config, added_reservations=("systemReserved",), has_kubepods_limit=True)
+    memory = document.get("reserved", "memory")
+    return evolve(config, talos_reservation=None if memory.value is None else _to_quantity(memory))
+
+
+def _to_quantity(field: Field) -> str:
+    """Convert a size in Talos' notation, such as ``2GiB`` or ``500 mb``, to a quantity."""
+    text = str(field.value)
+    size = fields.quantity(nearest_quantity(text) or field.value, field.path).nanos // NANO
+    if size <= 0 or "-" in text:
+        raise InputError("expected a positive size, such as 2GiB", path=field.path)
+    return str(bytes_quantity(size))
+
+
+def read_kubelet_spec(document: Field) -> ConfigFragment | None:
+    """Extract kubelet settings from ``talosctl get kubeletspec``."""
+    if isinstance(document.get("metadata").value, str):
+        return None  # This is an unrelated document, since the metadata of a resource is a map.
+    spec = document.get("spec")
+    if isinstance(spec.value, dict) and spec.get("config", "kind").value == KIND:
+        config = config_fragment(spec.get("config"), flags=flags_fragment(spec.get("args")).flags)
+        return evolve(config, distribution=TALOS)
+    return None

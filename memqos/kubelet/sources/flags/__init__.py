@@ -1,0 +1,1 @@
+"""Parse kubelet's command line. Start at `conversion`, which turns flags into fields."""

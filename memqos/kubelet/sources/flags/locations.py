@@ -1,0 +1,69 @@
+"""Find the line that sets a flag, so that a finding can point to it.
+
+Flags come from units, environment files and YAML lists, and `Flags` keeps no positions. This
+module therefore searches the text. `texts` is always the content of each file by its name, in
+order of increasing precedence, so the last match is the one in effect.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from memqos.kubelet.sources.flags.conversion import FLAGS, Flags
+from memqos.reporting.findings import Location
+
+
+class _Line(NamedTuple):
+    file: str
+    number: int
+    text: str
+
+
+def locate_flags(flags: Flags, texts: Mapping[str, str]) -> dict[str, Location]:
+    """Return the line of each flag, by the KubeletConfiguration field that it sets.
+
+    A flag is left out if the files lack it or give it another value.
+    """
+    locations = {}
+    for name, spec in FLAGS.items():
+        if not flags.get(name):
+            continue
+        # Go escapes "<" in JSON, such as Rancher's. Of memory.available<1Gi, search for 1Gi.
+        _, _, value = flags[name][-1].rpartition("<")
+        file, number = locate_flag(name, value, texts)
+        if number is None:
+            continue
+        line = texts[file].split("\n")[number - 1]
+        has_value_or_variable = value in line or "$" in line
+        if name in line.replace("_", "-") and has_value_or_variable:
+            locations[spec.field] = Location(file, number)
+    return locations
+
+
+def locate_flag(name: str, text: str, texts: Mapping[str, str]) -> tuple[str, int | None]:
+    """Return the file and the number of the line that has a flag and a text, such as its value.
+
+    If no line has both, one with the text is preferred to one with the flag. Either can be empty.
+    Without any match, return the first file, or "" if there is none, and no line.
+    """
+    lines = _lines_without_comments(texts)
+    # --max-pods or --max_pods, or max-pods= in a list such as kubelet-arg, which has no dashes
+    spelling = "[-_]".join(map(re.escape, name.split("-")))
+    flag = re.compile(rf"--{spelling}(?![\w-])|(?<![\w-]){spelling}=")
+    with_flag = [line for line in lines if name and flag.search(line.text)]
+    with_text = [line for line in lines if text and text in line.text]
+    with_both = [line for line in with_flag if text in line.text]
+    if matches := with_both or with_text or with_flag:
+        return matches[-1].file, matches[-1].number
+    return next(iter(texts), ""), None
+
+
+def _lines_without_comments(texts: Mapping[str, str]) -> list[_Line]:
+    return [
+        _Line(file, number, line)
+        for file, content in texts.items()
+        for number, line in enumerate(content.split("\n"), start=1)
+        if not line.lstrip().startswith(("#", ";"))
+    ]

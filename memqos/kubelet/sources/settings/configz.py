@@ -1,0 +1,47 @@
+"""Interpret the configuration that a running kubelet serves at /configz."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from memqos.base.qos import ALPHA_FACTOR
+from memqos.base.versions import Feature, kubelet_has
+from memqos.errors import InputError
+from memqos.formats import fields
+from memqos.kubelet.feature_gates import is_upstream_gate
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
+
+
+def parse_configz(response: object, minor_version: int | None) -> ConfigFragment:
+    """Parse a kubelet's decoded /configz response.
+
+    The response does not distinguish defaults from explicit values. A memoryThrottlingFactor that
+    equals the version's default is treated as unset, with a note. So is failCgroupV1 before its
+    default changes, without a note.
+
+    Raises:
+        InputError: The response contains no configuration.
+    """
+    body = response.get("kubeletconfig") if isinstance(response, Mapping) else None
+    if not body:
+        raise InputError("the response has no kubelet configuration", source="configz")
+    config = dict(fields.mapping(body, "$.kubeletconfig"))
+    # This kubelet runs, so it accepts its vendor's own gates, even if the vendor is unknown.
+    gates = fields.mapping(config.get("featureGates"), "$.featureGates")
+    config["featureGates"] = {
+        name: enabled for name, enabled in gates.items() if is_upstream_gate(name)
+    }
+    allows_v1 = minor_version and not kubelet_has(minor_version, Feature.FAIL_CGROUP_V1)
+    if allows_v1 and config.get("failCgroupV1") is False:
+        del config["failCgroupV1"]
+    notes = []
+    has_default = minor_version and not kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
+    if has_default and config.get("memoryThrottlingFactor") == ALPHA_FACTOR:
+        del config["memoryThrottlingFactor"]
+        notes.append(
+            f"this result assumes that memoryThrottlingFactor {ALPHA_FACTOR} is kubelet's "
+            "default, and "
+            "is not set explicitly"
+        )
+    # kubelet has already merged its flags, drop-ins and defaults.
+    return ConfigFragment(fields=config, notes=tuple(notes), is_merged=True)

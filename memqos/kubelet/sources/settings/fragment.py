@@ -1,0 +1,167 @@
+"""Hold kubelet's settings as plain data until all of their sources are merged.
+
+A *fragment* is what one source, such as a file or a command line, says about kubelet. It keeps
+three layers apart, because each merges by its own rules: a distribution's defaults, the fields of
+a file, and flags. The `merging` module combines fragments. The `effective` module then turns
+the result into one typed configuration.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final
+
+from attrs import Factory, frozen
+
+from memqos.formats.fields import lookup
+from memqos.kubelet.config import FIELDS, QOS_GATE, SourceFacts
+from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
+from memqos.kubelet.sources.flags.arguments import ReferencedFile
+from memqos.kubelet.sources.settings.talos_memory import TalosMemory
+from memqos.kubelet.sources.settings.unread import NamedSetting
+
+
+API_VERSION: Final = "kubelet.config.k8s.io/v1beta1"
+KIND: Final = "KubeletConfiguration"
+CONFIGZ_COMMAND: Final = "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz'"
+CONFIGZ_HINT: Final = f"Pass a valid KubeletConfiguration, such as the output of {CONFIGZ_COMMAND}"
+SETTINGS_HINT: Final = (
+    "Pass kubelet's settings as a KubeletConfiguration or as flags, together with the "
+    "reservations that your provisioning tool adds. If kubelet is running, you can instead "
+    f"pass the output of {CONFIGZ_COMMAND}"
+)
+NO_THRESHOLD_NOTE: Final = "k3s and RKE2 have no eviction threshold for memory by default"
+TALOS_CONFLICT: Final = (
+    "Talos rejects a KubeletConfig document together with machine.kubelet. Keep only one of them"
+)
+#: The `ConfigFragment.defaults` of a kubelet without ``--config``.
+NO_FILE_DEFAULTS: Final[Mapping[str, Any]] = {"evictionHard": {}}
+
+
+@frozen(kw_only=True)
+class ConfigFragment(SourceFacts):
+    """The kubelet settings from one source, or from several merged sources.
+
+    The inherited `SourceFacts`, such as the distribution and the *faults* on which kubelet exits,
+    are passed on to the parsed configuration.
+    """
+
+    # The layers, in order of increasing precedence. Each is keyed by KubeletConfiguration field.
+    defaults: Mapping[str, Any] = Factory(dict)
+    fields: Mapping[str, Any] | None = None  # None unless the source `describes_file`
+    flags: Mapping[str, Any] = Factory(dict)
+    root_dir: str | None = None  # --root-dir, which has no field
+
+    # How the fields reach kubelet
+    is_merged: bool = False  # Drop-ins have been applied.
+    has_own_types: bool = False  # A tool converts the values, so kubelet's types do not apply.
+
+    # Where the settings are, for errors and advice
+    fields_setting: str = ""  # the path of `fields` in a tool's file, such as .spec.kubeletConfig
+    flags_setting: str | None = None  # the tool's setting that holds `flags`, such as kubelet-arg
+    node_files: tuple[str, ...] = ()  # the merged files in order, relative to the node's root
+    fields_by_file: Mapping[str, frozenset[str]] = Factory(dict)  # what each merged file sets
+    locate: Callable[[str], int | None] | None = None  # gives the line of a path like $.maxPods
+
+    # What the source does not show
+    unread: tuple[NamedSetting, ...] = ()  # settings in places that memqos cannot interpret
+    referenced_files: tuple[ReferencedFile, ...] = ()  # unread files that it names, as in --config
+    extends_file: bool = False  # The flags go with a configuration file that they do not name.
+    eks_node_reservations: tuple[str, ...] = ()  # fields that an unseen NodeConfig may set
+
+    # The documents of a Talos machine configuration
+    talos_sections: frozenset[str] = frozenset()  # "machine.kubelet", "KubeletConfig" or both
+    has_workload_resources: bool = False  # The source has a WorkloadResourceConfig.
+    talos_reservation: str | None = None  # reserved.memory of that document, as a quantity
+
+    @property
+    def describes_file(self) -> bool:
+        """Whether the source stands for a configuration file or a drop-in, even an empty one."""
+        return self.fields is not None
+
+    @property
+    def is_whole_file(self) -> bool:
+        """Whether it has kubelet's main file. A node pool is only the input for generating one."""
+        return self.describes_file and not self.is_partial and not self.is_pool
+
+    @property
+    def is_flags_only(self) -> bool:
+        """Whether settings are made with flags, as is also true of k3s with an empty file."""
+        return not self.describes_file or bool(self.flags_setting and not self.fields)
+
+    @property
+    def stated_settings(self) -> set[str]:
+        """The fields that the source sets or tries to set, and likewise the MemoryQoS gate."""
+        rejected = {fault.setting for fault in self.flag_faults}
+        names = {*(self.fields or ()), *self.flags, *rejected}.intersection(FIELDS)
+        gates = self.document().get("featureGates")
+        if "featureGates" in rejected or (isinstance(gates, dict) and QOS_GATE in gates):
+            names.add(QOS_GATE)
+        return names
+
+    @property
+    def merged_fields(self) -> frozenset[str]:
+        """The fields that come from both a file and a flag. kubelet merges only feature gates."""
+        return frozenset({"featureGates"}).intersection(self.flags, self.fields or ())
+
+    @property
+    def fatal_faults(self) -> list[DecodeFault]:
+        """The faults that stop every verified version of kubelet."""
+        return [fault for fault in self.faults if fault.first_minor <= OLDEST_DECODER]
+
+    def document(self) -> dict[str, Any]:
+        """Flatten the layers into the effective KubeletConfiguration, as plain data."""
+        stated = self._fields_that_override_defaults()
+        document = {**self.defaults, **stated}
+        reserved = document.get("systemReserved")
+        if isinstance(reserved, dict):
+            talos = self.talos_memory()
+            document["systemReserved"] = talos.apply_to(reserved, stated.get("systemReserved", {}))
+
+        # A flag replaces a whole map or list, except that kubelet merges feature gates.
+        document.update(self.flags)
+        gates = stated.get("featureGates")
+        if "featureGates" in self.flags and isinstance(gates, dict):
+            document["featureGates"] = {**gates, **self.flags["featureGates"]}
+        if self.is_merged or "evictionHard" in self.flags:
+            # kubelet merges the default thresholds before it applies drop-ins and flags.
+            document["mergeDefaultEvictionSettings"] = False
+        return document | {"apiVersion": API_VERSION, "kind": KIND}
+
+    def _fields_that_override_defaults(self) -> dict[str, Any]:
+        """Leave out what asks for a default: a null, and on Talos an empty ``systemReserved``."""
+        stated = {
+            name: value
+            for name, value in (self.fields or {}).items()
+            if value is not None or name not in self.defaults
+        }
+        if self.is_talos and stated.get("systemReserved") == {}:
+            del stated["systemReserved"]
+        return stated
+
+    def talos_memory(self) -> TalosMemory:
+        """Collect the facts from which Talos derives the memory in ``systemReserved``."""
+        return TalosMemory(
+            is_talos=self.is_talos,
+            installer_release=self.talos_version,
+            default_amount=lookup(self.defaults, "systemReserved", "memory"),
+            has_workload_resources=self.has_workload_resources,
+            configured_amount=self.talos_reservation,
+            has_kubepods_limit=self.has_kubepods_limit,
+        )
+
+
+def find_unread(
+    named: Iterable[NamedSetting], *fragments: ConfigFragment
+) -> tuple[NamedSetting, ...]:
+    """Return those of the named settings that none of the fragments has."""
+    stated = {setting for fragment in fragments for setting in fragment.stated_settings}
+    return tuple(place for place in named if place.setting not in stated)
+
+
+def includes_flags(given: ConfigFragment) -> bool:
+    """Return whether an input from the user shows which flags kubelet gets, even if none."""
+    is_file_of_flags = not given.describes_file
+    is_configz = given.shows_defaults
+    is_talos_machine_config = given.is_talos and given.is_pool
+    return bool(given.flags) or is_file_of_flags or is_configz or is_talos_machine_config

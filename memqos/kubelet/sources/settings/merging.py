@@ -1,0 +1,235 @@
+"""Merge two sources of kubelet's settings, as kubelet or Talos does.
+
+An *overlay* is the later source: flags, a drop-in or a Talos patch. Flags stay in a layer of their
+own, so they win over a file in either order. kubelet applies a drop-in as a JSON merge patch.
+Talos applies its patches by other rules, before it writes kubelet's one file.
+
+Source: mergeKubeletConfigurations in cmd/kubelet/app/server.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from attrs import evolve
+
+from memqos.base.distributions import first_recognized
+from memqos.errors import InputError
+from memqos.formats.fields import lookup, mapping
+from memqos.kubelet.config import DEFAULT_EVICTION_HARD, parse_kubelet_config
+from memqos.kubelet.sources.settings.fragment import ConfigFragment, find_unread
+from memqos.kubelet.sources.settings.talos_patch import TalosPatchError, merge_talos_patch
+
+
+#: In the file that Talos generates for kubelet, these fields do not show what the machine
+#: configuration has, and so what a patch would be merged with.
+_TALOS_GENERATED: Final = ("systemReserved", "evictionHard", "reservedMemory")
+
+
+def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragment:
+    """Apply a drop-in, a Talos patch or flags to an earlier configuration.
+
+    An attribute for which this module has no rule, such as ``fields_setting``, comes from the
+    first side that describes a file. If neither does, it comes from `base`.
+
+    Raises:
+        TalosPatchError: The effect of a Talos patch is unknown.
+    """
+    if not (base.describes_file and overlay.describes_file):
+        return _add_layers(base, overlay)
+    _require_mergeable_thresholds(base)
+    is_talos_patch = overlay.talos_settings is not None
+    if not is_talos_patch:
+        return _apply_drop_in(base, overlay)
+    if base.fatal_faults or overlay.fatal_faults:
+        # Talos' rules need values of the right type. Unlike a drop-in, a patch cannot replace one
+        # of the wrong type, so every fault stays.
+        return evolve(_apply_drop_in(base, overlay), faults=(*base.faults, *overlay.faults))
+    return _apply_talos_patch(base, overlay)
+
+
+def apply_proposed_patch(
+    current: ConfigFragment, proposed: ConfigFragment
+) -> ConfigFragment | None:
+    """Return `current` with the patch `proposed`, or None if `proposed` replaces it instead.
+
+    Raises:
+        TalosPatchError: `proposed` is a patch, but `current` is no machine configuration.
+    """
+    is_patch = proposed.talos_settings is not None and not proposed.is_pool
+    if not is_patch:
+        return None
+    if current.is_partial:
+        # There is no whole configuration to patch, so compare the two as an old and a new patch.
+        return None
+    if current.talos_settings is None:  # Generated files do not show which values are defaults.
+        raise TalosPatchError("comes without its machine configuration")
+    merged = apply_overlay(current, proposed)
+    return evolve(merged, unread=find_unread(merged.unread, current, proposed))
+
+
+def _require_mergeable_thresholds(base: ConfigFragment) -> None:
+    """Raise InputError if a file asks to add the default thresholds to what is not a map."""
+    if not base.is_merged and lookup(base.fields, "mergeDefaultEvictionSettings") is True:
+        mapping(lookup(base.fields, "evictionHard"), "$.evictionHard")
+
+
+def _add_layers(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragment:
+    """Join at most one file with a command line, which also brings the distribution's defaults."""
+    return evolve(
+        _merge_flags_and_facts(base, overlay),
+        defaults={**base.defaults, **overlay.defaults},
+        faults=(*base.faults, *overlay.faults),
+    )
+
+
+def _apply_drop_in(base: ConfigFragment, drop_in: ConfigFragment) -> ConfigFragment:
+    """Merge two files as kubelet does. A drop-in does not change the distribution's defaults."""
+    base_fields = base.fields or {}
+    if not base.is_merged:  # This is the first drop-in.
+        base_fields = _as_base_for_drop_ins(base_fields)
+    fields = merge_patch(base_fields, drop_in.fields or {})
+    return evolve(_merge_file_facts(base, drop_in), fields=fields, is_merged=True)
+
+
+def _apply_talos_patch(base: ConfigFragment, patch: ConfigFragment) -> ConfigFragment:
+    """Merge two files as Talos does. kubelet gets only one, so it adds no default thresholds."""
+    if base.talos_settings is None:  # The base is kubelet's own file, which Talos has generated.
+        base_fields = _without_generated_values(base.fields or {}, patch)
+        talos_settings = patch.talos_settings
+    else:
+        base_fields = base.fields or {}
+        talos_settings = merge_talos_patch(base.talos_settings, patch.talos_settings or {})
+
+    # A side has default memory only if it says whether the machine is a worker or control plane.
+    patch_has_machine_type = lookup(patch.defaults, "systemReserved", "memory")
+    return evolve(
+        _merge_file_facts(base, patch),
+        fields=merge_talos_patch(base_fields, patch.fields or {}),
+        defaults=patch.defaults if patch_has_machine_type else base.defaults,
+        added_reservations=_reservations_left_to_talos(base, patch),
+        talos_settings=talos_settings,
+        talos_version=patch.talos_version or base.talos_version,
+    )
+
+
+def _reservations_left_to_talos(base: ConfigFragment, patch: ConfigFragment) -> tuple[str, ...]:
+    """Return the fields to which Talos adds an amount of memory that neither side shows.
+
+    Each side lists such fields in ``added_reservations``. One that lists none shows the amount,
+    by its machine type or its own ``systemReserved``. That is not enough if kubepods has a limit,
+    because Talos then derives the amount from the machine's memory.
+    """
+    has_kubepods_limit = base.has_kubepods_limit or patch.has_kubepods_limit
+    neither_shows_amount = base.added_reservations and patch.added_reservations
+    if has_kubepods_limit or neither_shows_amount:
+        return (*base.added_reservations, *patch.added_reservations)
+    return ()
+
+
+def _without_generated_values(
+    generated: Mapping[str, Any], patch: ConfigFragment
+) -> Mapping[str, Any]:
+    """Remove those of `_TALOS_GENERATED` that `patch` sets, since they cannot be merged.
+
+    Raises:
+        TalosPatchError: `patch` is no complete machine configuration, which has the whole value.
+    """
+    patched = set(patch.talos_settings or ())
+    if patch.talos_reservation:
+        patched.add("systemReserved")
+    replaced = [name for name in _TALOS_GENERATED if name in patched and generated.get(name)]
+    is_whole_machine_config = patch.is_pool  # Only that fully describes a pool of Talos nodes.
+    if replaced and not is_whole_machine_config:
+        raise TalosPatchError(f"sets {replaced[0]} without its machine configuration")
+    return {name: value for name, value in generated.items() if name not in replaced}
+
+
+def _merge_file_facts(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragment:
+    """Merge the attributes whose rule is the same for a drop-in and a Talos patch."""
+    new_fields = overlay.fields or {}
+    remaining_faults = [fault for fault in base.faults if not fault.is_replaced_by(new_fields)]
+    return evolve(
+        _merge_flags_and_facts(base, overlay),
+        faults=(*remaining_faults, *overlay.faults),
+        locate=None,  # A field can now be in either file.
+        is_partial=base.is_partial and overlay.is_partial,
+        talos_sections=base.talos_sections | overlay.talos_sections,
+        shows_defaults=base.shows_defaults or overlay.shows_defaults,
+    )
+
+
+def _merge_flags_and_facts(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragment:
+    """Merge the attributes whose rule is the same for every kind of overlay."""
+    primary = overlay if overlay.describes_file and not base.describes_file else base
+    kept_locations = {
+        name: location
+        for name, location in base.flag_locations.items()
+        if name not in overlay.flags
+    }
+    return evolve(
+        primary,
+        distribution=first_recognized(base.distribution, overlay.distribution),
+        # The overlay wins.
+        flags={**base.flags, **overlay.flags},
+        flag_locations={**kept_locations, **overlay.flag_locations},
+        root_dir=overlay.root_dir or base.root_dir,
+        minor_version=overlay.minor_version or base.minor_version,
+        talos_reservation=overlay.talos_reservation or base.talos_reservation,
+        # Both sides contribute.
+        added_reservations=(*base.added_reservations, *overlay.added_reservations),
+        unread=(*base.unread, *overlay.unread),
+        notes=(*base.notes, *overlay.notes),
+        referenced_files=(*base.referenced_files, *overlay.referenced_files),
+        is_pool=base.is_pool or overlay.is_pool,
+        has_kubepods_limit=base.has_kubepods_limit or overlay.has_kubepods_limit,
+        has_workload_resources=base.has_workload_resources or overlay.has_workload_resources,
+    )
+
+
+def _as_base_for_drop_ins(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the base configuration onto which kubelet merges its drop-in files.
+
+    The default eviction thresholds are filled in. Empty lists are dropped, so they revert to their
+    defaults.
+    """
+    hard = fields.get("evictionHard")
+    if hard is None or fields.get("mergeDefaultEvictionSettings") is True:
+        hard = {**DEFAULT_EVICTION_HARD, **mapping(hard, "$.evictionHard")}
+    kept = {name: value for name, value in _canonical_amounts(fields).items() if value != []}
+    return {**kept, "evictionHard": hard}
+
+
+def reserialize(config: ConfigFragment) -> ConfigFragment:
+    """Normalize a configuration's quantities, as decoding and encoding it in Go does.
+
+    This matters for ``reservedMemory``: kubelet rejects ``1.5Gi``, but accepts ``1536Mi``.
+    """
+    if not config.fields:
+        return config
+    return evolve(config, fields=_canonical_amounts(config.fields))
+
+
+def _canonical_amounts(fields: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Rewrite ``reservedMemory`` in canonical form if it has a fraction, such as 1.5Gi."""
+    try:
+        config = parse_kubelet_config({"reservedMemory": fields.get("reservedMemory")})
+    except InputError:  # parsing the complete configuration reports this error
+        return fields
+    entries = config.reserved_memory
+    if not any(entry.has_fraction for entry in entries):
+        return fields
+    return {**fields, "reservedMemory": [entry.document() for entry in entries]}
+
+
+def merge_patch(base: Mapping[str, Any], patch: Mapping[str, Any]) -> dict[str, Any]:
+    """Apply a JSON merge patch (RFC 7386), in which None removes a field."""
+    result = dict(base)
+    for name, value in patch.items():
+        previous = result.pop(name, None)
+        if isinstance(value, dict):
+            result[name] = merge_patch(previous if isinstance(previous, dict) else {}, value)
+        elif value is not None:
+            result[name] = value
+    return result
