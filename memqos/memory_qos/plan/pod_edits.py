@@ -101,6 +101,8 @@ def with_statefulset_caution(advice: Advice, victim: Pod | None) -> Advice:
         "By default, a StatefulSet will not replace a pod that is not ready. If pod "
         f"{victim.namespace}/{victim.name} is not replaced after the change, delete it."
     )
+    if caution in advice.side_effects:
+        return advice
     return evolve(advice, side_effects=(*advice.side_effects, caution))
 
 

@@ -13,7 +13,7 @@ from memqos.base.wording import counted, format_names
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.memory_qos.audit.result import Audit
-from memqos.reporting.advice import fix
+from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, Report, Severity, expand_findings
 from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX
 from memqos.reporting.serialize import document, pick
@@ -70,10 +70,16 @@ def _merge_risks_into_kills(findings: Sequence[Finding]) -> Iterator[Finding]:
     kills = {item.pod: item for item in findings if item.code == "protected-page-cache"}
     for finding in findings:
         kill = kills.get(finding.pod) if finding.rule is MIN_EQUALS_MAX else None
-        if kill and kill.advice == finding.advice:
+        if kill and _includes_fix(kill.advice, finding.advice):
             yield evolve(finding, cause=kill.cause)
         else:
             yield finding
+
+
+def _includes_fix(advice: Advice, other: Advice) -> bool:
+    """Return whether `advice` is the same as `other`, apart from any further cautions."""
+    has_all_cautions = all(caution in advice.side_effects for caution in other.side_effects)
+    return has_all_cautions and evolve(advice, side_effects=other.side_effects) == other
 
 
 def summarize_deleted_pods(diagnosis: NodeDiagnosis) -> NodeDiagnosis:

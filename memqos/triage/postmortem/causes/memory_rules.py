@@ -12,6 +12,7 @@ from memqos.base.qos import QOSClass
 from memqos.base.quantity import format_bytes
 from memqos.cgroup.paths import find_pod
 from memqos.manifests.pod import Pod, app_phase, init_phases, pod_limit
+from memqos.memory_qos.plan.pod_edits import with_statefulset_caution
 from memqos.reporting.advice import Advice, AdviceType
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import postmortem as rules
@@ -135,7 +136,13 @@ def _fix_for_known_protection(incident: Incident) -> Advice | None:
     if audit_advice is None:
         return lower_request(incident) if _was_removed_cgroup_protected(incident) else None
     # The audit advises nothing if the killed container was not running when the node was read.
-    return lower_request(incident) if audit_advice.type is AdviceType.NO_ACTION else audit_advice
+    if audit_advice.type is AdviceType.NO_ACTION:
+        return lower_request(incident)
+    pod = incident.manifest
+    if pod and any(edit.target == pod.path for edit in audit_advice.edits):
+        # The audit does not read the log, so it may not know that the pod was killed.
+        return with_statefulset_caution(audit_advice, pod)
+    return audit_advice
 
 
 def _was_removed_cgroup_protected(incident: Incident) -> bool:
