@@ -145,6 +145,7 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
     complete = check(arguments)
     assert complete.code == 1
     if directory.name in (
+        "drafted-cpu-option-is-not-installed",
         "node-flags-dropped",
         "preview-ignores-the-cpus-of-the-node",
         "talos-patch-appends-lists",
