@@ -14,6 +14,7 @@ from attrs import evolve
 from memqos.memory_qos.plan.pod_edits import edit_memory, with_statefulset_caution
 from memqos.memory_qos.sizing import NODE_SERVICE, double_limit, limit_daemon, only_if
 from memqos.reporting.advice import Advice, command_step, fix, no_action, workaround
+from memqos.reporting.rules.postmortem import LIMIT_BELOW_RUNTIME
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.causes.remedies.services import (
     fit_service_to_node,
@@ -124,16 +125,14 @@ def limit_other_process(incident: Incident, name: str, oom_score_adj: int | None
     return evolve(advice, on_talos=edit_memory(None, in_pod, for_any_pod=True))
 
 
-def fit_runtime(incident: Incident, limit_bytes: int | None) -> Advice | None:
-    """Return advice for a limit that is too low for the runtime to start a container.
-
-    Return None to keep the rule's own fix, which asks to check the unit of the limit.
-    """
+def fit_runtime(incident: Incident, limit_bytes: int | None) -> Advice:
+    """Return advice for a limit that is too low for the runtime to start a container."""
+    explanation = "Raise resources.limits.memory of the pod's containers."
     if limit_bytes is None or limit_bytes < _MIN_INTENDED_LIMIT_BYTES:
-        return None
+        # The rule's own fix also asks to check the unit of the limit.
+        explanation = LIMIT_BELOW_RUNTIME.fix.replace("`", "")
     limit = reached_limit(incident)
-    advice = edit_memory(limit.target, "Raise resources.limits.memory of the pod's containers.")
-    return with_statefulset_caution(advice, limit.manifest)
+    return with_statefulset_caution(edit_memory(limit.target, explanation), limit.manifest)
 
 
 def stop_unkillable(name: str) -> Advice:
