@@ -251,26 +251,6 @@ def test_missing_cgroup_of_an_enforced_reservation_stops_kubelet(node: Standalon
     assert node.shell("grep 'Failed to enforce Kube Reserved.*absent' /var/log/kubelet.log")
 
 
-def test_enforced_limit_kills_a_daemon_but_does_not_block_the_unit(node: StandaloneNode) -> None:
-    fields, cgroup = enforced_on("/agents.slice"), f"{MOUNT}/agents.slice"
-    node.shell("systemd-run --collect --slice=agents.slice -p Delegate=yes memtool anon 300")
-    try:
-        wait("the daemon", lambda: int(node.shell(f"cat {cgroup}/memory.current")) > 300 * MIB)
-        plant_drift(node)
-        node.write(CONFIG_FILE, kubelet_config(**fields))
-        before = node.memqos("validate-checkpoint")
-        node.shell(INSTALL_UNIT)
-        node.start_kubelet(**fields)
-        wait("the kill", lambda: "oom_kill 1" in node.shell(f"cat {cgroup}/memory.events"))
-        after = node.memqos("validate-checkpoint")
-    finally:
-        node.shell(f"systemctl disable {UNIT}; systemctl stop agents.slice")
-
-    assert codes(before, "error") == {"total-differs"}
-    assert codes(before, "warning") == {"reservation-below-usage"}
-    assert (after["status"], after["findings"]) == ("OK", [])
-
-
 def pinned_nodes(node: StandaloneNode) -> str:
     """Return the NUMA nodes from which the pod db gets its memory."""
     return node.shell(f"cat {MOUNT}{node.cgroup('db', 'db')}/cpuset.mems")
@@ -557,3 +537,24 @@ def test_doctor_names_protected_page_cache_and_its_advice_saves_the_pod(
     start_reader(kill["advice"]["fields"]["containers[reader].resources.requests.memory"])
     wait("the end of the file", lambda: node.shell("find /scratch -name read.done"))
     assert node.status("reader", "reader")["restartCount"] == 0
+
+
+def test_enforced_limit_kills_a_daemon_but_does_not_block_the_unit(node: StandaloneNode) -> None:
+    """Keep this test last: its kill stays in the kernel log, and makes doctor fail."""
+    fields, cgroup = enforced_on("/agents.slice"), f"{MOUNT}/agents.slice"
+    node.shell("systemd-run --collect --slice=agents.slice -p Delegate=yes memtool anon 300")
+    try:
+        wait("the daemon", lambda: int(node.shell(f"cat {cgroup}/memory.current")) > 300 * MIB)
+        plant_drift(node)
+        node.write(CONFIG_FILE, kubelet_config(**fields))
+        before = node.memqos("validate-checkpoint")
+        node.shell(INSTALL_UNIT)
+        node.start_kubelet(**fields)
+        wait("the kill", lambda: "oom_kill 1" in node.shell(f"cat {cgroup}/memory.events"))
+        after = node.memqos("validate-checkpoint")
+    finally:
+        node.shell(f"systemctl disable {UNIT}; systemctl stop agents.slice")
+
+    assert codes(before, "error") == {"total-differs"}
+    assert codes(before, "warning") == {"reservation-below-usage"}
+    assert (after["status"], after["findings"]) == ("OK", [])
