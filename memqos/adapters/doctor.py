@@ -25,7 +25,7 @@ from memqos.adapters.node.kubelet.service.node_name import read_node_name
 from memqos.adapters.node.kubelet.service.state import is_rebaselined, read_kubelet_state
 from memqos.base.arguments import require_booleans
 from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.formats.long_logs import shorten_log
+from memqos.formats.long_logs import ShortLog, shorten_log
 from memqos.kubelet.config import require_settings
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import known_minor_version
@@ -276,16 +276,17 @@ def _can_list_pod_logs(host: Host) -> bool:
 
 def _read_log(host: Host, given: GivenLog | None, source: str) -> ParsedLog | None:
     """Parse the given log or the node's kernel log. Return None if the latter has no kill."""
+    content: str | ShortLog
     if given is not None:
-        text = shorten_log(given.pieces, lines_about_kills)
+        content = shorten_log(given.pieces, lines_about_kills)
     else:
-        text = read_kernel_log(host)
-        if not _MENTIONS_KILL.search(text.lower()):
+        content = read_kernel_log(host)
+        if not _MENTIONS_KILL.search(content.lower()):
             return None
     from memqos.triage.postmortem.parsing.parser import parse_log  # noqa: PLC0415 - slow to import
 
     try:
-        log = parse_log(text)
+        log = parse_log(content)
     except InputError as error:
         raise error.locate(source=source) from None
     if NO_KERNEL_LOG in log.skipped:

@@ -59,7 +59,9 @@ class Entry:
     time: str
     node: str
     program: str
-    klog_pid: str  # from the header that kubelet's logger puts before a message
+    # These two are from the header that klog, kubelet's logger, puts before a message.
+    klog_time: str
+    klog_pid: str
     message: str
 
 
@@ -90,7 +92,8 @@ class EntryReader:
             if not time and not klog_time:
                 yield self._parse_journal_record(line) or line
             elif _is_whole(message):
-                yield Entry(line, time or klog_time, node, kernel or process, klog_pid, message)
+                program = kernel or process
+                yield Entry(line, time or klog_time, node, program, klog_time, klog_pid, message)
             else:
                 yield line
         if offset < len(piece):
@@ -114,8 +117,8 @@ class EntryReader:
         wraps_other_log = not record.program or record.values or re.match(_PREFIX, record.text)
         if body is None or wraps_other_log or not _is_whole(record.text):
             return None
-        _, klog_pid, message = body.groups("")
-        return Entry(line, record.when, record.node, record.program, klog_pid, message)
+        klog_time, klog_pid, message = body.groups("")
+        return Entry(line, record.when, record.node, record.program, klog_time, klog_pid, message)
 
     def _track_split_string(self, part: Entry | str) -> Entry | str:
         """Take the log's next part, and make it text if a split string may start or end in it.

@@ -13,12 +13,15 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Container, Hashable, Iterable, Iterator, Sequence
 from itertools import chain
+from typing import NamedTuple
 
+from memqos.base.arguments import require_type
 from memqos.formats.log_entries import Entry, EntryReader
+from memqos.formats.log_envelope import RUNS_KUBELET
 from memqos.formats.terminal import strip_colors
 
 
-#: The number of distinct times, from the start of a log, that are kept to show if it is reversed.
+#: The number of distinct times, from its start, that show whether a log of kills is reversed.
 ORDER_SAMPLE_SIZE = 1000
 # A shorter log or run is not worth the time, and is kept whole. Lengths are in characters.
 _MIN_LOG_LENGTH = 1 << 16
@@ -30,7 +33,15 @@ _MAX_RUN_LENGTH = 1 << 20
 WantedLines = Callable[[Sequence[Entry]], Iterable[Entry]]
 
 
-def shorten_log(pieces: Iterable[str], wanted_lines: WantedLines) -> str:
+class ShortLog(NamedTuple):
+    """What remains of a log."""
+
+    text: str
+    #: The `order_votes` of kubelet's lines in the whole log, less those in `text`.
+    removed_votes: int = 0
+
+
+def shorten_log(pieces: Iterable[str], wanted_lines: WantedLines) -> ShortLog:
     """Return a log without colors, and with an empty line in place of each unwanted one.
 
     Each piece has whole lines, and only the last is expected to be short.
@@ -39,9 +50,10 @@ def shorten_log(pieces: Iterable[str], wanted_lines: WantedLines) -> str:
     first_piece = next(pieces, "")
     pieces = map(strip_colors, chain([first_piece], pieces))
     if len(first_piece) < _MIN_LOG_LENGTH:
-        return "".join(pieces)
+        return ShortLog("".join(pieces))
 
     shortened = []
+    removed_votes = 0
     sampled_times: set[str] = set()
     for run, text_after in _split_runs(pieces):
         if len(run) < _MIN_RUN_LINES:
@@ -49,9 +61,18 @@ def shorten_log(pieces: Iterable[str], wanted_lines: WantedLines) -> str:
         else:
             kept = {run[0], run[-1], *wanted_lines(run), *_sample_times(run, sampled_times)}
             kept |= headers_before(kept, run)
+            removed_votes += _removed_votes(run, kept)
         lines = [entry.line if entry in kept else "\n" for entry in run]
         shortened.append("".join(lines) + text_after)
-    return "".join(shortened)
+    return ShortLog("".join(shortened), removed_votes)
+
+
+def as_short_log(log: str | ShortLog, wanted_lines: WantedLines) -> ShortLog:
+    """Shorten a log, unless that was done while it was read."""
+    if isinstance(log, ShortLog):
+        return log
+    require_type(log, str, "log")
+    return shorten_log([log], wanted_lines)
 
 
 def _split_runs(pieces: Iterable[str]) -> Iterator[tuple[list[Entry], str]]:
@@ -81,6 +102,28 @@ def _sample_times(run: Sequence[Entry], sampled_times: set[str]) -> Iterator[Ent
         if entry.time not in sampled_times:
             sampled_times.add(entry.time)
             yield entry
+
+
+def _removed_votes(run: Sequence[Entry], kept: Container[Entry]) -> int:
+    """Return the votes that a run loses, given that kubelet's first and last line are kept.
+
+    Five lines in order cast four votes. If only those two remain, they cast one.
+    """
+    programs = {entry.program for entry in run if entry.klog_time}
+    kubelets = {name for name in programs if not name or RUNS_KUBELET.search(name)}
+    voters = [entry for entry in run if entry.klog_time and entry.program in kubelets]
+    all_times = [entry.klog_time for entry in voters]
+    kept_times = [entry.klog_time for entry in voters if entry in kept]
+    return order_votes(all_times) - order_votes(kept_times)
+
+
+def order_votes(klog_times: Sequence[str]) -> int:
+    """Return how often the time advances from line to line, less how often it goes back.
+
+    A negative result shows that kubelet's log is reversed.
+    """
+    steps = zip(klog_times, klog_times[1:])
+    return sum(1 if before < after else -1 for before, after in steps if before != after)
 
 
 def headers_before(chosen: Container[Entry], entries: Iterable[Entry]) -> set[Entry]:

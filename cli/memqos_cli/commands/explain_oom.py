@@ -10,7 +10,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import FileKind, InputError
-from memqos.formats.long_logs import shorten_log
+from memqos.formats.long_logs import ShortLog, shorten_log
 from memqos.placement.site import site_of
 from memqos.reporting.findings import Report
 from memqos.reporting.rules.postmortem import CAUSES
@@ -61,20 +61,21 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
       memqos explain-oom dmesg.txt -f pods.json
     """
     require_one_stdin(log, *filenames)
+    content: str | ShortLog
     if log is None:
         refuse_unread_input(*filenames)
         note("reading the kernel log of this machine; to read standard input, pass -")
-        log, text = f"/{KMSG}", read_kernel_log(Host())
+        log, content = f"/{KMSG}", read_kernel_log(Host())
         subject = "this machine's kernel log"
         node = KnownNode(site=site_of(None, read_distribution(Host())))
     else:
         node = UNKNOWN_NODE  # The log can be that of another machine.
         with explaining_argument():
-            text = shorten_log(read_log(log), lines_about_kills)
+            content = shorten_log(read_log(log), lines_about_kills)
         subject = "standard input" if log == "-" else log
     pods, pod_objects = load_pods(filenames, keep_objects=True)
     try:
-        analysis = explain_text(text, pods, source=log, pod_objects=pod_objects, node=node)
+        analysis = explain_text(content, pods, source=log, pod_objects=pod_objects, node=node)
     except InputError as error:
         raise error.locate(source=log) from None
     analysis = evolve(analysis, report=_with_startup_hint(analysis.report, log))

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from memqos.errors import InputError
 from memqos.formats.log_envelope import LAUNCHERS, RUNS_KUBELET
+from memqos.formats.long_logs import order_votes
 from memqos.formats.timestamps import KLOG_TIME
 
 
@@ -49,13 +50,14 @@ class FatalError(NamedTuple):
     line: str
 
 
-def oldest_first(messages: Sequence[str]) -> Sequence[str]:
-    """Reverse a log whose times mostly go backward, as they do with ``journalctl -r``."""
+def oldest_first(messages: Sequence[str], removed_votes: int) -> Sequence[str]:
+    """Reverse a log whose times mostly go backward, as they do with ``journalctl -r``.
+
+    The lines that shortening removed still count, through `ShortLog.removed_votes`.
+    """
     times = [time[0] for line in messages if (time := _TIME.search(line))]
-    steps = list(zip(times, times[1:]))
-    forward_steps = sum(before < after for before, after in steps)
-    backward_steps = sum(before > after for before, after in steps)
-    return messages[::-1] if backward_steps > forward_steps else messages
+    is_reversed = order_votes(times) + removed_votes < 0
+    return messages[::-1] if is_reversed else messages
 
 
 def find_node_name(messages: Sequence[str]) -> str | None:

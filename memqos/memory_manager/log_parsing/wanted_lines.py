@@ -27,6 +27,8 @@ _NOTICES = (
 _PLAIN_START = re.compile(r'"?\w')
 # kubelet prints `Flag --cgroup-driver has been deprecated` at each start, without a header.
 _DEPRECATED_FLAG = re.compile(r"Flag --[\w-]+ has been deprecated")
+# Both kubelet and other programs can log under these names.
+_SHARED_NAMES = (USERSPACE, *LAUNCHERS)
 
 
 def lines_about_starts(run: Sequence[Entry]) -> Iterator[Entry]:
@@ -44,12 +46,14 @@ def lines_about_starts(run: Sequence[Entry]) -> Iterator[Entry]:
     klog_lines = [entry for entry in kubelet_lines if entry.klog_pid]
     yield from ends_of_each(_writer_and_startup_message, klog_lines)
     yield from ends_of_each(_writer, _lines_around_restarts(klog_lines))
+    # Only the parser can tell which of these are kubelet's, and so vote on the log's order.
+    yield from (entry for entry in klog_lines if entry.program in _SHARED_NAMES)
 
 
 def kubelet_programs(run: Sequence[Entry]) -> set[str]:
     """Return the names in a run under which kubelet may have logged."""
     names = {entry.program for entry in run}
-    return names.intersection((USERSPACE, *LAUNCHERS)) | set(filter(RUNS_KUBELET.search, names))
+    return names.intersection(_SHARED_NAMES) | set(filter(RUNS_KUBELET.search, names))
 
 
 def _is_free_text(entry: Entry) -> bool:

@@ -13,11 +13,10 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from memqos.base.arguments import require_type
 from memqos.base.distributions import UPSTREAM, Distribution
 from memqos.core.iomem import KernelImage
 from memqos.errors import InputError, redact_urls
-from memqos.formats.long_logs import shorten_log
+from memqos.formats.long_logs import ShortLog, as_short_log
 from memqos.memory_manager.log_parsing.patterns import BOOT_MARKERS, log_distribution
 from memqos.memory_manager.log_parsing.starts import (
     find_node_name,
@@ -99,13 +98,13 @@ class _LoggedFailure(NamedTuple):
     success: str | None = None  # the line that shows that the last start succeeded
 
 
-def explain_startup_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
+def explain_startup_log(log: str | ShortLog, image: KernelImage | None = None) -> LogDiagnosis:
     """Explain why kubelet failed to start, using only its log.
 
     Source: the messages in kubelet's ``policy_static.go`` and ``memory_manager.go``.
 
     Args:
-        text: kubelet's output, or any journalctl output format.
+        log: kubelet's output, or any journalctl output format. It can be shortened already.
         image: The kernel image of the logged boot, if known.
 
     Returns:
@@ -114,11 +113,11 @@ def explain_startup_log(text: str, image: KernelImage | None = None) -> LogDiagn
     Raises:
         InputError: The last start has no known error, or the log covers several nodes.
     """
-    require_type(text, str, "text")
-    text = shorten_log([text], lines_about_starts)
-    failure = _find_failure(text)
+    log = as_short_log(log, lines_about_starts)
+    text = log.text
+    failure = _find_failure(log)
     if failure.cause is None or is_truncated(failure.cause):
-        failure = _retry_with_unwrapped_lines(failure, text)
+        failure = _retry_with_unwrapped_lines(failure, log)
     if failure.cause is None:
         failure = _with_rejected_setting(failure, text)
 
@@ -145,12 +144,12 @@ def explain_startup_log(text: str, image: KernelImage | None = None) -> LogDiagn
     )
 
 
-def shows_failed_start(text: str) -> bool:
+def shows_failed_start(log: ShortLog) -> bool:
     """Return whether the Memory Manager stopped kubelet during the last start in a log."""
-    if not any(name in text for name in ("memorymanager", "memory manager", "memory_manager")):
+    if not any(name in log.text for name in ("memorymanager", "memory manager", "memory_manager")):
         return False  # Most logs do not need to be parsed.
     try:
-        explain_startup_log(text)
+        explain_startup_log(log)
     except InputError:
         return False
     return True
@@ -172,10 +171,10 @@ def is_kubelet_log(data: bytes) -> bool:
     return parse_error(text) is not None
 
 
-def _find_failure(text: str) -> _LoggedFailure:
+def _find_failure(log: ShortLog) -> _LoggedFailure:
     """Find why the last start failed."""
-    numbered_lines = list(startup_lines(text))
-    all_messages = oldest_first([line for _, line in numbered_lines])
+    numbered_lines = list(startup_lines(log.text))
+    all_messages = oldest_first([line for _, line in numbered_lines], log.removed_votes)
     node_name = find_node_name(all_messages)
     failed_starts = lines_since_last_success(all_messages)
     last_start = lines_of_last_start(failed_starts)
@@ -218,12 +217,12 @@ def _scan_failed_starts(
     return last_cause, cause_line, tuple(drifts[node] for node in sorted(drifts))
 
 
-def _retry_with_unwrapped_lines(failure: _LoggedFailure, text: str) -> _LoggedFailure:
+def _retry_with_unwrapped_lines(failure: _LoggedFailure, log: ShortLog) -> _LoggedFailure:
     """Search again in case a terminal or an email broke the message. Keep `failure` otherwise."""
-    unwrapped = unwrap_lines(text)
-    if unwrapped == text.strip():
+    unwrapped = unwrap_lines(log.text)
+    if unwrapped == log.text.strip():
         return failure
-    retry = _find_failure(unwrapped)
+    retry = _find_failure(log._replace(text=unwrapped))
     if retry.cause is None:
         return failure
     # The line numbers of the joined text are not those of the user's file, so keep the line

@@ -14,6 +14,7 @@ from attrs import asdict, evolve
 from memqos.base.distributions import Distribution
 from memqos.base.wording import counted
 from memqos.errors import FileKind
+from memqos.formats.long_logs import ShortLog, as_short_log
 from memqos.manifests.pod import Pod
 from memqos.placement.logs import previous_boot
 from memqos.placement.site import Site, site_of
@@ -41,6 +42,7 @@ from memqos.triage.postmortem.parsing.pod_statuses import (
     name_likely_victims,
     nodes_of_log,
 )
+from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills
 from memqos.triage.postmortem.victim_names import with_distinct_names, workload_label
 
 
@@ -53,7 +55,7 @@ FAILED_START = Note(f"this is {FileKind.STARTUP_LOG.value}", is_essential=True)
 
 
 def explain_text(
-    text: str,
+    content: str | ShortLog,
     pods: Iterable[Pod] = (),
     *,
     source: str = "-",
@@ -67,7 +69,7 @@ def explain_text(
     controller.
 
     Args:
-        text: The kernel, kubelet or OOM handler log of one or more nodes, or Pods, Events or
+        content: The kernel, kubelet or OOM handler log of one or more nodes, or Pods, Events or
             Talos OOMActions as JSON or YAML.
         pods: Pods from the API server. They are used to look up pod and container names, and to
             explain why Talos chose a victim.
@@ -87,7 +89,8 @@ def explain_text(
     Raises:
         InputError: The format is unsupported, or the input cannot show whether a kill occurred.
     """
-    log, pods = parse_log(text), tuple(pods)
+    short_log = as_short_log(content, lines_about_kills)
+    log, pods = parse_log(short_log), tuple(pods)
     if pod_objects:
         log = add_statuses(log, pods, pod_objects, nodes_of_log(log, pods, pod_objects))
         log = name_likely_victims(log, pod_objects)
@@ -101,7 +104,7 @@ def explain_text(
     report = analysis.report
     if not report.failures():
         report += _caveats_without_kills(log, node)
-    if not analysis.events and _shows_failed_start(text):
+    if not analysis.events and _shows_failed_start(short_log):
         report += Report(notes=[FAILED_START])
     return evolve(analysis, report=report)
 
@@ -183,10 +186,10 @@ def _caveats_without_kills(log: ParsedLog, node: KnownNode) -> Report:
     return Report()
 
 
-def _shows_failed_start(text: str) -> bool:
+def _shows_failed_start(log: ShortLog) -> bool:
     from memqos.memory_manager.reports.kubelet_log import shows_failed_start  # noqa: PLC0415 - slow
 
-    return shows_failed_start(text)
+    return shows_failed_start(log)
 
 
 def _signs_of_missed_events(log: ParsedLog) -> Iterator[Note]:

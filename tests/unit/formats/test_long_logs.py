@@ -45,7 +45,7 @@ def _shorten_short_logs(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def shorten(*pieces: str) -> str:
-    return shorten_log(pieces, lines_about_kills)
+    return shorten_log(pieces, lines_about_kills).text
 
 
 def noise(prefix: str, seconds: Iterable[int] = (0,) * 5) -> str:

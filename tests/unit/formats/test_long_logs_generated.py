@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.formats.long_logs import shorten_log
+from memqos.formats.long_logs import ShortLog, shorten_log
 from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
 from memqos.memory_manager.reports.kubelet_log import explain_startup_log, shows_failed_start
 from memqos.triage.postmortem.parsing.parser import parse_log
@@ -22,7 +22,7 @@ from tests.benchmarks._large_inputs import (
     make_kubelet_journal,
     make_node_journal,
 )
-from tests.support.long_logs import outcome, unshortened_outcome
+from tests.support.long_logs import outcome, partly_reversed_journal, unshortened_outcome
 from tests.support.oom_logs import killed_line
 
 
@@ -32,12 +32,13 @@ REPORT = (DATA / "oom-logs/own-limit.log").read_text().splitlines()
 ROUTINE = 'a.go:1] "Volume is mounted"'
 ERROR = "[memorymanager] you should specify the system reserved memory"
 FAILURE = f'run.go:72] "command failed" err="{ERROR}"'
+SUCCESS = 'a.go:2] "Starting Kubelet Plugin Manager"'
 OTHER_ENDINGS = (
     FAILURE,
     FAILED_START[1],
     ROUTINE,
     'run.go:72] "command failed" err="no runtime"',
-    'a.go:2] "Starting Kubelet Plugin Manager"',
+    SUCCESS,
     'a.go:3] "Allocate error" err="[memorymanager] no node has it"',
 )
 
@@ -90,16 +91,16 @@ def journal(lines: Iterable[str], style: str = "short") -> list[str]:
 
 def assert_same_kills(text: str) -> None:
     shortened = shorten_log([text], lines_about_kills)
-    assert len(shortened) < len(text)
-    assert outcome(parse_log, shortened) == unshortened_outcome(parse_log, text)
-    assert shows_failed_start(shortened) == unshortened_outcome(shows_failed_start, text)
+    assert len(shortened.text) < len(text)
+    assert outcome(parse_log, text) == unshortened_outcome(parse_log, text)
+    assert shows_failed_start(shortened) == shows_failed_start(ShortLog(text))
 
 
 def assert_same_start(text: str) -> None:
     shortened = shorten_log([text], lines_about_starts)
-    assert len(shortened) < len(text)
+    assert len(shortened.text) < len(text)
     expected = unshortened_outcome(explain_startup_log, text)
-    assert outcome(explain_startup_log, shortened) == expected
+    assert outcome(explain_startup_log, text) == expected
 
 
 @pytest.mark.sweep(keep=5)
@@ -111,6 +112,37 @@ def test_random_journal_gives_the_same_result(style: str, seed: int) -> None:
 
     assert_same_kills("".join(journal(kernel_lines(rng), style)[::direction]))
     assert_same_start("".join(journal(kubelet_lines(rng), style)[::direction]))
+
+
+@pytest.mark.parametrize("style", ["short", "json"])
+@pytest.mark.parametrize(
+    ("forward_lines", "has_failed"), [(1000, False), (1501, False), (1502, True), (3000, True)]
+)
+def test_every_line_votes_on_the_order_of_a_partly_reversed_log(
+    style: str, forward_lines: int, has_failed: bool
+) -> None:
+    lines = partly_reversed_journal(reversed_lines=1503, forward_lines=forward_lines)
+    text = "".join(as_json(lines) if style == "json" else lines)
+
+    assert shows_failed_start(shorten_log([text], lines_about_starts)) is has_failed
+    assert_same_start(text)
+    assert_same_kills(text)
+
+
+@pytest.mark.parametrize("program", ["bash", "user", "kube-proxy"])
+def test_another_program_does_not_vote_on_the_order(program: str) -> None:
+    kubelet = journal([*start(7, SUCCESS), *start(8, FAILURE)])
+    other = journal([f"w7 {program}[9]: I0311 CLOCK.000000 9 {ROUTINE}"] * 30_000)[::-20]
+
+    assert shows_failed_start(shorten_log(["".join(kubelet + other)], lines_about_starts))
+
+
+def test_kubelet_in_a_container_votes_on_the_order() -> None:
+    lines = partly_reversed_journal(reversed_lines=1500, forward_lines=3000)
+    lines.insert(0, lines[1499])  # A startup message shows that podman runs kubelet.
+    text = "".join(lines).replace("kubelet[", "podman[")
+
+    assert shows_failed_start(shorten_log([text], lines_about_starts))
 
 
 def test_drift_that_one_start_of_many_names_is_reported() -> None:
@@ -172,7 +204,7 @@ def test_little_remains_of_a_repetitive_log() -> None:
         make_kubelet_journal(size),
         make_crash_loop(size),
     ):
-        assert len(shorten_log(["".join(pieces)], lines_about_kills)) < size / 8
+        assert len(shorten_log(["".join(pieces)], lines_about_kills).text) < size / 8
 
 
 def test_shortened_crash_loop_still_shows_its_failure_to_explain_oom() -> None:

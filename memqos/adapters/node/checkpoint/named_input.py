@@ -20,13 +20,13 @@ from memqos.adapters.fs.files import (
 )
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint.state_files import CheckpointFile, read_named_checkpoint
-from memqos.formats.long_logs import shorten_log
+from memqos.formats.long_logs import ShortLog, shorten_log
 from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
 from memqos.memory_manager.reports.kubelet_log import is_kubelet_log
 
 
-def read_checkpoint_or_log(host: Host, path: str) -> tuple[CheckpointFile, str | None]:
-    """Read a file that the user passed, or ``-``. Also return its text if it is a log."""
+def read_checkpoint_or_log(host: Host, path: str) -> tuple[CheckpointFile, ShortLog | None]:
+    """Read a file that the user passed, or ``-``. If it is a log, also return it shortened."""
     name = "standard input" if path == "-" else path
     with explaining_log_size():
         pieces = read_pieces(path, MAX_LOG_BYTES)
@@ -42,5 +42,5 @@ def read_checkpoint_or_log(host: Host, path: str) -> tuple[CheckpointFile, str |
             file = read_named_checkpoint(host, path)
 
     if file.data and is_kubelet_log(file.data):  # The log was compressed, or in UTF-16.
-        return file, decode_log(file.data, name)
+        return file, shorten_log([decode_log(file.data, name)], lines_about_starts)
     return file, None

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from memqos.adapters.fs.files import MAX_INPUT_BYTES
 from memqos.adapters.fs.host import Host
@@ -62,6 +62,10 @@ from memqos.placement.site import Site, site_of
 from memqos.reporting.findings import Note
 
 
+if TYPE_CHECKING:
+    from memqos.formats.long_logs import ShortLog
+
+
 class InputOverrides(NamedTuple):
     """The files and settings that `read_node_inputs` uses instead of the node's own.
 
@@ -92,7 +96,7 @@ class NodeInputs(NamedTuple):
 
     # What to check. Exactly one of these is set, depending on the file that the user passed.
     validation: ValidationInput | None
-    log: str | None
+    log: ShortLog | None
 
     # That file, or else the node's own checkpoint.
     checkpoint_path: str  # for display
@@ -129,7 +133,7 @@ class _Source(NamedTuple):
     file: CheckpointFile
     root_dir: str  # kubelet's --root-dir
     origin: Origin
-    log: str | None = None  # the text, if the file is a log
+    log: ShortLog | None = None  # set if the file is a log
 
 
 def read_validation_input(root: Root = "/") -> ValidationInput:

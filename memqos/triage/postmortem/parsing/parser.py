@@ -18,7 +18,7 @@ from memqos.base.distributions import TALOS, UPSTREAM, Distribution
 from memqos.errors import InputError
 from memqos.formats.log_documents import Fragment, PlainText
 from memqos.formats.log_envelope import PROBE_EVENT, RUNS_KUBELET, find_api_objects
-from memqos.formats.long_logs import shorten_log
+from memqos.formats.long_logs import ShortLog, as_short_log
 from memqos.formats.quoted_objects import blank_quoted_objects, has_yaml_pods
 from memqos.manifests.pod import Pod
 from memqos.reporting.advice import MissingInput, MissingInputError, SkippedCheck
@@ -114,14 +114,14 @@ class ParsedLog:
     replicas: tuple[Pod, ...] = ()
 
 
-def parse_log(text: str) -> ParsedLog:
+def parse_log(content: str | ShortLog) -> ParsedLog:
     """Find the OOM events in a log of one or more nodes.
 
     Raises:
         InputError: The format is unsupported, the input cannot show whether a kill occurred, or
             it has Pods or Events next to logged kills.
     """
-    text = shorten_log([text], lines_about_kills)
+    text = as_short_log(content, lines_about_kills).text
     lines, objects, unparsed = _split_input(text)
     if is_newest_first(lines):
         lines.reverse()

@@ -10,6 +10,7 @@ import pytest
 from memqos.adapters.fs import file_kinds, files
 from memqos.adapters.node.checkpoint import named_input, state_files
 from tests.support.cases import CASES, check_step, load_case
+from tests.support.long_logs import partly_reversed_journal
 from tests.support.program import memqos
 
 
@@ -142,6 +143,21 @@ def test_refusal_of_a_long_log_says_what_to_pass(
 
     assert result.code == 3
     assert "journalctl --since" in " ".join((result.out + result.err).split())
+
+
+@pytest.mark.parametrize("form", ["file", "pipe", "gzip"])
+def test_long_failed_start_outweighs_a_reversed_healthy_one(form: str, tmp_path: Path) -> None:
+    data = "".join(partly_reversed_journal(reversed_lines=1500, forward_lines=3000)).encode()
+    log = tmp_path / "log"
+    log.write_bytes(gzip.compress(data) if form == "gzip" else data)
+
+    if form == "pipe":
+        result = memqos("validate-checkpoint", "-", stdin=data)
+    else:
+        result = memqos("validate-checkpoint", log)
+
+    assert result.code == 1
+    assert "reservedMemory" in result.out
 
 
 @pytest.mark.parametrize(
