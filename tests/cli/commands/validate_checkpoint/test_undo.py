@@ -1,5 +1,6 @@
 """Follow a printed undo to the letter, with nothing but what the screen says."""
 
+import os
 import re
 import shutil
 from pathlib import Path
@@ -99,6 +100,8 @@ def test_name_of_a_snapshot_does_not_change_its_undo(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
+    # Undo `as_root`, because memqos refuses to save a snapshot in another user's directory.
+    monkeypatch.setattr(os, "geteuid", os.getuid)
     memqos("snapshot", "--root", stopped_node(tmp_path / "node", nodes.k3s, WRONG_FLAGS), "copy")
     shutil.copytree("copy", "k3s")
 
