@@ -114,6 +114,7 @@ def test_random_journal_gives_the_same_result(style: str, seed: int) -> None:
     assert_same_start("".join(journal(kubelet_lines(rng), style)[::direction]))
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("style", ["short", "json"])
 @pytest.mark.parametrize(
     ("forward_lines", "has_failed"), [(1000, False), (1501, False), (1502, True), (3000, True)]
