@@ -22,3 +22,5 @@ jobs:
         python-version: ${{ matrix.python }}
     - run: make test PYTHON=python
     - run: make test-slow PYTHON=python
+    - run: make lint PYTHON=python
+      if: ${{ !cancelled() }}

@@ -40,14 +40,15 @@ def clone(tmp_path: Path) -> Path:
 
 
 def test_make_demo_installs_only_runtime_dependencies(clone: Path) -> None:
-    make_demo, make_test = snippet("README.md", "make demo").splitlines()
+    make_demo, make_test, make_lint = snippet("README.md", "make demo").splitlines()
 
     output = run_shell(make_demo, clone, NEW_USER)
 
     assert verdicts(output) == ["OK", "FAIL", "OK", "OK", "OK", "FAIL", "OK"]
     assert not (clone / ".venv/bin/pytest").exists()
     # The test suite cannot run itself, so CI must.
-    assert make_test.partition("#")[0].strip() in (ROOT / ".ci/run").read_text().splitlines()
+    for command in (make_test, make_lint):
+        assert command.partition("#")[0].strip() in (ROOT / ".ci/run").read_text().splitlines()
 
 
 def test_pip_installs_the_program_the_plugin_and_completion(clone: Path) -> None:
