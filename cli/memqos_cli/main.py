@@ -14,7 +14,7 @@ from memqos_cli.output.help import CONTEXT_SETTINGS, GroupedCommand
 #: Command summaries, by help heading. Each command is a module in `memqos_cli.commands`.
 COMMAND_GROUPS = {
     "Memory Manager (KEP-6232)": {
-        "validate-checkpoint": "Check whether kubelet accepts its memory checkpoint.",
+        "validate-checkpoint": "Check kubelet's configuration and memory checkpoint.",
         "rebaseline-checkpoint": "Repair the checkpoint without draining the node.",
         "reserve-memory": "Calculate reservedMemory, or explain a rejected pod.",
         "derive-tolerance": "Calculate how much NUMA memory a reboot can move.",
