@@ -118,9 +118,18 @@ def test_repair_guide_works_after_the_readme(
         check_screens(ROOT / page, run_command)
 
 
-def test_screens_match_in_the_picture_of_doctor(monkeypatch: pytest.MonkeyPatch) -> None:
-    command = "memqos doctor examples/worker-1/after.tar.gz"
-    picture = ROOT / "docs/static/doctor.svg"
+@pytest.mark.parametrize(
+    ("name", "arguments"),
+    [
+        ("doctor", "examples/worker-1/after.tar.gz"),
+        ("validate-checkpoint", "--root examples/worker-1/rebooted"),
+    ],
+)
+def test_screens_match_in_the_pictures(
+    name: str, arguments: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    command = f"memqos {name} {arguments}"
+    picture = ROOT / f"docs/static/{name}.svg"
     monkeypatch.chdir(ROOT)
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     monkeypatch.setattr("memqos_cli.output.terminal._is_terminal", lambda _: True)
@@ -130,7 +139,7 @@ def test_screens_match_in_the_picture_of_doctor(monkeypatch: pytest.MonkeyPatch)
     console = Console(record=True, width=80, file=io.StringIO())
     screen = Text.from_ansi(f"$ {command}\n{first_paragraphs}\n…")
     console.print(screen, no_wrap=True, overflow="ellipsis")  # A cgroup path takes three lines.
-    svg = console.export_svg(title="", unique_id="doctor")
+    svg = console.export_svg(title="", unique_id=name)
     svg = re.sub(r"@font-face {.*?}\s*", "", svg, flags=re.DOTALL)  # Do not load remote fonts.
 
     if os.environ.get("UPDATE_SCREENS"):
