@@ -116,7 +116,7 @@ class Screen:
         has_summary: Whether to print the summary line. The answer to a question has none.
         risks: The findings whose workloads are listed above the body; see `risks_text`.
         shown_notes: The notes that these parts already show.
-        requested: The missing inputs that a fix or an unchecked input already asks for.
+        requested: The missing inputs that another part of the screen already asks for.
     """
 
     headline: str | Sequence[str] | None = None

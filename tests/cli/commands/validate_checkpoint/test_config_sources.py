@@ -418,3 +418,33 @@ def test_path_of_the_configuration_identifies_talos_unless_the_node_names_anothe
     result = memqos("validate-checkpoint", "--root", root)
 
     assert (result.code, "talosctl" in result.out) == (1, is_talos)
+
+
+@pytest.mark.usefixtures("workstation")
+@pytest.mark.parametrize(("setting", "code"), [("", 0), ("memoryManagerPolicy: Static\n", 1)])
+def test_configuration_alone_lists_the_checks_of_a_node_only_on_request(
+    setting: str, code: int, tmp_path: Path
+) -> None:
+    write_files(tmp_path, {"kubelet.yaml": HEAD + setting})
+    command = ("validate-checkpoint", "--kubelet-config", str(tmp_path / "kubelet.yaml"))
+
+    brief = memqos(*command)
+
+    assert brief.code == code
+    assert "no node was read" in brief.out
+    assert "Not checked" not in brief.out
+    skipped = memqos(*command, "-o", "json").json["skippedChecks"]
+    assert "memory-manager-state" in {item["check"] for item in skipped}
+    for option in ("-v", "-ogithub"):
+        assert "Not checked: the Memory Manager checkpoint" in memqos(*command, option).out
+
+
+def test_configuration_with_a_node_still_lists_the_missing_files(tmp_path: Path) -> None:
+    root = copy_node("cpu-state", tmp_path)
+    (root / KUBELET / "cpu_manager_state").unlink()
+    config = root / KUBELET / "config.yaml"
+
+    result = memqos("validate-checkpoint", "--root", root, "--kubelet-config", config)
+
+    assert "Not checked: the CPU Manager checkpoint" in result.out
+    assert "no node was read" not in result.out
