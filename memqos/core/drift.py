@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import NoReturn
 
 from attrs import frozen
 
@@ -26,6 +27,10 @@ class DriftResult:
     exceeded_nodes: tuple[int, ...]
     added_nodes: tuple[int, ...]
     removed_nodes: tuple[int, ...]
+
+    def __bool__(self) -> NoReturn:
+        """Raise TypeError, because ``if compare_drift(...)`` would be true for any drift."""
+        raise TypeError("a DriftResult has no truth value; test 'result.within_tolerance'")
 
     @property
     def within_tolerance(self) -> bool:

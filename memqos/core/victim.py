@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from math import inf
-from typing import Literal
+from typing import Literal, NoReturn
 
 from attrs import evolve, field, frozen
 
@@ -136,6 +136,10 @@ class Selection:
     scored: tuple[ScoredCandidate, ...]
     tied: tuple[ScoredCandidate, ...] = ()
     strict: bool = True
+
+    def __bool__(self) -> NoReturn:
+        """Raise TypeError, because ``if select_victim(...)`` would be true without a victim."""
+        raise TypeError("a Selection has no truth value; test 'selection.victim is not None'")
 
     @property
     def error(self) -> str | None:

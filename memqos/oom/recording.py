@@ -121,7 +121,7 @@ class ReplayedSample:
 
         The value is None if there is no such pod, or if the trigger did not fire.
         """
-        scored = self.selection.scored if self.selection else ()
+        scored = () if self.selection is None else self.selection.scored
         exempt = [
             item.candidate
             for item in scored

@@ -127,6 +127,35 @@ def test_dry_run_reports_the_victim_on_every_output(mount: Path, tmp_path: Path)
     assert replayed.json["summary"]["outcomes"] == {"fire": 2}
 
 
+@pytest.mark.parametrize(
+    ("limit", "outcome", "victims", "row"),
+    [
+        ("max", "dry-run", {f"/sys/fs/cgroup/{VICTIM}"}, "1234abcd"),
+        ("10", "none", set(), "no eligible pod"),  # The default ranking spares a pod with a limit.
+    ],
+)
+def test_watch_and_replay_report_a_trigger_with_and_without_a_victim(
+    mount: Path, limit: str, outcome: str, victims: set[str], row: str
+) -> None:
+    (mount / VICTIM / "memory.max").write_text(f"{limit}\n")
+    actions, recording = mount.parent / "actions.jsonl", mount.parent / "recording.jsonl"
+    config = config_file(mount.parent)
+
+    watched = memqos(
+        *("watch-oom", "--cgroup-root", mount, "--once", "--config", config),
+        *("--actions", actions, "--record", recording),
+    )
+    screen = memqos("replay-oom", recording, "--config", config)
+    document = memqos("replay-oom", recording, "--config", config, "-o", "json").json
+
+    assert (watched.code, watched.err) == (1, "")
+    assert {json.loads(line)["outcome"] for line in actions.read_text().splitlines()} == {outcome}
+    assert screen.code == 0
+    assert row in screen.out
+    assert set(document["summary"]["victims"]) == victims
+    assert document["steps"][0]["largestExempt"]["memoryCurrent"] == 9
+
+
 @pytest.mark.sweep
 @pytest.mark.parametrize("kind", ["pipe", "text"])
 def test_dry_run_tolerates_an_invalid_cgroup_procs(mount: Path, tmp_path: Path, kind: str) -> None:

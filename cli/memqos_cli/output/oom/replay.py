@@ -171,7 +171,7 @@ def _trigger_table(
 ) -> str:
     rows = []
     for step in steps:
-        victim = step.selection.victim if step.selection else None
+        victim = None if step.selection is None else step.selection.victim
         name = "no eligible pod"
         if victim is not None:
             name = victim.path if is_wide else cgroup_label(victim.path, pod_names)
