@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NoReturn
 
-from attrs import frozen
+from attrs import field, frozen
 
 from memqos.base.arguments import require_type
 from memqos.core._arguments import validate_unsigned
@@ -23,7 +23,7 @@ class DriftResult:
         removed_nodes: The recorded NUMA nodes that no longer exist.
     """
 
-    drift_bytes: Mapping[int, int]
+    drift_bytes: Mapping[int, int] = field(hash=False)  # A dict has no hash, but == compares it.
     exceeded_nodes: tuple[int, ...]
     added_nodes: tuple[int, ...]
     removed_nodes: tuple[int, ...]
