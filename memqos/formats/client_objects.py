@@ -24,7 +24,7 @@ class ClientObject(Protocol):
 
 #: Kubernetes objects: YAML or JSON text, one object, or several.
 ManifestInput = Union[
-    str, Mapping[str, Any], ClientObject, Iterable[Union[Mapping[str, Any], ClientObject]]
+    str, Mapping[str, Any], ClientObject, Iterable[Union[Mapping[str, Any], ClientObject, None]]
 ]
 
 FORMAT_HINT = "pass the output of 'kubectl get -o yaml' or 'helm template'"
@@ -55,6 +55,8 @@ def to_documents(manifests: object, name: str) -> Iterable[Document]:
         raise TypeError(f"{name} is of type {actual}; expected text, {OBJECT_FORMS}")
     documents = []
     for number, item in enumerate(manifests, 1):
+        if item is None:  # Helm emits empty documents, which yaml.safe_load_all yields as None.
+            continue
         if not is_object(item):
             hint = ". Join YAML strings with --- instead" if isinstance(item, str) else ""
             actual = type(item).__name__

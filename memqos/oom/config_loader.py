@@ -82,10 +82,12 @@ def load_source(source: _Source) -> TalosFile:
     )
 
 
-def load_patches(patches: Iterable[_Source]) -> list[Mapping[str, Any]]:
+def load_patches(patches: Iterable[_Source | None]) -> list[Mapping[str, Any]]:
     """Return the OOMConfig documents of patches, or raise InputError if a patch has none."""
     documents = []
     for number, patch in enumerate(patches, start=1):
+        if patch is None:  # This is how yaml.safe_load_all yields an empty document.
+            continue
         try:
             documents += find_configs(patch)
         except InputError as error:

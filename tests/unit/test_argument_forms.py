@@ -9,16 +9,25 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from attrs import evolve
 
 from memqos import (
+    Status,
     audit_cgroups,
+    explain_oom,
     parse_kubelet,
     parse_manifests,
     plan_cgroups,
     validate_checkpoint,
 )
-from memqos.adapters import audit_node, read_cgroups, read_validation_input, select_node_victim
+from memqos.adapters import (
+    audit_node,
+    diagnose_node,
+    read_cgroups,
+    read_validation_input,
+    select_node_victim,
+)
 from memqos.errors import InputError
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.reader import read_argument
@@ -236,3 +245,34 @@ def test_pods_without_their_findings_are_refused(function: str) -> None:
 def test_empty_collection_checks_only_the_configuration() -> None:
     assert plan_cgroups(CONFIG, pods=[]).report.status() == "OK"
     assert plan_cgroups(CONFIG, pods=parse_manifests([])).report.status() == "UNKNOWN"
+
+
+def with_empty_documents(document: object) -> Iterator[Any]:
+    """Load a document between two templates that Helm rendered as nothing."""
+    return yaml.safe_load_all(f"---\n# Source: a.yaml\n---\n{json.dumps(document)}\n---\n")
+
+
+@pytest.mark.parametrize(
+    "check",
+    [
+        lambda pods: plan_cgroups(CONFIG, pods=pods),
+        lambda pods: plan_cgroups(CONFIG, pods=parse_manifests(pods)),
+        lambda pods: audit_cgroups(read_cgroups(SNAPSHOT), CONFIG, pods=pods),
+        lambda pods: audit_node(SNAPSHOT, pods=pods),
+        lambda pods: diagnose_node(SNAPSHOT, pods=pods),
+        lambda pods: explain_oom(None, pods),
+        lambda pods: explain_oom("[    0.000000] Linux version 6.12.0\n", pods),
+    ],
+    ids=["plan", "parse", "audit-tree", "audit-node", "diagnose", "explain-pods", "explain-log"],
+)
+def test_empty_documents_among_pods_are_skipped(check: Callable[[Any], Any]) -> None:
+    assert check(with_empty_documents(RUNNING)).to_dict() == check(RUNNING).to_dict()
+
+
+def test_empty_documents_among_oom_configs_are_skipped() -> None:
+    assert parse_oom_config(with_empty_documents(OOM_CONFIG)).ranking.text == "1.0"
+    assert parse_oom_config(patches=with_empty_documents(OOM_CONFIG)).ranking.text == "1.0"
+
+
+def test_plan_of_only_empty_documents_is_unknown() -> None:
+    assert plan_cgroups(CONFIG, pods=[None]).report.status() is Status.UNKNOWN
