@@ -75,6 +75,42 @@ def test_pods_without_a_log_get_the_answer_of_the_command(
     assert returned | {"findings": None} == printed | {"findings": None}  # They name the input.
 
 
+@pytest.mark.parametrize("log", [None, QUIET_LOG])
+@pytest.mark.parametrize("form", FORMS)
+def test_pending_pod_has_no_kills(form: str, log: str | None) -> None:
+    pod = replica(0, node="") | {"status": {"phase": "Pending"}}
+
+    analysis = explain_oom(log, FORMS[form](pod_list(pod)))
+
+    assert (analysis.kills, analysis.report.status()) == ((), Status.OK)
+
+
+def test_pending_pod_reports_the_kill_of_its_init_container() -> None:
+    pod = replica(0)
+    pod["spec"] |= {"initContainers": pod["spec"]["containers"], "containers": [{"name": "main"}]}
+    statuses = pod["status"]["containerStatuses"]
+    pod["status"] = {"phase": "Pending", "initContainerStatuses": statuses}
+
+    assert [kill.container for kill in explain_oom(None, pod).kills] == ["app"]
+
+
+@pytest.mark.parametrize(
+    "pods",
+    [
+        [],
+        [None],
+        pod_list(),
+        replica(0) | {"status": {}},
+        replica(0) | {"status": {"phase": "Running"}},
+        json.dumps(replica(0) | {"kind": "Sandbox", "status": {"phase": "Pending"}}),
+        json.dumps(pod_list({"spec": {"volumeName": "data"}, "status": {"phase": "Pending"}})),
+    ],
+)
+def test_objects_that_cannot_show_a_kill_are_refused(pods: Any) -> None:
+    with pytest.raises(InputError):
+        explain_oom(None, pods)
+
+
 def test_manifests_for_one_node_have_only_its_kills() -> None:
     pods = parse_manifests([replica(0), replica(1, node="other")], node_name="other")
 
