@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from attrs import field, frozen
 
@@ -60,6 +60,13 @@ class Hugepages:
         return self.pages * self.page_size_kib * 1024 & UINT64
 
 
+def _to_hugepages(hugepages: Sequence[Hugepages] | None) -> tuple[Hugepages, ...] | None:
+    if hugepages is None:
+        return None
+    require_items(hugepages, Hugepages, "hugepages")
+    return tuple(hugepages)
+
+
 @frozen
 class NUMANode:
     """One NUMA node.
@@ -73,15 +80,18 @@ class NUMANode:
 
     id: int = field(converter=plain_int)
     memory_bytes: int = field(converter=plain_int)
-    hugepages: tuple[Hugepages, ...] | None
+    hugepages: tuple[Hugepages, ...] | None = field(converter=_to_hugepages)
     has_cpus: bool = field(default=True, converter=plain_scalar)
 
     def __attrs_post_init__(self) -> None:
         require_unsigned(self.id, "id")
         require_unsigned(self.memory_bytes, "memory_bytes")
         require_booleans(has_cpus=self.has_cpus)
-        if self.hugepages is not None:
-            require_items(self.hugepages, Hugepages, "hugepages")
+
+
+def _to_nodes(nodes: Sequence[NUMANode]) -> tuple[NUMANode, ...]:
+    require_items(nodes, NUMANode, "nodes")
+    return tuple(nodes)
 
 
 @frozen
@@ -93,11 +103,10 @@ class Machine:
         capacity_bytes: MemTotal of the entire machine.
     """
 
-    nodes: tuple[NUMANode, ...]
+    nodes: tuple[NUMANode, ...] = field(converter=_to_nodes)
     capacity_bytes: int = field(converter=plain_int)
 
     def __attrs_post_init__(self) -> None:
-        require_items(self.nodes, NUMANode, "nodes")
         require_unsigned(self.capacity_bytes, "capacity_bytes")
         if len({node.id for node in self.nodes}) != len(self.nodes):
             raise InputError("nodes must have distinct IDs")
