@@ -66,6 +66,9 @@ def validation_metrics(
 
 def _verdict_gauges(decision: ValidationResult) -> list[Metric]:
     tolerance = decision.tolerance
+    drifts = tuple(
+        ({"numa_node": str(node)}, size) for node, size in decision.drift_metric.items()
+    )
     return [
         gauge(
             "kubelet_memory_manager_drift_tolerance_bytes",
@@ -75,9 +78,12 @@ def _verdict_gauges(decision: ValidationResult) -> list[Metric]:
         gauge(
             "kubelet_memory_manager_drift_bytes",
             "Absolute drift of a NUMA node's memory at kubelet's last successful start.",
-            tuple(
-                ({"numa_node": str(node)}, size) for node, size in decision.drift_metric.items()
-            ),
+            drifts,
+        ),
+        gauge(
+            "kubelet_memory_manager_memory_drift_bytes",
+            "Same as kubelet_memory_manager_drift_bytes, as KEP-6232 named it in September 2026.",
+            drifts,
         ),
         gauge(
             "memqos_checkpoint_verdict",

@@ -105,6 +105,16 @@ def test_missing_iomem_exits_3_if_the_verdict_depends_on_it(name: str, tmp_path:
     assert "--drift-tolerance" in result.err
 
 
+def test_drift_metric_has_both_names_from_kep_6232(tmp_path: Path) -> None:
+    root, file = Path(__file__).parents[4] / "examples/kep-6232", tmp_path / "memqos.prom"
+
+    memqos(COMMAND, "--root", root, "--textfile", file)
+
+    metrics = samples(file.read_text())
+    assert metrics[DRIFT_METRIC] == {("0",): 38559744, ("1",): 38559744}
+    assert metrics["kubelet_memory_manager_memory_drift_bytes"] == metrics[DRIFT_METRIC]
+
+
 def test_textfile_reports_unknown_when_iomem_is_hidden(tmp_path: Path) -> None:
     (tmp_path / "iomem").write_text("00000000-00000000 : Kernel code\n")
     root, file = Path(__file__).parents[4] / "examples/kep-6232", tmp_path / "memqos.prom"
