@@ -96,9 +96,18 @@ def _api_row(qualified_name: str, value: Any) -> tuple[str, ...]:
     source = Path(inspect.getfile(inspect.unwrap(value))).relative_to(ROOT).as_posix()
     summary = value.__doc__.partition("\n")[0].replace("``", "`")
     if isinstance(value, type) and (members := public_members(value)):
-        names = (f"{item}()" if callable(getattr(value, item, None)) else item for item in members)
+        names = (item + _parameter_list(getattr(value, item, None)) for item in members)
         summary += "<br>Members: " + ", ".join(f"`{item}`" for item in names)
-    return f"[`{name}`](../{source})", f"`{module}`", summary
+    return f"[`{name}{_parameter_list(value)}`](../{source})", f"`{module}`", summary
+
+
+def _parameter_list(value: object) -> str:
+    """Return text such as ``(root, *, write)`` for a function or method, and otherwise nothing."""
+    if not inspect.isfunction(value):
+        return ""
+    parameters = inspect.signature(value).parameters.values()
+    bare = [inspect.Parameter(item.name, item.kind) for item in parameters if item.name != "self"]
+    return str(inspect.Signature(bare))
 
 
 def _page(title: str, introduction: str, sections: Iterable[str]) -> str:

@@ -106,6 +106,19 @@ def test_guide_shows_every_public_function() -> None:
     assert {function.__name__ for function in FUNCTIONS} - called == set()
 
 
+@pytest.mark.parametrize("name", ["machine", "proposed_version", 'evidence["certain"]'])
+def test_guide_mentions_what_its_examples_leave_out(name: str) -> None:
+    assert f"`{name}`" in GUIDE.read_text()
+
+
+def test_api_page_shows_the_parameters_of_every_function() -> None:
+    shown = dict(re.findall(r"`(\w+)\((.*?)\)`", (ROOT / "docs/api.md").read_text()))
+
+    assert shown["compare_drift"] == "recorded, current, *, tolerance_bytes"
+    assert shown["json_patch"] == "pod"
+    assert {function.__name__ for function in FUNCTIONS} <= shown.keys()
+
+
 def test_every_type_in_a_public_signature_is_public() -> None:
     hints = (hint for function in FUNCTIONS for hint in get_type_hints(function).values())
     classes = {item for hint in hints for item in types_in(hint) if inspect.isclass(item)}

@@ -226,6 +226,30 @@ def test_documented_program_passes_its_assertions(
     runpy.run_path(str(program))
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ("0.9", "0.8", "values will change"),
+        ("0.9", "1.5", "No preview: error"),
+        ("({},", '({"memoryThrottlingFactor": 1.5},', "No preview: error"),
+        ("pods=pods", 'pods=pods, proposed_version="1.38"', "version is unknown"),
+    ],
+)
+def test_documented_preview_prints_the_changes_or_why_there_is_no_answer(
+    old: str, new: str, expected: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    blocks = code_blocks(ROOT / "docs/library.md", "python")
+    (source,) = (block for block in blocks if "proposed_config" in block)
+    program = tmp_path / "program.py"
+    program.write_text(source.replace(old, new), encoding="utf-8")
+    monkeypatch.chdir(ROOT)
+
+    with redirect_stdout(io.StringIO()) as out:
+        runpy.run_path(str(program))
+
+    assert expected in out.getvalue()
+
+
 def test_docstring_examples_pass_with_only_public_names() -> None:
     names = {name.rpartition(".")[2]: item for name, item in exports().items() if callable(item)}
     finder, runner = doctest.DocTestFinder(), doctest.DocTestRunner()
