@@ -85,6 +85,14 @@ def test_pending_pod_has_no_kills(form: str, log: str | None) -> None:
     assert (analysis.kills, analysis.report.status()) == ((), Status.OK)
 
 
+@pytest.mark.parametrize("missing", ["kind", "spec"])
+def test_pending_pod_is_recognized_by_its_kind_or_its_spec(missing: str) -> None:
+    pod = replica(0) | {"status": {"phase": "Pending"}}
+    del pod[missing]
+
+    assert explain_oom(None, json.dumps(pod_list(pod))).kills == ()
+
+
 def test_pending_pod_reports_the_kill_of_its_init_container() -> None:
     pod = replica(0)
     pod["spec"] |= {"initContainers": pod["spec"]["containers"], "containers": [{"name": "main"}]}
