@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from memqos.errors import InputError
-from memqos.manifests.node import NodeFacts, parse_node
+from memqos.manifests.node import NodeFacts, parse_node, resolve_node
 
 
 def test_parse_node_returns_capacity_swap_and_kernel() -> None:
@@ -51,3 +51,11 @@ def test_invalid_node_field_raises_with_its_json_path(status: Any, path: str) ->
         parse_node({"metadata": {"name": "n"}, "status": status})
 
     assert caught.value.path == path
+
+
+def test_largest_node_is_selected_although_another_has_no_name() -> None:
+    nodes = [NodeFacts(capacity_bytes=1 << 30), NodeFacts(name="large", capacity_bytes=8 << 30)]
+
+    facts, _ = resolve_node(nodes, NodeFacts())
+
+    assert (facts.name, facts.capacity_bytes, facts.is_assumed) == ("large", 8 << 30, True)
