@@ -12,6 +12,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from attrs import frozen
@@ -23,6 +24,11 @@ from memqos.manifests.pod import Pod
 from memqos.manifests.rendering import has_template_syntax
 from memqos.manifests.workload import Workload
 from memqos.reporting.findings import Location
+
+
+# Captures "web|api" in "(web|api)-prod" or "(?:web|api)-prod".
+_INNERMOST_GROUP = re.compile(r"\((?:\?:)?([^()]*)\)")
+_MAX_ADDED_CHARACTERS = 2000
 
 
 class Patch(NamedTuple):
@@ -165,13 +171,40 @@ def _may_select(selector: Mapping[str, object], pod: Pod, base: object) -> bool:
     """Return whether a selector matches a workload's kind, and its name in the output or base."""
     names = {pod.name, str(lookup(base, "metadata", "name") or pod.name)}
     kind = pod.kind.partition(".")[0]
-    return _selects(selector.get("kind"), [kind]) and _selects(selector.get("name"), names)
+    return selects(selector.get("kind"), [kind]) and selects(selector.get("name"), names)
 
 
-def _selects(pattern: object, names: Collection[str]) -> bool:
+def selects(pattern: object, names: Collection[str]) -> bool:
     """Match the usual forms of a selector's regular expression. Running it could hang."""
-    globs = str(pattern or "*").replace(".*", "*").split("|")
-    return any(fnmatchcase(name, glob.strip("^()$")) for glob in globs for name in names)
+    globs = _as_globs(str(pattern or "*"))
+    try:
+        return any(fnmatchcase(name, glob) for glob in globs for name in names)
+    except re.error:  # Python 3.9 rejects a range such as [z-a].
+        return False
+
+
+@lru_cache(maxsize=256)
+def _as_globs(pattern: str) -> frozenset[str]:
+    """Convert a pattern such as ``(web|api)-.*`` to the globs ``web-*`` and ``api-*``.
+
+    Each group multiplies their number, so a pull request could ask for billions in one line.
+    A pattern that grows too much therefore has no globs, and matches nothing.
+    """
+    pending = [pattern.replace(".*", "*")]
+    globs: set[str] = set()
+    expanded_length = 0
+    while pending:
+        text = pending.pop()
+        if group := _INNERMOST_GROUP.search(text):
+            for choice in group[1].split("|"):
+                expanded = text[: group.start()] + choice + text[group.end() :]
+                expanded_length += len(expanded) + 1
+                if expanded_length > len(pattern) + _MAX_ADDED_CHARACTERS:
+                    return frozenset()
+                pending.append(expanded)
+        else:
+            globs.update(choice.strip("^$") for choice in text.split("|"))
+    return frozenset(globs)
 
 
 def _is_certain(selector: Mapping[str, object], namespace: str) -> bool:
@@ -179,7 +212,7 @@ def _is_certain(selector: Mapping[str, object], namespace: str) -> bool:
     if selector.get("labelSelector") or selector.get("annotationSelector"):
         return False
     # A patch that names no workload may belong to another base, and apply only there.
-    return bool(selector.get("name")) and _selects(selector.get("namespace"), [namespace])
+    return bool(selector.get("name")) and selects(selector.get("namespace"), [namespace])
 
 
 def _read_assignments(

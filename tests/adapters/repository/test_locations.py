@@ -123,6 +123,7 @@ ADDED_CONTAINER = {"name": "log", "resources": {"requests": {"cpu": 2}, "limits"
         ([{"path": "outdented.yaml"}], "outdented.yaml"),
         ([SMALL_BY_LABEL, patch_entry("same.yaml", labelSelector="a=b")], "kustomization.yaml"),
         ([patch_entry("small.yaml", name="w.+")], "kustomization.yaml"),
+        ([patch_entry("small.yaml", name="(we|jo)b")], "small.yaml"),
     ],
 )
 def test_finding_points_to_the_patch_with_the_value_or_else_to_the_kustomization(
