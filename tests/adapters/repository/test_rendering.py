@@ -684,3 +684,25 @@ def test_baseline_entry_without_a_target_accepts_the_same_file_in_a_new_overlay(
     reported = {item["pod"] for item in result.json["findings"]}
     assert reported == (set() if is_accepted else {"Deployment/default/web@new"})
     assert "the baseline has" not in result.err
+
+
+@pytest.mark.parametrize(("folder", "plan_code"), [("files", 0), ("deploy", 1)])
+def test_template_that_its_chart_never_loads_is_named_and_fails_to_protect(
+    folder: str, plan_code: int
+) -> None:
+    write_files(
+        {
+            "Chart.yaml": CHART,
+            "templates/_load.tpl": '{{ define "load" }}{{ printf "files/%s" . }}{{ end }}',
+            "templates/db.yaml": '{{ .Files.Get (include "load" "db.txt") }}',
+            "files/db.txt": deployment(name="db"),
+            f"{folder}/web.yaml": deployment(None, "{{ .Release.Name }}"),
+        }
+    )
+
+    planned = memqos("plan-cgroups", ".", "--fail-on", "not-rendered")
+    protected = memqos("list-killable", ".", "--protect", "*/*")
+
+    assert (planned.code, protected.code) == (plan_code, 3)
+    assert f"{folder}/web.yaml" in planned.out + planned.err
+    assert f"{folder}/web.yaml" in protected.out + protected.err
