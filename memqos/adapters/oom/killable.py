@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
 from attrs import evolve
 
+from memqos.adapters.manifests import deployers_in_file
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
@@ -15,7 +16,12 @@ from memqos.manifests.resolve import NO_WORKLOADS, Admitted, admit, admit_valid
 from memqos.memory_qos.plan.target_report import unapplied_limit_range_notes
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_check import ConfigCheck
-from memqos.oom.killable import KillablePods, check_killable, check_unrendered_releases
+from memqos.oom.killable import KillablePods, check_killable
+from memqos.oom.unseen_pods import (
+    check_deployers,
+    check_unstated_namespaces,
+    with_patched_pods_unknown,
+)
 from memqos.reporting.findings import Note, Report
 
 
@@ -38,9 +44,12 @@ def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> 
     }
     inputs = sum((item.report for item in admitted.values()), scan.report)
     inputs += Report(notes=unapplied_limit_range_notes(scan.targets, admitted))
-    # A file or a pipe can be Flux's rendered output, which has both the releases and their pods.
-    if any(map(os.path.isdir, scan.paths)):
-        inputs += check_unrendered_releases(inputs, protected)
+    # A file or a pipe can be Flux's rendered output, which has both Flux's objects and the
+    # workloads that they create or patch.
+    patches = []
+    if protected and any(map(os.path.isdir, scan.paths)):
+        inputs += check_deployers(_skipped_kinds(scan), protected)
+        patches = [patch for target in scan.targets.values() for patch in target.flux_patches]
     # A target without pods needs no note.
     inputs = evolve(inputs, notes=(note for note in inputs.notes if note != NO_WORKLOADS))
 
@@ -54,6 +63,11 @@ def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> 
         reasons = (note for note in notes if note != NO_WORKLOADS and not note.is_detail)
         reason = next(reasons, NO_WORKLOADS)
         raise InputError(f"{error}: {reason.message}", source=scan.paths[0]) from None
+    paths = set(_paths_without_namespace(scan))
+    inputs += check_unstated_namespaces(
+        [pod for pod in result.pods if pod.pod in paths], protected
+    )
+    result = with_patched_pods_unknown(result, patches, protected)
     return evolve(result, report=result.report + inputs)
 
 
@@ -76,3 +90,20 @@ def _admit_rendered(target: ManifestSet) -> Admitted:
         for path, error in errors.items()
     )
     return evolve(admitted, report=admitted.report + Report(unchecked=unchecked))
+
+
+def _skipped_kinds(scan: Scan) -> set[str]:
+    kinds = set(scan.plain.unknown_kinds)  # These include the kinds of the rendered targets.
+    # An Application with "name: {{ name }}" cannot be parsed, so the scan has not counted it.
+    for file in set(scan.record.omissions.documents) & scan.inventory.files.keys():
+        kinds.update(deployers_in_file(file))
+    return kinds
+
+
+def _paths_without_namespace(scan: Scan) -> Iterator[str]:
+    for name, target in scan.targets.items():
+        # memqos passes no namespace to Helm, which renders {{ .Release.Namespace }} as "default".
+        is_chart = target is not scan.plain and scan.record.targets[name].is_chart
+        for path, workload in target.definitions.items():
+            if not workload.has_namespace or (is_chart and workload.pod.namespace == "default"):
+                yield path

@@ -1,5 +1,6 @@
 """Run ``list-killable`` on repositories, with the real Helm and Kustomize."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -144,3 +145,99 @@ def test_wildcard_is_unknown_in_a_directory_with_a_helm_release(
     write_files({"app/kustomization.yaml": "resources: [all.yaml]", "app/all.yaml": manifests})
 
     assert memqos("list-killable", *arguments).code == code
+
+
+@pytest.mark.parametrize(
+    ("group", "kind", "name", "code"),
+    [
+        ("argoproj.io", "ApplicationSet", "cni", 3),
+        ("argoproj.io", "Application", "{{ name }}-cni", 3),
+        ("helm.cattle.io", "HelmChart", "cni", 3),
+        ("source.toolkit.fluxcd.io", "HelmChart", "cni", 0),
+        ("app.k8s.io", "Application", "cni", 0),
+        ("app.k8s.io", "Application", "{{ name }}-cni", 0),
+    ],
+)
+def test_group_and_kind_decide_whether_a_wildcard_is_unknown(
+    group: str, kind: str, name: str, code: int
+) -> None:
+    manifest = f"apiVersion: {group}/v1\nkind: {kind}\nmetadata:\n  name: {name}\n"
+    write_files({"cni.yaml": manifest, "web.yaml": deployment()})
+
+    assert (protect("default/*").code, protect("default/web").code) == (code, 0)
+
+
+@pytest.mark.parametrize(
+    ("file", "namespace", "limit", "pattern", "code"),
+    [
+        ("vip.yaml", "", None, "infra/*", 3),
+        ("vip.yaml", "", None, "infra/d*", 0),
+        ("vip.yaml", "", None, "infra/dns", 0),
+        ("vip.yaml", "", None, "default/vip", 1),
+        ("vip.yaml", "", "1Gi", "infra/*", 0),
+        ("vip.yaml", "default", None, "infra/*", 0),
+        ("templates/vip.yaml", "{{ .Release.Namespace }}", None, "infra/*", 3),
+        ("templates/vip.yaml", "network", None, "infra/*", 0),
+    ],
+)
+def test_wildcard_is_unknown_if_only_an_unstated_namespace_hides_a_killable_pod(
+    file: str, namespace: str, limit: str | None, pattern: str, code: int
+) -> None:
+    vip = deployment(limit, f"vip, namespace: '{namespace}'")
+    dns = deployment(name="dns, namespace: infra")
+    write_files({"Chart.yaml": CHART, file: vip, "dns.yaml": dns})
+
+    assert protect(pattern).code == code
+
+
+def test_piped_workload_without_a_namespace_makes_a_wildcard_unknown() -> None:
+    manifests = f"{deployment(None)}---\n{deployment(name='dns, namespace: infra')}"
+
+    assert memqos("list-killable", "-", "--protect", "infra/*", stdin=manifests.encode()).code == 3
+
+
+def flux_object(spec: dict[str, object]) -> str:
+    is_release = "postRenderers" in spec
+    group, kind = ("helm", "HelmRelease") if is_release else ("kustomize", "Kustomization")
+    head = f"apiVersion: {group}.toolkit.fluxcd.io/v1\nkind: {kind}\nmetadata: {{name: web}}"
+    return f"{head}\nspec: {json.dumps(spec)}\n"
+
+
+def removal(name: str, field: str = "containers/0/resources") -> dict[str, object]:
+    patch = f"- op: remove\n  path: /spec/template/spec/{field}"
+    return {"target": {"name": name}, "patch": patch}
+
+
+@pytest.mark.parametrize(
+    ("spec", "code"),
+    [
+        ({"patches": [{"patch": deployment("null")}]}, 3),
+        ({"patches": [removal("(we|jo)b")]}, 3),
+        ({"patches": [removal("web", "initContainers/0/resources")]}, 3),
+        ({"patchesJson6902": [removal("web")]}, 3),
+        ({"patchesStrategicMerge": [{"metadata": {"name": "web"}, "containers": []}]}, 3),
+        ({"postRenderers": [{"kustomize": {"patches": [removal("web")]}}]}, 3),
+        ({"patches": [removal("web-cache"), removal("web", "affinity")]}, 0),
+        ({"patches": 1, "postRenderers": [None]}, 0),
+    ],
+)
+def test_exact_name_is_unknown_if_one_flux_patch_mentions_it_and_containers(
+    spec: dict[str, object], code: int
+) -> None:
+    write_files({"web.yaml": deployment(), "flux/sync.yaml": flux_object(spec)})
+    write_files({"flux/kustomization.yaml": "resources: [sync.yaml]"})
+
+    assert protect("default/web").code == code
+
+
+@pytest.mark.parametrize(
+    ("limit", "pattern", "code"),
+    [("1Gi", "default/web", 3), ("1Gi", "default/db", 0), (None, "default/*", 1)],
+)
+def test_flux_patch_changes_neither_a_failure_nor_another_workload(
+    limit: str | None, pattern: str, code: int
+) -> None:
+    write_files({"web.yaml": deployment(limit), "db.yaml": deployment(name="db")})
+    write_files({"flux/kustomization.yaml": flux_object({"patches": [removal("web")]})})
+
+    assert protect(pattern).code == code
