@@ -1,45 +1,81 @@
 """Refuse to call pods protected if the cluster may run something that the manifests do not show.
 
 `check_killable` judges the workloads as they are written. The tool that deploys them can add
-others, choose their namespace, or patch away a limit. Each check here can make a result that
-passes UNKNOWN, and leaves a failure as it is.
+others, choose their namespace, or patch away a limit. Each such doubt makes a result that passes
+UNKNOWN, and leaves a failure as it is.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from attrs import evolve
 
 from memqos.base.wording import format_names, join_words
 from memqos.manifests.gitops import DEPLOYERS, FluxPatch
 from memqos.oom.killable import KillablePod, KillablePods
+from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note, Report, object_path
 
 
 # The pods of shop/db have names such as db-0, so its exact name matches nothing in a pod list.
 _USE_POD_LIST = "use a wildcard on the output of 'kubectl get pods -A -o json'"
-_USE_EXACT_NAMES = f"Protect each workload by its exact name, or {_USE_POD_LIST}"
 
 
-def check_deployers(kinds: Collection[str], protected: Collection[str]) -> Report:
-    """Return an inconclusive report if there is a wildcard, and `kinds` has one of `DEPLOYERS`.
+def with_doubts(
+    result: KillablePods,
+    protected: Collection[str],
+    *,
+    kinds: Collection[str],
+    patches: Sequence[FluxPatch],
+    without_namespace: Collection[str],
+) -> KillablePods:
+    """Add one message that says why the protected pods may differ, and how to find out.
 
-    An exact name needs no such check: its workload is either found, or reported as missing.
+    Args:
+        result: The result for the manifests as they are written.
+        protected: Glob patterns for the ``namespace/name`` of pods that must not be killed.
+        kinds: The qualified kinds of the objects that are not workloads.
+        patches: The Flux patches, none of which was applied.
+        without_namespace: The `KillablePod.pod` of each workload that states no namespace.
     """
+    pods = tuple(_unknown_if_patched(pod, patches, protected) for pod in result.pods)
+    doubts = [
+        *_deployer_doubts(kinds, protected),
+        *_namespace_doubts([pod for pod in pods if pod.pod in without_namespace], protected),
+    ]
+    advice = f"protect each workload by its exact name, or {_USE_POD_LIST}"
+    if reasons := {pod.reason for pod, written in zip(pods, result.pods) if pod != written}:
+        doubts.append(min(reasons))  # One example is enough: each such pod is listed as unknown.
+        advice = _USE_POD_LIST  # An exact name would be just as doubtful.
+    if not doubts:
+        return result
+
+    # This message replaces the general ones about custom resources. The one about HelmReleases
+    # advises piping Flux's output, which can lack a release and would then pass.
+    replaced = (MissingInput.GENERATED_PODS, MissingInput.RENDERED_RELEASES)
+    report = evolve(
+        result.report,
+        notes=(item for item in result.report.notes if item.needs not in replaced),
+        skipped=(item for item in result.report.skipped if item.needs not in replaced),
+    )
+    message = f"{'. Also, '.join(doubts)}. To get an answer, {advice}"
+    return KillablePods(pods=pods, report=report + Report(unchecked=[Note(message)]))
+
+
+def _deployer_doubts(kinds: Collection[str], protected: Collection[str]) -> Iterator[str]:
+    # An exact name needs no such check: its workload is either found, or reported as missing.
     wildcards = _wildcards(protected)
     deployers = [f"{name}s" for kind, name in DEPLOYERS.items() if kind in kinds]
-    if not (wildcards and deployers):
-        return Report()
-    message = (
-        f"the {join_words(deployers)} in these manifests might create more pods that match "
-        f"{join_words(wildcards)}. {_USE_EXACT_NAMES}"
-    )
-    return Report(unchecked=[Note(message)])
+    if wildcards and deployers:
+        yield (
+            f"the {join_words(deployers)} in these manifests might create more pods that match "
+            f"{format_names(wildcards)}"
+        )
 
 
-def check_unstated_namespaces(pods: Sequence[KillablePod], protected: Collection[str]) -> Report:
-    """Return an inconclusive report if a killable pod could match a wildcard once it is deployed.
+def _namespace_doubts(pods: Sequence[KillablePod], protected: Collection[str]) -> Iterator[str]:
+    """Yield a doubt if a killable pod could match a wildcard once it is deployed.
 
     The `pods` state no namespace. memqos calls one ``default/vip``, which ``kube-system/*`` does
     not match, but ``kubectl apply -n kube-system`` would put it there.
@@ -50,31 +86,23 @@ def check_unstated_namespaces(pods: Sequence[KillablePod], protected: Collection
         is_protected = any(map(pod.matches, protected))
         if pod.eligible and not is_protected and any(map(pod.matches, in_any_namespace)):
             names.add(_object_name(pod))
-    if not names:
-        return Report()
-    message = (
-        f"the manifests state no namespace for {format_names(names)}, which Talos can kill and "
-        f"which might be deployed to a protected namespace. {_USE_EXACT_NAMES}"
-    )
-    return Report(unchecked=[Note(message)])
+    if names:
+        yield (
+            f"the manifests state no namespace for {format_names(names)}, which Talos can kill "
+            "and which might be deployed to a protected namespace"
+        )
 
 
-def with_patched_pods_unknown(
-    result: KillablePods, patches: Sequence[FluxPatch], protected: Collection[str]
-) -> KillablePods:
+def _unknown_if_patched(
+    pod: KillablePod, patches: Sequence[FluxPatch], protected: Collection[str]
+) -> KillablePod:
     """Withdraw the claim that Talos spares a protected pod if one of `patches` mentions it."""
-    pods, unchecked = [], []
-    for pod in result.pods:
-        files = set()
-        if pod.eligible is False and any(map(pod.matches, protected)):
-            files = {patch.file for patch in patches if patch.mentions(_object_name(pod))}
-        if not files:
-            pods.append(pod)
-            continue
-        reason = f"a Flux patch in {format_names(files)} might change the containers of {pod.name}"
-        pods.append(evolve(pod, eligible=None, reason=reason))
-        unchecked.append(Note(f"{reason}. memqos does not apply such patches, so {_USE_POD_LIST}"))
-    return KillablePods(pods=tuple(pods), report=result.report + Report(unchecked=unchecked))
+    if pod.eligible is not False or not any(map(pod.matches, protected)):
+        return pod
+    if files := {patch.file for patch in patches if patch.mentions(_object_name(pod))}:
+        reason = f"a Flux patch in {min(files)} might change the containers of {pod.name}"
+        return evolve(pod, eligible=None, reason=reason)
+    return pod
 
 
 def _wildcards(patterns: Collection[str]) -> list[str]:

@@ -4,24 +4,26 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Iterator
+from contextlib import suppress
 
 from attrs import evolve
 
-from memqos.adapters.manifests import deployers_in_file
+from memqos.adapters.manifests import deployers_in_file, found_entries
+from memqos.adapters.repository.boundary import is_file_inside
+from memqos.adapters.repository.discovery import Inventory, input_files
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
-from memqos.errors import InputError
+from memqos.errors import InputError, MemqosError
+from memqos.manifests.gitops import FluxPatch
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.reader import Role, read_manifests
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted, admit, admit_valid
+from memqos.manifests.scan_record import Omissions
 from memqos.memory_qos.plan.target_report import unapplied_limit_range_notes
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_check import ConfigCheck
 from memqos.oom.killable import KillablePods, check_killable
-from memqos.oom.unseen_pods import (
-    check_deployers,
-    check_unstated_namespaces,
-    with_patched_pods_unknown,
-)
+from memqos.oom.unseen_pods import with_doubts
 from memqos.reporting.findings import Note, Report
 
 
@@ -44,18 +46,14 @@ def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> 
     }
     inputs = sum((item.report for item in admitted.values()), scan.report)
     inputs += Report(notes=unapplied_limit_range_notes(scan.targets, admitted))
-    # A file or a pipe can be Flux's rendered output, which has both Flux's objects and the
-    # workloads that they create or patch.
-    patches = []
-    if protected and any(map(os.path.isdir, scan.paths)):
-        inputs += check_deployers(_skipped_kinds(scan), protected)
-        patches = [patch for target in scan.targets.values() for patch in target.flux_patches]
     # A target without pods needs no note.
     inputs = evolve(inputs, notes=(note for note in inputs.notes if note != NO_WORKLOADS))
 
     pods = [workload.pod for item in admitted.values() for workload in item.workloads]
-    if not pods and not inputs.is_conclusive:
-        return KillablePods(pods=(), report=inputs)
+    if not pods:
+        result = _with_scan_doubts(KillablePods(pods=(), report=inputs), scan, protected)
+        if not result.report.is_conclusive:
+            return result
     try:
         result = check_killable(config, pods, protected=protected)
     except InputError as error:  # The notes can explain why there are no pods.
@@ -63,12 +61,7 @@ def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> 
         reasons = (note for note in notes if note != NO_WORKLOADS and not note.is_detail)
         reason = next(reasons, NO_WORKLOADS)
         raise InputError(f"{error}: {reason.message}", source=scan.paths[0]) from None
-    paths = set(_paths_without_namespace(scan))
-    inputs += check_unstated_namespaces(
-        [pod for pod in result.pods if pod.pod in paths], protected
-    )
-    result = with_patched_pods_unknown(result, patches, protected)
-    return evolve(result, report=result.report + inputs)
+    return _with_scan_doubts(evolve(result, report=result.report + inputs), scan, protected)
 
 
 def add_locations(result: KillablePods, sources: SourceMap, check: ConfigCheck) -> KillablePods:
@@ -92,12 +85,43 @@ def _admit_rendered(target: ManifestSet) -> Admitted:
     return evolve(admitted, report=admitted.report + Report(unchecked=unchecked))
 
 
-def _skipped_kinds(scan: Scan) -> set[str]:
-    kinds = set(scan.plain.unknown_kinds)  # These include the kinds of the rendered targets.
-    # An Application with "name: {{ name }}" cannot be parsed, so the scan has not counted it.
-    for file in set(scan.record.omissions.documents) & scan.inventory.files.keys():
-        kinds.update(deployers_in_file(file))
-    return kinds
+def _with_scan_doubts(
+    result: KillablePods, scan: Scan, protected: Collection[str]
+) -> KillablePods:
+    kinds: set[str] = set()
+    patches: list[FluxPatch] = []
+    # A file or a pipe can be Flux's rendered output, which has both Flux's objects and the
+    # workloads that they create or patch.
+    if protected and any(map(os.path.isdir, scan.paths)):
+        kinds.update(_deployers_in_templates(scan))
+        for manifests in (*scan.targets.values(), *_component_manifests(scan.inventory)):
+            kinds.update(manifests.unknown_kinds)
+            patches += manifests.flux_patches
+    paths = set(_paths_without_namespace(scan))
+    return with_doubts(result, protected, kinds=kinds, patches=patches, without_namespace=paths)
+
+
+def _deployers_in_templates(scan: Scan) -> Iterator[str]:
+    """Yield the deployers in templates, which may be missing from every target.
+
+    A chart's default values can turn one off, and ``name: {{ name }}`` cannot be parsed.
+    """
+    inventory = scan.inventory
+    omitted = set(scan.record.omissions.documents)
+    templates = {file: root for file, root in inventory.files.items() if file in omitted}
+    for file, root in (templates | inventory.chart_parts).items():
+        if is_file_inside(file, root) and not inventory.is_left_out(file):
+            with suppress(MemqosError):  # Helm has reported this, if it needs the file.
+                yield from deployers_in_file(file)
+
+
+def _component_manifests(inventory: Inventory) -> Iterator[ManifestSet]:
+    """Read the files of Kustomize components. One that only Flux includes is in no target."""
+    for component in inventory.components:
+        for file in input_files(component):
+            if is_file_inside(file, component.root) and not inventory.is_left_out(file):
+                with suppress(MemqosError):  # It can be any file, such as a ConfigMap's content.
+                    yield read_manifests(found_entries(file, Omissions(), Role.DESIRED_STATE))
 
 
 def _paths_without_namespace(scan: Scan) -> Iterator[str]:

@@ -22,6 +22,7 @@ UNLIMITED_BASE = {
     "base/kustomization.yaml": "resources: [web.yaml]",
     "base/web.yaml": deployment(None),
 }
+COMPONENT = "apiVersion: kustomize.config.k8s.io/v1alpha1\nkind: Component\n"
 RELEASE = """\
 apiVersion: helm.toolkit.fluxcd.io/v2
 kind: HelmRelease
@@ -241,3 +242,55 @@ def test_flux_patch_changes_neither_a_failure_nor_another_workload(
     write_files({"flux/kustomization.yaml": flux_object({"patches": [removal("web")]})})
 
     assert protect(pattern).code == code
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"cni/kustomization.yaml": f"{COMPONENT}resources: [cni.yaml]", "cni/cni.yaml": RELEASE},
+        {
+            "cni/Chart.yaml": CHART,
+            "cni/templates/db.yaml": deployment(name="db"),
+            "cni/templates/cni.yaml": "{{ if .Values.enabled }}\n" + RELEASE + "{{ end }}",
+        },
+    ],
+    ids=["component", "disabled-template"],
+)
+def test_deployer_that_no_target_renders_makes_a_wildcard_unknown(files: dict[str, str]) -> None:
+    write_files({"web.yaml": deployment(), **files})
+
+    assert (protect("default/*").code, protect("default/web").code) == (3, 0)
+    assert protect("default/*", "--exclude", "cni.yaml").code == 0
+
+
+def test_flux_patch_in_an_unused_component_makes_an_exact_name_unknown() -> None:
+    write_files(
+        {"web.yaml": deployment(), "a/sync.yaml": flux_object({"patches": [removal("web")]})}
+    )
+    write_files({"a/kustomization.yaml": f"{COMPONENT}resources: [sync.yaml]"})
+
+    assert protect("default/web").code == 3
+
+
+def test_several_doubts_advise_the_pod_list_once_and_never_rendering() -> None:
+    write_files({"web.yaml": deployment(name="web, namespace: infra"), "cni.yaml": RELEASE})
+    write_files(
+        {
+            "vip.yaml": deployment(None, "vip"),
+            "sync.yaml": flux_object({"patches": [removal("web")]}),
+        }
+    )
+
+    result = memqos("list-killable", ".", "--protect", "infra/*", "-v")
+
+    assert (result.out + result.err).count("kubectl") == 1
+    assert "check-what-flux-deploys" not in result.out + result.err
+
+
+def test_directory_with_only_a_deployer_says_how_to_get_an_answer() -> None:
+    write_files({"cni.yaml": RELEASE})
+
+    result = protect("infra/*")
+
+    assert result.code == 3
+    assert "kubectl get pods -A" in result.out
