@@ -63,7 +63,7 @@ def describe_event(event: When, runtime: str | None, *, is_pod: bool = False) ->
         return "when the pod is recreated or its memory is resized"
     if event is When.RESIZE and (runtime or "").startswith("cri-o"):
         # cri-o/cri-o#9816
-        return "on container restart or resize (only on restart with CRI-O from before March 2026)"
+        return "on container restart or resize (only on restart with CRI-O before 1.36)"
     return {
         When.KUBELET_START: "when kubelet starts",
         When.RESIZE: "on container restart or resize",

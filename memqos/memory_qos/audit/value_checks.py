@@ -278,7 +278,7 @@ def _remedy(cgroup: AuditedCgroup, node: AuditedNode) -> str:
         return "recreate the pod, because only a new pod gets the new value"
     remedy = "restart the container to apply the new value"
     if node.runtime(cgroup) == "cri-o":
-        remedy += ". CRI-O before March 2026 does not apply the value on a resize"
+        remedy += ". CRI-O before 1.36 does not apply the value on a resize"
     return remedy
 
 
