@@ -6,7 +6,7 @@ Source: ``GetPodContainerName`` in kubelet's cm package.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from memqos.base.qos import QOSClass
@@ -16,6 +16,8 @@ from memqos.base.qos import QOSClass
 MOUNT = "/sys/fs/cgroup"
 #: The parents of the containers and virtual machines that Talos runs outside Kubernetes.
 TALOS_WORKLOADS = ("/taloscontainers", "/virtualmachines.partition")
+#: The name of the child cgroup in which crun runs a container. See `container_scope`.
+CRUN_CHILD = "container"
 
 # With a custom cgroupRoot, the systemd driver prefixes a name with those of its parents:
 # `kubelet-kubepods.slice`
@@ -94,6 +96,11 @@ class PodPath(NamedTuple):
     child: str
     qos: QOSClass
 
+    @property
+    def is_nested(self) -> bool:
+        """Whether a container created the cgroup for itself, as systemd in a container does."""
+        return self.child.partition("/")[2] not in ("", CRUN_CHILD)
+
 
 def find_pod(path: str) -> PodPath | None:
     """Return the outermost pod that contains a cgroup, or None. A pod can name its own cgroups."""
@@ -107,3 +114,24 @@ def find_pod(path: str) -> PodPath | None:
             child = "/".join([*container, *names[depth:]])
             return PodPath(uid, child, next(classes, QOSClass.GUARANTEED))
     return None
+
+
+def container_scope(path: str) -> str:
+    """Return the container's scope if `path` is crun's child of it, and otherwise `path`.
+
+    runc runs a container in one cgroup, such as ``crio-ID.scope``. crun runs it in the child
+    ``crio-ID.scope/container``, and writes most values to both cgroups. The two are one container,
+    which memqos reports under the path of the scope.
+
+    Source: observed with crun 1.21 and the systemd cgroup driver.
+    """
+    pod = find_pod(path) if path.endswith(CRUN_CHILD) else None
+    if pod and "/" in pod.child and not pod.is_nested:
+        return parent_of(path)
+    return path
+
+
+def crun_child(scope: str, paths: Collection[str]) -> str | None:
+    """Return crun's child of a container's scope, if it is among `paths`."""
+    child = f"{scope}/{CRUN_CHILD}"
+    return child if child in paths and container_scope(child) == scope else None

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.base.qos import QOSClass
-from memqos.cgroup.paths import parent_of
+from memqos.cgroup.paths import crun_child, parent_of
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat, parse_size
 from memqos.manifests.pod import Pod, is_resizing
@@ -32,8 +32,10 @@ from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection, prot
 
 #: The files that protect memory from reclaim.
 PROTECTION = ("memory.min", "memory.low")
+_LIMITS = ("memory.high", "memory.max", "memory.swap.max")
 #: Every size that kubelet or the runtime writes.
-SIZES = (*PROTECTION, "memory.high", "memory.max", "memory.swap.max")
+SIZES = (*PROTECTION, *_LIMITS)
+OOM_GROUP = "memory.oom.group"
 # Reclaim keeps the usage of a cgroup that runs into a limit somewhat below it.
 _AT_LIMIT_PERCENT = 90
 
@@ -53,6 +55,8 @@ class AuditedCgroup:
         pod: ``Kind/namespace/name``, if the cgroup belongs to a planned pod.
         container: The container's name, if the cgroup is a planned container.
         qos: The QoS class that the path shows, or None outside a pod.
+        parts: Under crun, a container's scope and its child as they were read. `actual` and
+            `sizes` then have the values of the container as a whole. See `join_crun_child`.
     """
 
     path: str
@@ -65,6 +69,7 @@ class AuditedCgroup:
     pod: str | None = None
     container: str | None = None
     qos: QOSClass | None = None
+    parts: tuple[AuditedCgroup, ...] = ()
 
     @property
     def kind(self) -> str:
@@ -94,6 +99,11 @@ class AuditedCgroup:
     def event_count(self, event: str) -> int:
         """Return a counter in memory.events, or 0 if it is missing."""
         return self.stat(event, "memory.events")
+
+    def paths_with_value(self, file: str) -> list[str]:
+        """Return the cgroups in which a file must be reset to clear its value."""
+        default = parse_size(KERNEL_DEFAULTS[file])
+        return [part.path for part in self.parts or (self,) if part.sizes[file] != default]
 
     def is_stale(self, file: str) -> bool:
         """Return whether a file has a value, although the kernel's default is expected."""
@@ -224,13 +234,11 @@ def audited_node(
     """
     all_cgroups = tuple(cgroups)
     pods = tuple(pods)
-    children: dict[str, list[AuditedCgroup]] = {}
+    # The kernel distributes protection by each cgroup's own value, so crun's are joined afterward.
     claims: Counter[tuple[str, str]] = Counter()
     for cgroup in all_cgroups:
-        parent = cgroup.parent
-        children.setdefault(parent, []).append(cgroup)
         for file in PROTECTION:
-            claims[parent, file] += cgroup.sizes[file]
+            claims[cgroup.parent, file] += cgroup.sizes[file]
     usages = _usages(all_cgroups)
     protections = protect(
         [
@@ -245,6 +253,11 @@ def audited_node(
         recursive=tree.recursive is not False,  # memory_recursiveprot is assumed if unknown.
         page_size=plan.node.page_size,
     )
+    by_path = {cgroup.path: cgroup for cgroup in all_cgroups}
+    all_cgroups = tuple(join_crun_child(cgroup, by_path) for cgroup in all_cgroups)
+    children: dict[str, list[AuditedCgroup]] = {}
+    for cgroup in all_cgroups:
+        children.setdefault(cgroup.parent, []).append(cgroup)
     return AuditedNode(
         tree=tree,
         plan=plan,
@@ -258,6 +271,29 @@ def audited_node(
         claims=claims,
         protected={item.cgroup.path: item for item in protections},
     )
+
+
+def join_crun_child(scope: AuditedCgroup, by_path: Mapping[str, AuditedCgroup]) -> AuditedCgroup:
+    """Give a container's scope the values that apply to its processes, if crun runs them.
+
+    The scope and its child can differ: ``systemctl set-property`` changes only the scope, and crun
+    sets memory.oom.group only in the child. Of two limits, the lower one applies. Protection must
+    come through the scope, so the child's cannot replace a missing value, but it can be stale.
+    """
+    path = crun_child(scope.path, by_path)
+    if path is None:
+        return scope
+    child = by_path[path]
+    as_container = evolve(child, desired=scope.desired, unchecked=scope.unchecked)
+    actual, sizes = dict(scope.actual or {}), dict(scope.sizes)
+    for file, text in (child.actual or {}).items():
+        is_lower_limit = file in _LIMITS and child.sizes[file] < scope.sizes[file]
+        is_old_protection = file in PROTECTION and as_container.is_stale(file)
+        if is_lower_limit or is_old_protection:
+            actual[file], sizes[file] = text, child.sizes[file]
+        elif file == OOM_GROUP:
+            actual[file] = text
+    return evolve(scope, actual=actual, sizes=sizes, parts=(scope, child))
 
 
 def _usages(cgroups: tuple[AuditedCgroup, ...]) -> Mapping[str, int]:

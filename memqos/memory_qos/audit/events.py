@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from attrs import evolve, frozen
 
 from memqos.base._util import StrEnum
+from memqos.cgroup.paths import crun_child
 from memqos.cgroup.pressure import Pressure, parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat, parse_size
@@ -181,6 +182,28 @@ def event_deltas(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDel
     paths = sorted({*old, *new}, key=lambda path: path.split("/"))
     window = measurement_window(before, after)
     return {path: event_delta(old.get(path), new.get(path), window) for path in paths}
+
+
+def join_crun_deltas(deltas: Mapping[str, EventDelta]) -> Mapping[str, EventDelta]:
+    """Count the events of crun's child as those of the container's scope, and omit the child."""
+    joined = dict(deltas)
+    for path, scope in deltas.items():
+        if child_path := crun_child(path, deltas):
+            child = joined.pop(child_path)
+            limit = min((item.limit for item in (scope, child) if item.limit), default=None)
+            joined[path] = evolve(scope, local=_joined_events(scope, child), limit=limit)
+    return joined
+
+
+def _joined_events(scope: EventDelta, child: EventDelta) -> Mapping[str, int] | None:
+    if scope.local is None or child.local is None:
+        return None
+    events = dict(scope.local)
+    for event, count in child.local.items():
+        counts = (events.get(event, 0), count)
+        # One allocation counts in every cgroup that is above memory.high, but at only one limit.
+        events[event] = max(counts) if event == "high" else sum(counts)
+    return events
 
 
 def pod_events(tree: CgroupTree) -> Mapping[str, int]:

@@ -22,7 +22,7 @@ from memqos.cgroup.drivers import reserved_path
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_size
 from memqos.manifests.pod import Container, ContainerRole, Pod, is_resizing
-from memqos.memory_qos.audit.audited import PROTECTION, SIZES, AuditedCgroup
+from memqos.memory_qos.audit.audited import PROTECTION, SIZES, AuditedCgroup, join_crun_child
 from memqos.memory_qos.hierarchy import PARTITION, Identity, stray_containers
 from memqos.memory_qos.model import (
     BESTEFFORT,
@@ -272,13 +272,15 @@ def _with_unrecognized_containers(
 ) -> list[AuditedCgroup]:
     """Treat any direct child of a pod as a container, if that reveals a stale value in it."""
     pod_paths = {cgroup.path for cgroup in cgroups if cgroup.kind == "pod"}
+    by_path = {cgroup.path: cgroup for cgroup in cgroups}
 
     def as_container_if_stale(cgroup: AuditedCgroup) -> AuditedCgroup:
         if cgroup.role != _NO_ROLE or cgroup.parent not in pod_paths:
             return cgroup
         identity = Identity(f"container:{cgroup.path}", qos=cgroup.qos)
         container = _expect_unset(cgroup.files, identity, base_values, plan)
-        return container if any(container.is_stale(file) for file in SIZES) else cgroup
+        joined = join_crun_child(container, by_path)
+        return container if any(joined.is_stale(file) for file in SIZES) else cgroup
 
     return [as_container_if_stale(cgroup) for cgroup in cgroups]
 

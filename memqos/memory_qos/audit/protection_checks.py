@@ -8,6 +8,7 @@ from attrs import evolve
 
 from memqos.base.qos import ADVISED_RATIO
 from memqos.base.quantity import format_bytes
+from memqos.cgroup.paths import container_scope
 from memqos.cgroup.values import MAX
 from memqos.manifests.pod import Pod, is_resizing
 from memqos.memory_qos.advice import change_unit, is_systemd_cgroup
@@ -31,7 +32,8 @@ _LOWER_REQUESTS = edit_memory(
 def protection_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     """Check a cgroup's actual protection and limits, regardless of who set them."""
     yield from _check_limited_by_ancestor(cgroup, node)
-    yield from _check_high(cgroup)
+    if container_scope(cgroup.path) == cgroup.path:  # A scope has the limits of crun's child.
+        yield from _check_high(cgroup)
     yield from _check_min_equals_max(cgroup, node)
     yield from _check_overcommit(cgroup, node)
     yield from _check_allocatable(cgroup, node)

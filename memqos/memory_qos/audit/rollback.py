@@ -11,6 +11,7 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
+from memqos.cgroup.paths import container_scope
 from memqos.memory_qos.audit.audited import PROTECTION, AuditedNode, audited_node
 from memqos.memory_qos.audit.checks import cgroup_findings
 from memqos.memory_qos.audit.expected import expect_config, expect_nothing
@@ -143,7 +144,7 @@ def _limit_filled_by_leftovers(
     path = next((item.path for item in containers if item.sizes["memory.min"]), pod_path)
     action = "After the rollback, clear" if is_preview else "Clear"
     advice = fix(f"{action} the old memory.min of the containers, or restart them.")
-    return evolve(finding, advice=advice, cause=(path, finding.evidence["file"]))
+    return evolve(finding, advice=advice, cause=(container_scope(path), finding.evidence["file"]))
 
 
 def _notes_on_config(survey: Survey, config: MemoryQOSConfig) -> Iterator[Note]:

@@ -104,7 +104,7 @@ def _is_from_cleared_throttling(stall: Finding, node: AuditedNode) -> bool:
     pod = next((cgroup for cgroup in lineage if cgroup.kind == "pod"), None)
     if pod is None or pod.path == stall.path or "memory.events" not in (pod.actual or {}):
         return False
-    below_pod = lineage[: lineage.index(pod)]  # crun runs a container in a child cgroup.
+    below_pod = lineage[: lineage.index(pod)]  # A container can have cgroups of its own.
     was_throttled = below_pod[0].event_count("high") > 0
     is_cleared = all((cgroup.actual or {}).get("memory.high") == "max" for cgroup in below_pod)
     return was_throttled and is_cleared and not _has_hit_a_limit([*below_pod, pod])
@@ -142,7 +142,8 @@ def _diagnose_limit(
     is_only_throttled = _is_only_throttled(limited, node)
 
     if is_only_throttled and kubelet_never_throttles(node):
-        advice = stop_throttling(limited.path, in_kubepods=True, is_leftover=True)
+        paths = limited.paths_with_value("memory.high")
+        advice = stop_throttling(paths, in_kubepods=True, is_leftover=True)
     else:
         innermost, pod = in_pod[0], in_pod[-1]
         identity = names.identities[innermost.path]

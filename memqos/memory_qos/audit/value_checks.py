@@ -13,7 +13,13 @@ from memqos.cgroup.drivers import Driver
 from memqos.cgroup.values import parse_size
 from memqos.manifests.pod import qos_class
 from memqos.memory_qos.advice import list_resets, with_reset
-from memqos.memory_qos.audit.audited import PROTECTION, SIZES, AuditedCgroup, AuditedNode
+from memqos.memory_qos.audit.audited import (
+    OOM_GROUP,
+    PROTECTION,
+    SIZES,
+    AuditedCgroup,
+    AuditedNode,
+)
 from memqos.memory_qos.audit.event_checks import raise_memory_high
 from memqos.memory_qos.model import (
     BESTEFFORT,
@@ -34,7 +40,6 @@ from memqos.reporting.rules import memory_qos as rules
 #: The `Finding.cause` of all values that the configuration does not set. They are one problem.
 LEFTOVERS = ("kubelet", "rollback")
 
-_OOM_GROUP = "memory.oom.group"
 _RESERVED = (SYSTEM_RESERVED, KUBE_RESERVED)
 _MAX_TOTALS = 10_000  # Each finished pod can double the number of totals to try.
 
@@ -61,10 +66,10 @@ def value_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding
             yield _stale_value(cgroup, file, actual, node)
         else:
             yield _wrong_value(cgroup, file, expected, actual, node)
-    expected_group, actual_group = cgroup.desired.get(_OOM_GROUP), cgroup.actual.get(_OOM_GROUP)
+    expected_group, actual_group = cgroup.desired.get(OOM_GROUP), cgroup.actual.get(OOM_GROUP)
     is_wrong = actual_group != expected_group and not _is_reset_by_systemd(cgroup, node)
     if expected_group and actual_group and is_wrong:
-        yield _wrong_value(cgroup, _OOM_GROUP, expected_group, actual_group, node)
+        yield _wrong_value(cgroup, OOM_GROUP, expected_group, actual_group, node)
 
 
 def _counts_finished_pods(
@@ -119,7 +124,7 @@ def oom_group_findings(node: AuditedNode) -> Iterator[Finding]:
             "whole container.",
             summary="systemd probably reset memory.oom.group in "
             f"{counted(len(paths), 'container')}",
-            evidence={"file": _OOM_GROUP, "expected": "1", "actual": "0", "paths": paths},
+            evidence={"file": OOM_GROUP, "expected": "1", "actual": "0", "paths": paths},
             advice=workaround(
                 "First check whether kubelet runs with singleProcessOOMKill, which makes 0 "
                 "correct. If it does not, recreate the pods that cannot survive the loss of one "
@@ -130,11 +135,12 @@ def oom_group_findings(node: AuditedNode) -> Iterator[Finding]:
 
 
 def _is_reset_by_systemd(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
-    values = [(files or {}).get(_OOM_GROUP) for files in (cgroup.desired, cgroup.actual)]
+    values = [(files or {}).get(OOM_GROUP) for files in (cgroup.desired, cgroup.actual)]
     return (
         values == ["1", "0"]
         and node.plan.driver is Driver.SYSTEMD
         and node.runtime(cgroup) != "docker"  # cri-dockerd never sets it.
+        and not cgroup.parts  # systemd does not write to crun's child.
     )
 
 
@@ -351,7 +357,7 @@ def reset_advice(stale: Finding, node: AuditedNode) -> Advice:
     action = "you can clear" if stale.rule is rules.STALE_PROTECTION_NEUTRAL else "clear"
     owner = cgroup.kind if cgroup.kind in ("pod", "container") else "cgroup"
     advice = fix(f"If kubelet uses this configuration, {action} the {owner}'s {file} now. {later}")
-    return with_reset(advice, cgroup.path, file)
+    return with_reset(advice, cgroup.paths_with_value(file), file)
 
 
 def _stale_protection(
@@ -386,4 +392,6 @@ def _prevents_reclaim_at_limit(cgroup: AuditedCgroup, node: AuditedNode) -> bool
     """
     parent = node.by_path.get(cgroup.parent)
     fills_parent = parent is not None and node.is_filled_by_children(parent)
-    return fills_parent or node.is_filled_by_itself(cgroup)
+    # Under crun, the value in the child does the same at the limit of the scope.
+    fills_scope = bool(cgroup.parts) and node.is_filled_by_children(cgroup)
+    return fills_parent or fills_scope or node.is_filled_by_itself(cgroup)

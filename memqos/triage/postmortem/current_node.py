@@ -136,9 +136,8 @@ class CurrentNode:
         cgroups = []
         for child, cgroup in in_pod.items():
             is_monitor = "conmon" in child  # CRI-O's monitor has the ID of its container.
-            # crun adds a child named "container". The container itself created any other.
-            is_nested = "/" in child.removesuffix("/container")
-            if is_monitor or is_nested:
+            pod = find_pod(cgroup.path)
+            if is_monitor or (pod and pod.is_nested):
                 continue
             if container_name(child, manifest, self._container_names) == name:
                 cgroups.append(cgroup)

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 
 from attrs import evolve
 
+from memqos.cgroup.paths import CRUN_CHILD
 from memqos.manifests.owners import workload_name
 from memqos.manifests.pod import Pod
 from memqos.triage.postmortem.causes.incident import Incident
@@ -70,6 +71,8 @@ def short_container_id(child_cgroup: str) -> str:
 
 def describe_cpuset(name: str, pods: Iterable[Pod]) -> str:
     """Say whose cpuset this is. The kernel logs only the last part of its path, without a pod."""
+    if name == CRUN_CHILD:
+        return "the container that invoked the OOM killer"
     match = CONTAINER_ID.search(name)
     if match is None:
         return f"cgroup {name}"

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from memqos.base.wording import counted
-from memqos.memory_qos.audit.events import CgroupState, EventDelta
+from memqos.memory_qos.audit.events import CgroupState, EventDelta, join_crun_deltas
 from memqos.memory_qos.canary.report import MeasuredEvents
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Status
@@ -62,7 +62,8 @@ def events_screen(
 def _event_table(measured: MeasuredEvents, names: Mapping[str, DisplayName], *, wide: bool) -> str:
     """Format a row for each cgroup that had events, stalled, appeared or disappeared."""
     rows = []
-    for path, delta in measured.deltas.items():
+    deltas = measured.deltas if wide else join_crun_deltas(measured.deltas)
+    for path, delta in deltas.items():
         counts = (delta.events if delta.local is None else delta.local) or {}
         name = path if wide else row_name(path, names)
         if delta.state is not CgroupState.SAME:

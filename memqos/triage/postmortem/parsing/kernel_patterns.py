@@ -118,10 +118,7 @@ SUMMARY_NUMA_NODES = {
     "MEMORY_POLICY": re.compile(r",nodemask=([0-9,-]+),cpuset="),
 }
 # Matches "oom-kill:constraint=CONSTRAINT_CPUSET,nodemask=(null),cpuset=a,mems_allowed="
-# crun runs every container in a child cgroup named "container", which identifies none.
-SUMMARY_CPUSET = re.compile(
-    r"[^,]+_CPUSET,nodemask=[^=]+,cpuset=(?!container,)([\w.:@-]{1,255}),mems_allowed="
-)
+SUMMARY_CPUSET = re.compile(r"[^,]+_CPUSET,nodemask=[^=]+,cpuset=([\w.:@-]{1,255}),mems_allowed=")
 # In KILLED_PROCESS: "anon-rss:3000kB", and "oom_score_adj:-997"
 PROCESS_SIZE = re.compile(rf"\b(total-vm|anon-rss|file-rss|shmem-rss):{_NUMBER}kB")
 SCORE_ADJ = re.compile(r"oom_score_adj:(-?[0-9]{1,4})")

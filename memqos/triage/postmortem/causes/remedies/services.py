@@ -11,6 +11,7 @@ import posixpath
 from attrs import evolve
 
 from memqos.base.quantity import format_bytes
+from memqos.cgroup.paths import CRUN_CHILD
 from memqos.memory_qos.advice import change_unit
 from memqos.memory_qos.sizing import (
     NODE_SERVICE,
@@ -133,8 +134,7 @@ def talos_reservation(cgroup: str) -> str | None:
 
 def _limit_setting(cgroup: str) -> str:
     """Return the name of the setting that controls the memory limit of a non-pod cgroup."""
-    # crun runs a container in a child cgroup named "container".
-    name = posixpath.basename(cgroup.removesuffix("/container"))
+    name = posixpath.basename(cgroup.removesuffix(f"/{CRUN_CHILD}"))
     if cgroup.startswith("/lxc"):
         return "lxc.cgroup2.memory.max"
     if CONTAINER_ID.search(name):
