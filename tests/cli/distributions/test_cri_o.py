@@ -1,11 +1,11 @@
 """Tests with the captures of a healthy node that runs CRI-O and crun."""
 
 import json
-import shutil
 from pathlib import Path
 
 import pytest
 
+from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.program import memqos
 
@@ -19,7 +19,7 @@ def in_capture_directory(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_plan_matches_the_cgroups_in_which_the_processes_run(tmp_path: Path) -> None:
-    shutil.unpack_archive("node.tar.gz", tmp_path, filter="data")
+    extract_archive("node.tar.gz", tmp_path)
     plan = memqos("plan-cgroups", "--root", "node.tar.gz", *PODS).json
     ids = {
         status["name"]: status["containerID"].removeprefix("cri-o://")
