@@ -189,7 +189,7 @@ class StandaloneNode(GuestNode):
     def cgroup(self, pod: str, name: str) -> str:
         """Return the cgroup of a container, as a path below `MOUNT`."""
         identifier = self.status(pod, name)["containerID"].rpartition("/")[2]
-        return self.shell(f"find {MOUNT}/kubepods -name {identifier}").removeprefix(MOUNT)
+        return self.shell(f"find {MOUNT}/kubepods* -name '*{identifier}*'").removeprefix(MOUNT)
 
 
 @contextmanager
