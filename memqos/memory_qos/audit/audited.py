@@ -286,12 +286,15 @@ def join_crun_child(scope: AuditedCgroup, by_path: Mapping[str, AuditedCgroup]) 
     child = by_path[path]
     as_container = evolve(child, desired=scope.desired, unchecked=scope.unchecked)
     actual, sizes = dict(scope.actual or {}), dict(scope.sizes)
+    # Under runc, a workload can create a child of this name. The scope's memory.oom.group covers
+    # it, except in a kill at the child's own limit.
+    is_killed_with_scope = actual.get(OOM_GROUP) == "1" and child.sizes["memory.max"] == MAX
     for file, text in (child.actual or {}).items():
         is_lower_limit = file in _LIMITS and child.sizes[file] < scope.sizes[file]
         is_old_protection = file in PROTECTION and as_container.is_stale(file)
         if is_lower_limit or is_old_protection:
             actual[file], sizes[file] = text, child.sizes[file]
-        elif file == OOM_GROUP:
+        elif file == OOM_GROUP and not is_killed_with_scope:
             actual[file] = text
     return evolve(scope, actual=actual, sizes=sizes, parts=(scope, child))
 

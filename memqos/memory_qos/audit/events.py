@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from attrs import evolve, frozen
 
 from memqos.base._util import StrEnum
-from memqos.cgroup.paths import crun_child
+from memqos.cgroup.paths import crun_child, parent_of
 from memqos.cgroup.pressure import Pressure, parse_pressure
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import parse_flat, parse_size
@@ -191,8 +191,25 @@ def join_crun_deltas(deltas: Mapping[str, EventDelta]) -> Mapping[str, EventDelt
         if child_path := crun_child(path, deltas):
             child = joined.pop(child_path)
             limit = min((item.limit for item in (scope, child) if item.limit), default=None)
-            joined[path] = evolve(scope, local=_joined_events(scope, child), limit=limit)
+            # crun turns off swap only in the child, so the scope can seem able to swap.
+            reclaimable = child.reclaimable if scope.reclaimable is None else scope.reclaimable
+            joined[path] = evolve(
+                scope, local=_joined_events(scope, child), limit=limit, reclaimable=reclaimable
+            )
+            duplicates = min((item.local or {}).get("high", 0) for item in (scope, child))
+            _subtract_high_events(joined, path, duplicates)
     return joined
+
+
+def _subtract_high_events(deltas: dict[str, EventDelta], path: str, count: int) -> None:
+    """Remove throttling that was counted twice from the totals of a cgroup and its ancestors."""
+    while count and path in deltas:
+        delta = deltas[path]
+        if delta.events and "high" in delta.events:
+            # With memory_localevents, a total has no events of descendants that could be removed.
+            high = max(delta.events["high"] - count, (delta.local or {}).get("high", 0))
+            deltas[path] = evolve(delta, events={**delta.events, "high": high})
+        path = parent_of(path)
 
 
 def _joined_events(scope: EventDelta, child: EventDelta) -> Mapping[str, int] | None:
@@ -201,8 +218,8 @@ def _joined_events(scope: EventDelta, child: EventDelta) -> Mapping[str, int] | 
     events = dict(scope.local)
     for event, count in child.local.items():
         counts = (events.get(event, 0), count)
-        # One allocation counts in every cgroup that is above memory.high, but at only one limit.
-        events[event] = max(counts) if event == "high" else sum(counts)
+        # The kernel counts "low" and "high" in both cgroups, and any other event in only one.
+        events[event] = max(counts) if event in ("low", "high") else sum(counts)
     return events
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
-from memqos.cgroup.paths import is_below
+from memqos.cgroup.paths import container_scope, is_below
 from memqos.cgroup.values import MAX
 from memqos.errors import InputError
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
@@ -111,6 +111,8 @@ class Audit:
         Raises:
             InputError: The subtrees are outside `reclaim_root`.
         """
+        # Under crun, a PID leads to the child, but the findings have the path of the scope.
+        roots = [container_scope(root) for root in roots]
         if not any(_is_related(self.reclaim_root, root) for root in roots):
             raise InputError(f"the selected cgroups are not below {self.reclaim_root}")
         effective = tuple(

@@ -17,6 +17,7 @@ from memqos.memory_qos.audit.events import (
     EventDelta,
     Window,
     event_deltas,
+    join_crun_deltas,
     measurement_window,
 )
 from memqos.memory_qos.audit.gaps import skipped_for_gaps
@@ -108,7 +109,7 @@ def measure_workloads(
     Raises:
         InputError: A cgroup file is malformed, or the readings are in the wrong order.
     """
-    deltas = event_deltas(before, after)
+    deltas = join_crun_deltas(event_deltas(before, after))
     window = measurement_window(before, after)
     manifests = {pod.uid: pod for pod in pods}
     pod_paths, container_paths = _group_by_pod(deltas, names)

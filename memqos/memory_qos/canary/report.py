@@ -8,7 +8,7 @@ from typing import Any
 from attrs import evolve, frozen
 
 from memqos.base.arguments import require_type
-from memqos.cgroup.paths import is_below
+from memqos.cgroup.paths import container_scope, is_below
 from memqos.cgroup.tree import CgroupTree
 from memqos.errors import InputError
 from memqos.manifests.pod import Pod
@@ -131,6 +131,7 @@ def measure_events(
     require_type(after, CgroupTree, "after")
     if before.captured_at is not None and before == after:
         raise InputError("both snapshots are the same; pass an earlier and a later one")
+    subtrees = [container_scope(path) for path in subtrees]
     selected = before.below(subtrees), after.below(subtrees)
     if all(_COUNTER_FILES.isdisjoint(item.files) for tree in selected for item in tree.cgroups):
         raise InputError("no cgroup has memory.events or memory.pressure")

@@ -1,4 +1,4 @@
-"""Tests with the captures of a healthy node that runs CRI-O and crun."""
+"""Tests with the captures of a node that runs CRI-O and crun."""
 
 import json
 from pathlib import Path
@@ -11,6 +11,7 @@ from tests.support.program import memqos
 
 
 PODS = ("-f", "pods.json", "--kubelet-version", "1.34", "-o", "json")
+STALLED = CASES / "doctor/crun-stall-counts-twice/node.tar.gz"
 
 
 @pytest.fixture(autouse=True)
@@ -68,3 +69,46 @@ def test_each_kill_gets_its_limit_and_cause() -> None:
     assert [kill["cause"] for kill in report["kills"]] == ["pod-limit", "pod-limit", "pods-limit"]
     errors = [item["code"] for item in report["findings"] if item["severity"] == "error"]
     assert errors == ["process-memory", "protected-page-cache", "process-memory"]
+
+
+def test_pid_in_the_child_selects_the_whole_container(tmp_path: Path) -> None:
+    extract_archive(STALLED, tmp_path)
+    mount = tmp_path / "sys/fs/cgroup"
+    (child,) = mount.rglob("crio-0da85a76*.scope/container")
+    (tmp_path / "proc/77").mkdir()
+    (tmp_path / "proc/77/cgroup").write_text(f"0::/{child.relative_to(mount)}\n")
+
+    result = memqos("audit-cgroups", str(tmp_path), "--pid", "77", "-o", "json")
+
+    assert (result.code, result.json["findings"][0]["code"]) == (1, "livelock-suspected")
+
+
+def test_path_of_the_child_measures_the_whole_container(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(CASES / "audit-cgroups/crun-keeps-old-values")
+    options = ("--before", "scopes-cleared.tar.gz", "--after", "stalled.tar.gz", "-o", "json")
+    scope = memqos("measure-events", *options).json["findings"][0]["path"]
+
+    report = memqos("measure-events", f"{scope}/container", *options).json
+
+    assert [item["throttles"] for item in report["containers"]] == [7884]
+
+
+def test_sample_counts_the_throttling_of_both_cgroups_once() -> None:
+    report = memqos("measure-events", "node.tar.gz", str(STALLED), "-o", "json").json
+
+    # memory.events.local has 8024 in the scope and 8026 in the child.
+    assert [item["throttles"] for item in report["containers"] if item["throttles"]] == [8026]
+
+
+@pytest.mark.parametrize(("limit", "code"), [("max", 0), ("100663296", 1)])
+def test_oom_group_of_a_scope_covers_a_child_without_a_limit(
+    tmp_path: Path, limit: str, code: int
+) -> None:
+    extract_archive("node.tar.gz", tmp_path)
+    (runc_scope,) = tmp_path.rglob("crio-c0f8628c*.scope")
+    (runc_scope / "container").mkdir()
+    files = {"min": "0", "low": "0", "high": "max", "max": limit, "oom.group": "0"}
+    for name, value in files.items():
+        (runc_scope / f"container/memory.{name}").write_text(f"{value}\n")
+
+    assert memqos("audit-cgroups", str(tmp_path), *PODS).code == code

@@ -4,7 +4,7 @@ import pytest
 
 from memqos.cgroup.paths import MOUNT, container_scope
 from memqos.memory_qos.audit.event_checks import event_findings
-from memqos.memory_qos.audit.events import CgroupState, EventDelta, Window
+from memqos.memory_qos.audit.events import CgroupState, EventDelta, Window, join_crun_deltas
 from memqos.reporting.findings import Finding
 from tests.support.audit_trees import (
     BURSTABLE,
@@ -107,3 +107,27 @@ def test_kill_in_the_child_at_the_limit_of_the_scope_is_one_problem() -> None:
     (finding,) = measure({"max": 9, "oom": 1}, {"oom_kill": 2})
 
     assert (finding.code, finding.path, finding.evidence["actual"]) == ("oom-kill", SCOPE, "2")
+
+
+def test_reclaim_below_memory_low_counts_once() -> None:
+    findings = measure({"low": 7}, {"low": 7})
+
+    assert [item.evidence["actual"] for item in findings if item.code == "low-breached"] == ["7"]
+
+
+def test_page_cache_is_known_if_only_the_child_cannot_swap() -> None:
+    scope, child = EventDelta(CgroupState.SAME), EventDelta(CgroupState.SAME, reclaimable=MIB)
+
+    assert join_crun_deltas({SCOPE: scope, CHILD: child})[SCOPE].reclaimable == MIB
+
+
+def test_nested_cgroup_that_ends_is_not_blamed_for_the_double_count() -> None:
+    deltas = {
+        SCOPE: EventDelta(CgroupState.SAME, events={"high": 160}, local={"high": 80}),
+        CHILD: EventDelta(CgroupState.SAME, events={"high": 80}, local={"high": 80}),
+        f"{CHILD}/user.slice": EventDelta(CgroupState.REMOVED),
+    }
+
+    (finding,) = event_findings(deltas)
+
+    assert (finding.code, finding.symptoms) == ("throttled", ())
