@@ -123,7 +123,9 @@ def _container_in_message(event: OOMEvent) -> str | None:
 def _next_kills(events: Sequence[OOMEvent], index: int) -> tuple[OOMEvent, ...]:
     """Return the later kills of a shortage. Without a task table, they show what else was big."""
     event = events[index]
-    if event.tasks or classify_trigger(event) is not KillCause.NODE:
+    # Without the node's counters, the rows may be only the few that grep has kept.
+    has_task_table = event.tasks and event.node_pages
+    if has_task_table or classify_trigger(event) is not KillCause.NODE:
         return ()
     following = events[index + 1 : index + 1 + _MAX_NEXT_KILLS]
     return tuple(later for later in following if _is_same_shortage(event, later))

@@ -185,7 +185,7 @@ def group_events(events: Iterable[KillExplanation], source: str) -> KillGroup:
 
 
 def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
-    """Report the causes of a group once, from its most complete event."""
+    """Report the causes of a group once, from the event that stands for it."""
     example = group.example
     pod = example.pod_name
     summary, predicate = summarize(group)

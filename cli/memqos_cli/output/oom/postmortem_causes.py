@@ -78,7 +78,9 @@ def _main_problems(ranked: Sequence[KillGroup]) -> list[_Problem]:
     """Select the first few problems, and any later one whose code is not yet among them."""
     problems: list[_Problem] = []
     shown_codes = set()
-    for first, *others in group_by(ranked, _problem_key):
+    for alike in group_by(ranked, _problem_key):
+        # Only the first shows its victim's size, so a small victim must not hide a large one.
+        first, *others = sorted(alike, key=lambda group: -group.example.shortage_rss_bytes)
         code = _main_cause(first).code
         if len(problems) < _ALWAYS_SHOWN_PROBLEMS or code not in shown_codes:
             problems.append(_Problem(first, others[:_LISTED_OTHER_GROUPS]))

@@ -103,10 +103,10 @@ class MemoryAccount:
         return sum(self.breakdown.get(kind, 0) for kind in kinds)
 
     def share(self, size_bytes: int) -> float:
-        """Return a size as a fraction of total memory, estimating the total if it is unknown."""
-        total = self.total_bytes or max(
-            sum(self.breakdown.values()), sum(item.size_bytes for item in self.consumers)
-        )
+        """Return a size as a fraction of the total or of the logged counters; 0 without either."""
+        # The task table cannot replace them. `grep -i oom` keeps only a row such as that of
+        # systemd-oomd, beside which any victim would seem to fill the node.
+        total = self.total_bytes or sum(self.breakdown.values())
         return min(size_bytes / total, 1.0) if total else 0.0
 
 

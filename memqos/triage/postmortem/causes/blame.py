@@ -157,7 +157,7 @@ def _is_surprising(incident: Incident, victim: Consumer) -> bool:
 
 def _reason_for_choice(incident: Incident, victim: Consumer) -> str:
     consumers = incident.memory.consumers
-    largest = consumers[0] if consumers else largest_next_victim(incident)
+    largest = largest_next_victim(incident) or next(iter(consumers), None)
     if largest == victim:
         return "no other process was larger"
     if largest is None or not was_spared_by_score(largest, victim):

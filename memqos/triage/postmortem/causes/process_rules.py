@@ -69,10 +69,10 @@ def diagnose_bystander_by_next_kill(incident: Incident) -> Finding | None:
     """Detect a victim that probably did not cause the memory shortage.
 
     The evidence is that the kernel killed a much larger process soon afterward. This rule applies
-    only if the log has no task table.
+    only if the log lacks the task table or the node's counters.
     """
     victim = incident.event.victim
-    if victim is None or not victim.rss_bytes or incident.memory.consumers:
+    if victim is None or not victim.rss_bytes:
         return None
     largest = largest_next_victim(incident) or victim
     if largest.rss_bytes < max(_BYSTANDER_RATIO * victim.rss_bytes, _LARGE_PROCESS_BYTES):
