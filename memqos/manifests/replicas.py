@@ -5,26 +5,33 @@ template of its workload. A pod list shows that template only through the pods m
 newest pod alone proves nothing, because a rollout can get stuck or be rolled back.
 
 A workload's *current* pods are its running and Pending pods, and its newest pod even if that has
-ended. A pod that is being deleted is not current. A pod's *sizes* are all of its memory requests
-and limits.
+ended. A pod that is being deleted is not current. A pod's *sizes* are all memory requests and
+limits in its spec, even if an in-place resize to them is unfinished.
 """
 
 from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from attrs import evolve, frozen
 
 from memqos.manifests.owners import REPLICATING_KINDS, possible_owners, workload_name
-from memqos.manifests.pod import NO_RESOURCES, ContainerRole, Pod, limits_declared, owner_path
+from memqos.manifests.pod import (
+    NO_RESOURCES,
+    ContainerRole,
+    Pod,
+    limit_bytes_of,
+    limits_declared,
+    owner_path,
+)
 from memqos.reporting.advice import FixState
 
 
 class FixProgress(NamedTuple):
-    """How far a fix has got in a workload, and the newest current pod that has it."""
+    """How far a fix has got in a workload, and the newest pod that shows this."""
 
     state: FixState
     pod: Pod
@@ -38,16 +45,23 @@ class Replicas:
         current: The current pods, newest first. One pod stands for all that are alike.
         victim_sizes_since: When the first listed pod with the victim's sizes was created. None if
             that is unknown, or if no current pod has those sizes.
+        killed: The OOM-killed pods that are newer than the victim, newest first.
     """
 
     current: tuple[Pod, ...] = ()
     victim_sizes_since: float | None = None
+    killed: tuple[Pod, ...] = ()
 
-    def progress(self, has_fix: Callable[[Pod], bool]) -> FixProgress | None:
-        """Compare the workload with a fix. Return None if no current pod has it."""
+    def progress(
+        self, has_fix: Callable[[Pod], bool], container: str | None = None
+    ) -> FixProgress | None:
+        """Compare the workload with a container's fix. Return None if no current pod has it."""
         fixed = [pod for pod in self.current if has_fix(pod)]
         if not fixed:
             return None
+        for pod in self.killed_with_sizes_of(fixed[0], container):
+            if has_fix(pod):
+                return FixProgress(FixState.KILLED_TOO, pod)
         if len(fixed) == len(self.current):
             state = FixState.APPLIED if self.can_run else FixState.NOT_RUNNING
         elif all(map(self._predates_victim_sizes, fixed)):
@@ -57,6 +71,19 @@ class Replicas:
         else:
             state = FixState.PARTLY_APPLIED
         return FixProgress(state, fixed[0])
+
+    def killed_with_sizes_of(self, fixed: Pod, container: str | None) -> Iterator[Pod]:
+        """Yield the newer pods whose OOM kill shows that the sizes of `fixed` are no cure.
+
+        Only a kill in `container` counts, or in any container if that is None. If it has a limit,
+        that alone decides, because another request or a larger sidecar gives it no more memory.
+        """
+        limit = limit_bytes_of(fixed, container) or math.inf
+        for pod in self.killed:
+            if container and container not in pod.oom_killed:
+                continue
+            if (limit_bytes_of(pod, container) or 0) >= limit or _sizes(pod) == _sizes(fixed):
+                yield pod
 
     @property
     def can_run(self) -> bool:
@@ -115,20 +142,27 @@ class Workloads:
         key = _workload_key(victim) if victim else self.find(pod_name or "")
         if key not in self._histories:  # A workload can have thousands of evicted pods.
             pods = self._by_workload.get(key, ())
-            self._histories[key] = _History(_current_pods(pods), _oldest_by_sizes(pods))
-        current, oldest_by_sizes = self._histories[key]
+            specs = [_with_sizes_of_spec(pod) for pod in pods]
+            self._histories[key] = _History(
+                _current_pods(specs), _oldest_by_sizes([*pods, *specs]), _killed_pods(pods)
+            )
+        current, oldest_by_sizes, killed = self._histories[key]
         # Deleting the victim does not make an earlier run of its CronJob the newest pod.
         if victim is None:
-            return Replicas(tuple(pod for pod in current if not _is_past_run(pod, pod_name or "")))
+            current = tuple(pod for pod in current if not _is_past_run(pod, pod_name or ""))
+            killed = tuple(pod for pod in killed if not _is_past_run(pod, pod_name or ""))
+            return Replicas(current, killed=killed)
         current = tuple(pod for pod in current if pod.active or _time(pod) >= _time(victim))
+        killed = tuple(pod for pod in killed if _time(pod) > _time(victim))
         if _sizes(victim) not in map(_sizes, current):
-            return Replicas(current)
-        return Replicas(current, victim_sizes_since=oldest_by_sizes[_sizes(victim)].created)
+            return Replicas(current, killed=killed)
+        return Replicas(current, oldest_by_sizes[_sizes(victim)].created, killed)
 
 
 class _History(NamedTuple):
     current: tuple[Pod, ...]
     oldest_by_sizes: dict[Hashable, Pod]
+    killed: tuple[Pod, ...]
 
 
 class _Traits(NamedTuple):
@@ -138,6 +172,29 @@ class _Traits(NamedTuple):
     is_active: bool
     runs_or_succeeded: bool
     is_dated: bool
+
+
+def _with_sizes_of_spec(pod: Pod) -> Pod:
+    """Return a pod with the sizes that were chosen for it. It keeps `resize` if it awaits them.
+
+    While a resize from 256Mi to 2Gi is pending, a `Pod` has the 256Mi that is in force. Advice to
+    double that would undo the resize. But 2Gi is no cure yet, because nothing runs with it.
+    """
+    spec = pod.resize
+    if spec is None:
+        return pod
+    resized = evolve(pod, containers=spec.containers, requests=spec.requests, limits=spec.limits)
+    if _sizes(resized) == _sizes(pod):  # For example, only the CPU is resized.
+        return evolve(pod, resize=None)
+    return evolve(resized, runs_or_succeeded=False)
+
+
+def _killed_pods(pods: Sequence[Pod]) -> tuple[Pod, ...]:
+    """Return the OOM-killed pods, newest first. The newest stands for all that are alike."""
+    newest: dict[Hashable, Pod] = {}
+    for pod in sorted((pod for pod in pods if pod.oom_killed), key=_newest_first):
+        newest.setdefault((_sizes(pod), pod.oom_killed), pod)
+    return tuple(newest.values())
 
 
 def _current_pods(pods: Sequence[Pod]) -> tuple[Pod, ...]:

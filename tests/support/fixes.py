@@ -32,5 +32,8 @@ def kind_of_size_advice(advice: dict[str, Any]) -> str:
         "current pods already": "applied",
         "is not running": "not-running",
         "finish the rollout": "partly",
+        "in-place resize": "resizing",
+        "oom-killed too": "killed-too",
+        "at least": "in-words",
     }
     return next((kind for phrase, kind in kinds.items() if phrase in text), text)

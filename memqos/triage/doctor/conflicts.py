@@ -15,6 +15,7 @@ from attrs import evolve
 from memqos.base.quantity import parse_exact_quantity
 from memqos.manifests.owners import workload_name
 from memqos.manifests.replicas import Workloads
+from memqos.memory_qos.plan.pod_edits import intended_edit
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
@@ -64,12 +65,10 @@ def advised_nanos(finding: Finding) -> dict[str, int]:
 
     A field looks like ``containers[app].resources.requests.memory``. Sizes are in 10^-9 bytes.
     """
-    return {
-        field: parse_exact_quantity(str(value)).nanos
-        for edit in finding.advice.edits
-        if edit.target == finding.pod
-        for field, value in edit.fields.items()
-    }
+    edit = intended_edit(finding.advice)
+    if edit is None or edit.target != finding.pod:
+        return {}
+    return {field: parse_exact_quantity(str(value)).nanos for field, value in edit.fields.items()}
 
 
 def _list_candidates(findings: Iterable[Finding]) -> list[_Candidate]:

@@ -144,7 +144,7 @@ class _Comparison:
             return POD_GONE
         then, now = last_kill.event.limit_bytes, self._node.current_limit(kill)
         if then is not None and now is not None and now > then:
-            return limit_raised(kill, then, now)
+            return None if reached_limit(kill).killed_elsewhere else limit_raised(kill, then, now)
         if kill.diagnoses[0].rule is PROTECTED_PAGE_CACHE and self._node.has_no_memory_min(kill):
             return no_memory_min(kill)
         return None

@@ -114,7 +114,8 @@ class CurrentNode:
         pod = kill.manifest
         if kill.has_pod_ended:  # Its replicas can be on other nodes, so read their specs.
             for replica in kill.replicas.current:
-                yield limit_bytes_of(replica, container) or MAX
+                # The limit of an unfinished resize is not in force yet.
+                yield MAX if replica.resize else (limit_bytes_of(replica, container) or MAX)
         if pod and not pod.active and not kill.replicas.current:  # Nothing shows a change.
             yield limit_bytes_of(pod, container) or MAX
         workload = workload_name(kill.pod_name or kill.pod or "")

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.manifests.owners import workload_name
+from memqos.memory_qos.plan.pod_edits import intended_edit
 from memqos.memory_qos.sizing import limit_fields
 from memqos.reporting.findings import Evidence, Finding, Location
 from memqos.reporting.rules.postmortem import PROCESS_MEMORY, TMPFS
@@ -168,7 +169,8 @@ def _split_by_edit(kills: Sequence[KillExplanation]) -> Iterable[list[KillExplan
 def _edited_limit(kill: KillExplanation) -> _EditedLimit | None:
     """Return the limit that the fix for the main cause edits, or that a replica already has."""
     advice = kill.diagnoses[0].advice
-    fields = [field for edit in advice.edits for field in edit.fields]
+    edit = intended_edit(advice)
+    fields = list(edit.fields) if edit else []
     if advice.fix_state and not fields:
         fields = limit_fields(reached_limit(kill))
     if not (kill.is_own_limit and kill.pod_name and fields):

@@ -119,6 +119,21 @@ def run(spec: Object, minute: int, phase: str, **facts: Any) -> Object:
     return pod(spec, minute, phase, owner=f"Job/web-299770{minute}", **facts)
 
 
+def killed_in(container: str) -> list[Object]:
+    last_state = KILLED["status"]["containerStatuses"][0]["state"]
+    return [{"name": container, "state": {"running": {}}, "lastState": last_state}]
+
+
+def resizing_from(limit: str, **status: object) -> Object:
+    return {
+        "conditions": [{"type": "PodResizePending", "status": "True", "reason": "Deferred"}],
+        "containerStatuses": [{"name": "app", "resources": sizes(limit), **status}],
+    }
+
+
+RESIZING = victim(
+    NEW, phase="Running", **resizing_from("256Mi", **KILLED["status"]["containerStatuses"][0])
+)
 ENDED, RUNNING = victim(), victim(phase="Running")
 DELETED = victim(phase="Running", deleted=True)
 FAILED_RUN = victim(owner="Job/web-29977030")
@@ -134,6 +149,12 @@ KILLS = {
     "one-of-two-runs": ([ENDED, pod(NEW), pod(NEW, 51, "Pending")], "applied"),
     "pending": ([ENDED, pod(NEW, 50, "Pending")], "not-running"),
     "failed": ([ENDED, pod(NEW, 50, "Failed")], "not-running"),
+    "only-the-victim": ([ENDED], "in-words"),
+    "only-the-deleted-victim": ([DELETED], "in-words"),
+    "unchanged-replica-is-pending": ([ENDED, pod(OLD, 50, "Pending")], "edit"),
+    "replica-is-resizing": ([ENDED, pod(NEW, **resizing_from("256Mi"))], "resizing"),
+    "only-the-victim-is-resizing": ([pod(OLD), RESIZING], "resizing"),
+    "resize-keeps-the-memory": ([ENDED, pod(NEW, **resizing_from("2Gi"))], "applied"),
     "unknown-phase": ([ENDED, pod(NEW, 50, "Unknown")], "not-running"),
     "crash-loop": ([ENDED, pod(NEW, containerStatuses=CRASH_LOOP)], "not-running"),
     "victim-still-runs": ([RUNNING, pod(NEW)], "partly"),
@@ -153,17 +174,17 @@ KILLS = {
     "undated-larger-pod": ([RUNNING, pod(NEW, None)], "partly"),
     "undated-old-replica": ([RUNNING, pod(NEW, 20), pod(OLD, None)], "partly"),
     "undated-and-finished": ([victim(OLD, None), pod(NEW, None)], "applied"),
-    "other-namespace": ([ENDED, pod(NEW, namespace="test")], "edit"),
-    "other-kind": ([ENDED, pod(NEW, owner="DaemonSet/web")], "edit"),
+    "other-namespace": ([ENDED, pod(NEW, namespace="test")], "in-words"),
+    "other-kind": ([ENDED, pod(NEW, owner="DaemonSet/web")], "in-words"),
     "next-run-succeeded": ([FAILED_RUN, run(NEW, 50, "Succeeded")], "applied"),
-    "earlier-run-succeeded": ([FAILED_RUN, run(NEW, 20, "Succeeded")], "edit"),
+    "earlier-run-succeeded": ([FAILED_RUN, run(NEW, 20, "Succeeded")], "in-words"),
     "run-lowered-again": (
         [FAILED_RUN, run(NEW, 40, "Succeeded"), run(OLD, 50, "Running")],
         "edit",
     ),
     "only-an-earlier-run-remains": (
         [victim(owner="Job/web-29977030", deleted=True), run(NEW, 20, "Succeeded")],
-        "edit",
+        "in-words",
     ),
     "guaranteed": ([GUARANTEED, pod(app("2Gi", "2Gi", cpu="1"))], "applied"),
     "no-longer-guaranteed": ([GUARANTEED, pod(app("2Gi", "256Mi", cpu="1"))], "applied"),
@@ -180,7 +201,7 @@ KILLS = {
         for kind in ("ReplicaSet", "StatefulSet", "DaemonSet", "Job")
     },
     **{
-        kind: ([victim(owner=f"{kind}/web"), pod(NEW, owner=f"{kind}/web")], "edit")
+        kind: ([victim(owner=f"{kind}/web"), pod(NEW, owner=f"{kind}/web")], "in-words")
         for kind in ("Workflow", "SparkApplication")
     },
 }
@@ -193,7 +214,9 @@ def test_advice_for_a_kill_follows_the_current_pods(
     advice = advice_of("explain-oom", write(tmp_path, pods))
 
     assert kind_of_size_advice(advice) == expected
-    assert ("shop/pod1" in advice["explanation"]) is (expected not in ("applied", "edit"))
+    assert ("shop/pod1" in advice["explanation"]) is (
+        expected not in ("applied", "edit", "in-words")
+    )
 
 
 @pytest.mark.sweep(keep=5)
@@ -210,6 +233,55 @@ def test_other_routes_agree_and_doctor_passes_only_an_applied_fix(
         == memqos(*doctor, "--kernel-log", log).code
         == int(expected != "applied")
     )
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("killed", [ENDED, victim(NEW, phase="Running")], ids=["ended", "resized"])
+@pytest.mark.parametrize(
+    ("spec", "minute", "container", "counts"),
+    [
+        (NEW, 40, "app", True),
+        (app("2Gi", "32Mi"), 40, "app", True),
+        (app("4Gi"), 40, "app", True),
+        (app("1Gi"), 40, "app", False),
+        (NEW, 20, "app", False),
+        (NEW, 40, "sidecar", False),
+    ],
+)
+def test_limit_is_no_cure_if_a_newer_pod_was_killed_with_it_in_the_same_container(
+    tmp_path: Path, killed: Object, spec: Object, minute: int, container: str, counts: bool
+) -> None:
+    other = pod(spec, minute, containerStatuses=killed_in(container))
+    file = write(tmp_path, [killed, other, pod(NEW)])
+
+    advice = advice_of("explain-oom", NODE / "dmesg.txt", "-f", file)
+
+    assert (kind_of_size_advice(advice) == "killed-too") is counts
+
+
+@pytest.mark.parametrize(("container", "exit_code"), [("app", 1), ("sidecar", 0)])
+def test_raised_limit_in_the_cgroup_is_no_cure_if_a_newer_pod_was_killed_elsewhere(
+    tmp_path: Path, container: str, exit_code: int
+) -> None:
+    case, node = CASES / "doctor" / "pending-resize-is-undone", tmp_path / "node"
+    extract_archive(case / "node.tar.gz", node)
+    for limit in node.glob("**/memory.max"):
+        limit.write_text(limit.read_text().replace(str(256 << 20), str(2 << 30)))
+    bystander, resized = json.loads((case / "pods.json").read_text())["items"]
+    del resized["status"]["conditions"]
+    newer = pod(NEW, containerStatuses=killed_in(container))
+    newer["metadata"]["creationTimestamp"] = "2026-12-30T09:55:00Z"
+    file = write(tmp_path, [bystander, resized, newer])
+    (root,) = (path.parent for path in node.glob("**/proc"))
+
+    assert memqos("doctor", root, "--kernel-log", case / "dmesg.txt", "-f", file).code == exit_code
+
+
+def test_pending_resize_of_a_pod_without_an_owner_gets_no_edit(tmp_path: Path) -> None:
+    bare = copy.deepcopy(RESIZING)
+    del bare["metadata"]["ownerReferences"]
+
+    assert kind_of_size_advice(advice_of("explain-oom", write(tmp_path, [bare]))) == "resizing"
 
 
 def test_raised_pod_level_limit_leaves_only_the_container_to_edit(tmp_path: Path) -> None:
@@ -237,7 +309,7 @@ def test_unquoted_timestamps_in_yaml_show_that_a_limit_was_lowered(tmp_path: Pat
         ([pod(app("6Gi", "768Mi"))], "edit"),
         ([pod(app("900Mi", "900Mi"))], "applied"),
         ([pod({**app(None), "resources": sizes("3Gi", "2Gi")})], "applied"),
-        ([pod(app("3Gi", "2Gi"), deleted=True)], "edit"),
+        ([pod(app("3Gi", "2Gi"), deleted=True)], "in-words"),
         ([pod(app("3Gi", "2Gi"), 50, "Pending")], "not-running"),
         ([pod(app("3Gi", "2Gi")), pod(app("3Gi", "768Mi"), 51)], "partly"),
     ],

@@ -37,13 +37,13 @@ def advice_for(code: str, findings: list[Any]) -> Any:
     return next(item["advice"] for item in findings if item["code"] == code)
 
 
-def test_eviction_frees_the_tmpfs_before_its_edit_and_warns_of_the_rollout() -> None:
+def test_eviction_frees_the_tmpfs_before_its_request_and_warns_of_the_rollout() -> None:
     advice = advice_for("eviction", diagnose(HOST_TMPFS))
 
     assert advice["explanation"].index("tmpfs") < advice["explanation"].index("requests.memory")
     assert advice["explanation"].count("/system.slice") == 1
-    assert advice["fields"] == {"containers[api].resources.requests.memory": "156Mi"}
-    assert [step["command"] for step in advice["steps"]] == [None]
+    assert "at least 156Mi" in advice["explanation"]
+    assert advice["steps"] == []  # The list has no running pod of the workload.
     assert ROLLOUT_NEEDS_ROOM in advice["sideEffects"]
 
 

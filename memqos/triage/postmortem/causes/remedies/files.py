@@ -104,7 +104,7 @@ def lower_request(incident: Incident) -> Advice:
         "Burstable and lose its CPU and NUMA pinning."
     )
     advice = with_statefulset_caution(evolve(advice, side_effects=(effect,)), pod)
-    return unless_request_is_lowered(advice, pod, limit.replicas)
+    return unless_request_is_lowered(advice, pod, limit.replicas, limit.container)
 
 
 def reduce_dirty_pages(incident: Incident) -> Advice:
