@@ -82,7 +82,11 @@ class Unit(NamedTuple):
 
     def can_expand(self, words: Iterable[str]) -> bool:
         """Return whether the unit sets every variable that the words use."""
-        return all(name in self.variables for name in re.findall(_VARIABLE, " ".join(words)))
+        return not self.unset_variables(words)
+
+    def unset_variables(self, words: Iterable[str]) -> set[str]:
+        """Return the variables that the words use, and that the unit does not set."""
+        return set(re.findall(_VARIABLE, " ".join(words))).difference(self.variables)
 
     def with_empty_variables(self) -> Unit:
         """Return the unit with each unset ``$NAME`` empty, if all of its environment is known."""

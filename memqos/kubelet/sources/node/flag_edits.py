@@ -84,7 +84,7 @@ def has_any_different_flag(command: CommandLine, running: Flags, launcher: str) 
 def is_literal(name: str, command: CommandLine) -> bool:
     """Return whether nothing is left to substitute in a flag's value. True if it is absent."""
     text = " ".join(command.flags.get(name, ()))
-    return command.can_expand(name) and not re.search(_SUBSTITUTION, text)
+    return not command.unset_variables(name) and not re.search(_SUBSTITUTION, text)
 
 
 def _flags_without_semicolons(command: CommandLine) -> Flags:
