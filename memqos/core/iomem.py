@@ -117,12 +117,17 @@ class KernelImage:
         )
 
     @property
+    def is_implausible(self) -> bool:
+        """Whether the span is far larger than any kernel, as a stray segment can make it."""
+        return self.size_bytes is not None and self.size_bytes > _IMPLAUSIBLE_BYTES
+
+    @property
     def warning(self) -> str | None:
         """A warning that explains an unknown or implausible kernel image size, if any."""
         if problem := why_size_is_unknown(self):
             is_hidden = self.status is ImageStatus.HIDDEN and not self.is_incomplete
             return f"{problem}. {_HOW_TO_REVEAL if is_hidden else _HOW_TO_COPY}"
-        if self.size_bytes is not None and self.size_bytes > _IMPLAUSIBLE_BYTES:
+        if self.is_implausible:
             return (
                 f"a span of {self.size_bytes} bytes is not a plausible kernel image, but "
                 "kubelet would still calculate the drift tolerance from that size"

@@ -66,7 +66,8 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
 
     Args:
         inputs: The node. If it has no drift tolerance, the automatic one of KEP-6232 applies.
-            A tolerance of ``off`` prevents the update.
+            A tolerance of ``off`` prevents the update, and so does an automatic one if the kernel
+            image is larger than 1Gi.
 
     Returns:
         The new checkpoint, or the reason why an update is unsafe. The new bytes must load, and
@@ -118,7 +119,7 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
         or not isinstance(loaded, LoadedCheckpoint)
     ):
         return refuse(_explain_refusal(decision))
-    if refusal := unknown_field_refusal(inputs):
+    if refusal := unknown_field_refusal(inputs) or implausible_tolerance_refusal(inputs, decision):
         return refuse(refusal)
     original = _load_original_format(inputs, loaded)
     if original is None:
@@ -161,6 +162,25 @@ def unknown_field_refusal(inputs: ValidationInput) -> str | None:
     return (
         "updating the checkpoint would erase fields that this version of memqos does not know "
         f"({format_names(paths, limit=3)})"
+    )
+
+
+def implausible_tolerance_refusal(
+    inputs: ValidationInput, decision: ValidationResult
+) -> str | None:
+    """Ask for a size if the tolerance of `decision` comes from an implausible kernel image.
+
+    A stray line in ``/proc/iomem`` can make the kernel seem to span many Gi. The repair runs
+    unattended at boot, and with such a tolerance it would hide a failed memory module.
+    """
+    image, tolerance = inputs.kernel_image, decision.tolerance
+    is_derived = tolerance is not None and tolerance.source is ToleranceSource.KERNEL_IMAGE
+    if not (is_derived and image and image.is_implausible):
+        return None
+    return (
+        "memqos cannot tell whether a reboot explains the change, because the kernel's size in "
+        "/proc/iomem is not plausible. If no memory has failed, run rebaseline-checkpoint with a "
+        "size in --drift-tolerance that covers the change"
     )
 
 

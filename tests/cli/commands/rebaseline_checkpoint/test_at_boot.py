@@ -155,3 +155,14 @@ def test_missing_configuration_publishes_the_drift_but_no_start(root: Path) -> N
     assert "memqos_kubelet_starts" not in metrics(root)
     assert metrics(root)['memqos_numa_node_memory_drift_bytes{numa_node="0"}'] == -38559744
     assert 'configuration="assumed"' in (root / "memqos.prom").read_text()
+
+
+def test_implausible_kernel_leaves_the_checkpoint_unchanged(root: Path) -> None:
+    before, iomem = (root / STATE).read_bytes(), root / "proc/iomem"
+    iomem.write_text(iomem.read_text() + "  f00000000-f005fffff : Kernel bss\n")
+
+    assert boot(root).code == 1
+    assert (root / STATE).read_bytes() == before
+    assert metrics(root)["memqos_kubelet_starts"] == 0
+    assert boot(root, "--drift-tolerance=64Mi").code == 0
+    assert (root / STATE).read_bytes() != before
