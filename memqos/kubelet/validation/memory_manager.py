@@ -181,6 +181,10 @@ def static_policy_uncertainty(
         return None
     if error := unknown_total(config):
         return error
+    if _flags_decide_totals(config, capacity_bytes) and _describe_doubt(
+        config, capacity_bytes, hugepages
+    ):
+        return None  # The totals are wrong, and no other file can correct them.
     if files := config.source.missing_files:
         return MissingInputError(
             MissingInput.COMPLETE_KUBELET_CONFIG,
@@ -192,6 +196,14 @@ def static_policy_uncertainty(
             f"memqos read only a part of kubelet's configuration, and {doubt}",
         )
     return None
+
+
+def _flags_decide_totals(config: KubeletConfig, capacity_bytes: int | None) -> bool:
+    """Return whether flags give both totals. A flag replaces the whole field of any file."""
+    if config.source.lacks_flag_file or (capacity_bytes is None and config.has_relative_threshold):
+        return False
+    terms = {"reservedMemory", "systemReserved", "kubeReserved", "evictionHard"}
+    return terms <= config.source.flag_fields
 
 
 def _describe_doubt(

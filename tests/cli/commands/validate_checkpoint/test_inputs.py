@@ -217,3 +217,23 @@ def test_byte_order_mark_is_ignored_only_in_a_renamed_copy(encoding: str, tmp_pa
     copy.rename(tmp_path / "memory_manager_state")
     named = memqos("validate-checkpoint", tmp_path / "memory_manager_state", *options)
     assert "checkpoint-invalid-json" in named.out
+
+
+@pytest.mark.usefixtures("workstation")
+@pytest.mark.parametrize(
+    ("prefix", "code"),
+    [
+        ("kubelet --config=/etc/kubelet.yaml", 1),
+        ("[Service]\nEnvironmentFile=/etc/default/kubelet\nExecStart=/bin/kubelet $ARGS", 3),
+    ],
+)
+def test_only_more_flags_can_correct_a_total_of_flags(
+    tmp_path: Path, prefix: str, code: int
+) -> None:
+    (tmp_path / "flags").write_text(
+        f"{prefix} --memory-manager-policy=Static --reserved-memory=0:memory=2Gi "
+        "--system-reserved=memory=1Gi --kube-reserved=memory=1Gi "
+        "'--eviction-hard=memory.available<1Gi'"
+    )
+
+    assert memqos("validate-checkpoint", "--kubelet-config", tmp_path / "flags").code == code
