@@ -28,11 +28,19 @@ from memqos.kubelet.known_gates import (
     intended_gate,
     versions_with_gate,
 )
+from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
 
 
 #: The gate that KEP-6232 proposes, with which the Memory Manager tolerates a change in memory.
 DRIFT_TOLERANCE_GATE = "MemoryManagerDriftTolerance"
+#: What memqos assumes if a configuration names that gate, and kubelet's version is unknown.
+PROPOSED_GATE_ASSUMED = Note(
+    "this result assumes a kubelet with the drift tolerance that KEP-6232 proposes. "
+    f"Releases up to 1.{LAST_WITHOUT_KEP_6232} reject the feature gate "
+    f"{DRIFT_TOLERANCE_GATE} and do not start",
+    MissingInput.KUBELET_VERSION,
+)
 #: The gates that change the default of every gate in a stage.
 _STAGE_GATES = {"AllAlpha": ALPHA, "AllBeta": BETA}
 #: This stands for any version that is older than the table.
@@ -212,6 +220,11 @@ def unverified_gates(config: KubeletConfig, minor_version: int) -> tuple[Note, .
         f"kubelet 1.{OLDEST_IN_TABLE} would report: {errors[0]}"
     )
     return (Note(message, is_essential=True),)
+
+
+def names_proposed_gate(config: KubeletConfig) -> bool:
+    """Return whether a kubelet without KEP-6232 exits on its gate, as it does even on false."""
+    return DRIFT_TOLERANCE_GATE in effective_gates(config, LAST_WITHOUT_KEP_6232)
 
 
 def unchecked_upgrade(

@@ -157,6 +157,7 @@ def _plan_state_text(plan: Plan) -> str:
         plan.node.cgroup_version,
         version_assumed=plan.version_assumed,
         overridden=plan.what_if,
+        names_version=not plan.needs_unreleased_kubelet,
     )
 
 
@@ -188,6 +189,8 @@ def change_notice(plan: Plan, shortfall: Note | None) -> str:
     if plan.summary is None:
         return ""
     version = version_text(plan.config, assumed=plan.version_assumed)
+    if plan.needs_unreleased_kubelet:
+        version = "a kubelet that implements KEP-6232"
     clauses = [f"with {version}, {affected_text(plan.summary)}"]
     if plan.what_if:
         clauses.append(what_if_note(plan.what_if).message)

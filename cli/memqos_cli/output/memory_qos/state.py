@@ -27,6 +27,7 @@ def state_text(
     *,
     version_assumed: bool,
     overridden: Collection[str] = (),
+    names_version: bool = True,
 ) -> str:
     """Format whether throttling and protection are on. If both are off, explain why.
 
@@ -46,7 +47,8 @@ def state_text(
         )
     else:
         state = f"Memory QoS is inactive because neither {_FACTOR} nor {_POLICY} is set."
-    return paragraph(f"{version_sentence(config, assumed=version_assumed)} {state}".rstrip())
+    version = version_sentence(config, assumed=version_assumed) if names_version else ""
+    return paragraph(f"{version} {state}".strip())
 
 
 def _settings(config: MemoryQOSConfig, overridden: Collection[str]) -> Iterator[str]:

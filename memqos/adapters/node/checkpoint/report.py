@@ -27,7 +27,7 @@ from memqos.memory_manager.reports.validation import (
     report_log,
     report_validation,
 )
-from memqos.memory_manager.startup.inputs import is_draft
+from memqos.memory_manager.startup.inputs import is_draft, with_coverage
 from memqos.memory_manager.startup.prediction import predict_startup
 
 
@@ -134,7 +134,14 @@ def validate_node(
         InputError: A file is invalid, or the result depends on data that the node lacks.
         TypeError: An argument has the wrong type.
     """
-    return report_node(read_root(root, kubelet_version, drift_tolerance))
+    return report_node(for_startup_check(read_root(root, kubelet_version, drift_tolerance)))
+
+
+def for_startup_check(inputs: NodeInputs) -> NodeInputs:
+    """Set `Coverage.is_startup_check`, unless the input is a log."""
+    if inputs.validation is None:
+        return inputs
+    return inputs._replace(validation=with_coverage(inputs.validation, is_startup_check=True))
 
 
 def read_root(

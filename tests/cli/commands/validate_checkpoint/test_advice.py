@@ -95,7 +95,11 @@ def repair(command: list[str | Path], config: Path) -> str:
         assert "Run memqos again" in document["findings"][0]["advice"]["explanation"]
     else:
         follow(fix, config, Path(command[1]))
-        assert memqos(*command, "--kubelet-config", config).code == 0, document
+        after = memqos(*command, "--kubelet-config", config)
+        # Without a checkpoint to compare, as after a reset, KEP-6232's gate needs a version.
+        gate = "MemoryManagerDriftTolerance"
+        needs_version = gate in after.out and not Path(command[1]).exists()
+        assert after.code == (3 if needs_version else 0), document
     return str(document["reason"])
 
 

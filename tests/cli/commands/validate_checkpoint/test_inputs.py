@@ -102,7 +102,14 @@ def test_damaged_checkpoint_exits_1_under_any_name(data: bytes, tmp_path: Path) 
 
 def test_missing_checkpoint_requires_first_start(tmp_path: Path) -> None:
     missing = memqos("validate-checkpoint", tmp_path / "x", "--root", DRIFTED)
-    first = memqos("validate-checkpoint", tmp_path / "x", "--first-start", "--root", DRIFTED)
+    first = memqos(
+        "validate-checkpoint",
+        tmp_path / "x",
+        "--first-start",
+        "--root",
+        DRIFTED,
+        "--drift-tolerance=auto",
+    )
 
     assert (missing.code, missing.out, "--first-start" in missing.err) == (3, "", True)
     assert (first.code, "new checkpoint" in first.out) == (0, True)

@@ -75,7 +75,7 @@ def test_drift_gate_on_an_unverified_version_states_the_assumption(
 ) -> None:
     status, output = run(*command, *version)
 
-    assert status == 0
+    assert status == (3 if command[0] == "plan-cgroups" and not version else 0)
     assert ("newer than the versions" if version else "--kubelet-version") in output
     assumption = re.search(rf"assumes .*KEP-6232.* up to 1\.{LAST_WITHOUT_KEP_6232} rej", output)
     assert bool(assumption) is not (bool(version) and IS_RELEASED)

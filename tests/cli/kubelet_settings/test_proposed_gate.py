@@ -1,0 +1,34 @@
+"""No release accepts the feature gate of KEP-6232, so it does not pass without a version."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from memqos import plan_cgroups
+from memqos.adapters import validate_node
+from tests.support.examples import EXAMPLES
+from tests.support.program import memqos
+
+
+@pytest.mark.parametrize("value", [True, False])
+def test_plan_does_not_say_that_kubelet_starts(value: bool) -> None:
+    config = {"featureGates": {"MemoryManagerDriftTolerance": value}}
+
+    for plan in (plan_cgroups(config), plan_cgroups({}, proposed_config=config)):
+        assert (plan.to_dict()["status"], plan.kubelet_starts) == ("UNKNOWN", False)
+
+
+def test_only_validation_without_a_checkpoint_is_unknown(tmp_path: Path) -> None:
+    root = shutil.copytree(EXAMPLES / "kep-6232", tmp_path / "node")
+    assert validate_node(root).report.is_conclusive
+
+    (root / "var/lib/kubelet/memory_manager_state").unlink()
+    metrics = memqos("validate-checkpoint", "--root", root, "-o", "prometheus")
+
+    assert not validate_node(root).report.is_conclusive
+    assert "memqos_kubelet_starts 1" not in metrics.out
+    assert validate_node(root, drift_tolerance="auto").report.is_conclusive
+    for command in ("doctor", "reserve-memory", "rebaseline-checkpoint"):
+        notes = memqos(command, "--root", root, "-o", "json").json["notes"]
+        assert not any(note["unchecked"] for note in notes if "KEP-6232" in note["message"])
