@@ -202,9 +202,9 @@ def test_fix_removes_a_flag_that_cannot_be_empty(root: Path) -> None:
     assert "(remove --cpu-manager-policy-options)" in result.out
 
 
-def test_passed_flags_replace_the_rejected_ones(root: Path, tmp_path: Path) -> None:
+def test_passed_command_replaces_the_rejected_flags(root: Path, tmp_path: Path) -> None:
     node_with_flags(root, "--fail-swap-on false")
-    (tmp_path / "flags").write_text("--fail-swap-on=false")
+    (tmp_path / "flags").write_text(f"kubelet --config=/{MAIN} --fail-swap-on=false")
     config = ("--kubelet-config", root / MAIN)
 
     assert codes(validate(root, *config)) == [CODE]

@@ -19,6 +19,7 @@ from tests.support.installations import (
     UNIT,
     config_text,
     eks,
+    k3s,
     kubeadm_deb,
     kubelet_arg,
     variable,
@@ -169,6 +170,45 @@ def test_configuration_without_a_node_passes_despite_an_unread_file() -> None:
     files = ["--kubelet-config=drop-ins.env", "--kubelet-config=draft.yaml"]
 
     assert memqos("validate-checkpoint", *files).code == 0
+
+
+@pytest.mark.usefixtures("as_root")
+def test_passed_flags_need_the_other_files_of_flags(node: Path) -> None:
+    flags = variable("KUBELET_EXTRA_ARGS", FLAGS)
+    files = {
+        "node/var/lib/kubelet/kubeadm-flags.env": 'KUBELET_KUBEADM_ARGS="--feature-gates=No=true"',
+        "kubelet": flags,
+        "kubeadm-flags.env": 'KUBELET_KUBEADM_ARGS="--fail-swap-on=true"',
+        "command": " ".join(["kubelet", MAIN, *FLAGS]),
+    }
+    write_files(Path(), files)
+    memqos("snapshot", "--root", node, "--allow-incomplete", "node.tar.gz")
+
+    assert asks_for(check(node, "draft.yaml", "kubelet"), "kubeadm-flags.env")
+    assert asks_for(check(Path("node.tar.gz"), "draft.yaml", "kubelet"), "whole command line")
+    assert check(node, "draft.yaml", "kubelet", "kubeadm-flags.env")["status"] == "OK"
+    for root in (node, Path("node.tar.gz")):
+        assert check(root, "draft.yaml", "command")["status"] == "OK"
+
+
+def test_snapshot_needs_the_directory_of_a_passed_drop_in(tmp_path: Path) -> None:
+    case = CASES / "validate-checkpoint/passed-drop-in-hides-the-others"
+    snapshot, main = tmp_path / "node.tar.gz", case / "node" / CONFIG
+    memqos("snapshot", "--root", case / "node", "--allow-incomplete", snapshot)
+
+    assert asks_for(check(snapshot, main, case / "fixed/20-memory.conf"), "--config-dir")
+    assert check(snapshot, main, case / "fixed")["status"] == "OK"
+
+
+def test_file_of_k3s_stands_for_its_defaults_but_not_for_later_files(tmp_path: Path) -> None:
+    root, snapshot = write_node(tmp_path / "node", k3s, HEALTHY), tmp_path / "node.tar.gz"
+    own = [root / "etc/rancher/k3s/config.yaml", root / "etc/rancher/k3s/kubelet.yaml"]
+    memqos("snapshot", "--root", root, "--allow-incomplete", snapshot)
+    assert [check(node, *own)["status"] for node in (root, snapshot)] == ["OK", "OK"]
+
+    later = "etc/rancher/k3s/config.yaml.d/gates.yaml"
+    write_files(root, {later: "kubelet-arg+: [feature-gates=No=true]"})
+    assert asks_for(check(root, *own), later)
 
 
 def example_nodes() -> list[Path]:

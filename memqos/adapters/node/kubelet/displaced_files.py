@@ -1,0 +1,73 @@
+"""Find the node's files that the user's files push aside without standing in for them.
+
+One passed drop-in *displaces* all of the node's drop-ins, and one file of flags all of its flags.
+A displaced file can stop kubelet, so memqos asks for it. It does not merge the two sets, because a
+snapshot records no names to order them by, and a wrong order could also pass a broken node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from os.path import basename
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.kubelet.references import PassedFiles
+from memqos.kubelet.config import UNNAMED_DROP_INS, UNNAMED_FLAGS
+from memqos.kubelet.sources.flags.arguments import FileRole, ReferencedFile
+from memqos.kubelet.sources.settings.fragment import ConfigFragment, includes_flags
+from memqos.kubelet.sources.settings.overrides import Overrides
+
+
+def find_displaced_files(
+    host: Host, node: Overrides, given: ConfigFragment, passed: PassedFiles
+) -> tuple[ReferencedFile, ...]:
+    """Return the files of `node` to ask for. `given` is the merged content of `passed`."""
+    # A command line or a directory is complete, so the user means to remove whatever it lacks.
+    if any(part.is_whole_command for part in passed.by_path.values()):
+        return ()
+    roles: dict[str, FileRole] = {}
+    if given.replaces_drop_ins and not passed.includes_directory:
+        roles |= dict.fromkeys(_displaced_drop_ins(host, node, given, passed), FileRole.DROP_INS)
+    if given.shows_flags:
+        roles |= dict.fromkeys(
+            _displaced_flag_files(node.command, given, passed), FileRole.ENVIRONMENT
+        )
+    return tuple(ReferencedFile(path, role) for path, role in roles.items())
+
+
+def _displaced_drop_ins(
+    host: Host, node: Overrides, given: ConfigFragment, passed: PassedFiles
+) -> Iterator[str]:
+    names = set(map(basename, passed.by_path))
+    # k3s and RKE2 generate a drop-in with their defaults, which memqos applies in any case.
+    names |= {"00-k3s-defaults.conf", "00-rke2-defaults.conf"}
+    earlier = node.earlier
+    if earlier and not earlier[0].node_files:  # In a snapshot, only its position identifies it.
+        earlier = earlier[1:]
+    already_requested = tuple(f"{file.path.strip('/')}/" for file in given.referenced_files)
+    if node.command.missing_config_dir:
+        yield UNNAMED_DROP_INS
+    for drop_in in (*earlier, *(node.drop_ins or ())):
+        if not drop_in.node_files:
+            yield UNNAMED_DROP_INS
+        for path in drop_in.node_files:
+            if basename(path) not in names and not path.startswith(already_requested):
+                yield host.display(path)
+
+
+def _displaced_flag_files(
+    command: ConfigFragment, given: ConfigFragment, passed: PassedFiles
+) -> Iterator[str]:
+    """Return the files that are unreadable, or have a flag that is invalid or not in `given`."""
+    files = [file.path for file in command.referenced_files if file.role is FileRole.ENVIRONMENT]
+    files += [fault.file or UNNAMED_FLAGS for fault in command.flag_faults]
+    for setting, value in command.flags.items():
+        if given.flags.get(setting) != value:
+            files += command.files_by_flag.get(setting) or [UNNAMED_FLAGS]
+
+    # A KubeletConfiguration in config.yaml does not stand for k3s' file of that name.
+    names = {basename(path) for path, part in passed.by_path.items() if includes_flags(part)}
+    if given.is_pool:
+        # Under any name, this is the main file of k3s or RKE2. Those in config.yaml.d add to it.
+        names |= {basename(command.distribution.flags_file), UNNAMED_FLAGS}
+    return (file for file in files if basename(file) not in names)
