@@ -12,6 +12,7 @@ from operator import attrgetter
 from attrs import evolve
 
 from memqos.errors import InputError
+from memqos.kubelet.feature_gates import names_proposed_gate
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version
 from memqos.memory_qos.model import Plan
@@ -100,6 +101,8 @@ def _with_kubelet_version(finding: Finding, settings: MemoryQOSConfig) -> Findin
         return finding  # That rule's own message has the version.
     if settings.is_undecodable and settings.kubelet.source.talos_settings is not None:
         return finding  # Talos rejects the settings before any kubelet sees them.
+    if settings.version_assumed and names_proposed_gate(settings.kubelet):
+        return finding  # The assumed release would exit on the gate of KEP-6232 instead.
     version = f"1.{settings.minor_version}{' (assumed)' if settings.version_assumed else ''}"
     message = f"kubelet {version} will not start. {finding.message}"
     return evolve(finding, message=message, short_message=finding.message)

@@ -32,3 +32,12 @@ def test_only_validation_without_a_checkpoint_is_unknown(tmp_path: Path) -> None
     for command in ("doctor", "reserve-memory", "rebaseline-checkpoint"):
         notes = memqos(command, "--root", root, "-o", "json").json["notes"]
         assert not any(note["unchecked"] for note in notes if "KEP-6232" in note["message"])
+
+
+def test_other_error_is_not_attributed_to_a_release() -> None:
+    config = {"featureGates": {"MemoryManagerDriftTolerance": True}, "memoryThrottlingFactor": 2}
+
+    (finding,) = plan_cgroups(config).report.findings
+
+    assert finding.code == "factor-range"
+    assert "1.37" not in finding.message
