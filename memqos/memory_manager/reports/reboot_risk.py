@@ -7,6 +7,7 @@ checkpoint first. Drift also changes an eviction threshold that is a percentage 
 
 from __future__ import annotations
 
+from memqos.base.distributions import BootService
 from memqos.base.quantity import bytes_quantity, format_bytes
 from memqos.core.iomem import KernelImage
 from memqos.kubelet.config import (
@@ -45,6 +46,8 @@ def find_drift_risk(
     service_refusal = unknown_field_refusal(inputs)
     if service_refusal and not should_set_tolerance:  # Neither it nor kubelet can help.
         return _unrepairable_warning(service_refusal, node)
+    if _service_needs_size(inputs, node) and not tolerance.bytes:
+        return _implausible_kernel_warning(node)
     has_working_service = inputs.coverage.is_rebaselined and not service_refusal
     # If kubelet has a small tolerance, the service by default repairs no more than that.
     if has_working_service and not tolerance.bytes:
@@ -71,6 +74,27 @@ def _unrepairable_warning(service_refusal: str, node: NodeContext) -> Finding:
         message="kubelet might fail to start after a reboot, and memqos-rebaseline.service "
         f"cannot prevent that, because {service_refusal}.",
         advice=fix("Upgrade memqos to a version that knows every field of this checkpoint."),
+        location=node.state_location(),
+    )
+
+
+def _service_needs_size(inputs: ValidationInput, node: NodeContext) -> bool:
+    """Return whether the node relies on the service, which refuses the automatic tolerance."""
+    image = inputs.kernel_image
+    can_run = node.access.distribution.boot_service is not BootService.UNSUPPORTED
+    return can_run and image is not None and image.is_implausible
+
+
+def _implausible_kernel_warning(node: NodeContext) -> Finding:
+    return Finding(
+        rule=rules.STAYS_DOWN,
+        message="kubelet might fail to start after a reboot. The kernel's size in /proc/iomem is "
+        "not plausible, so memqos-rebaseline.service repairs the checkpoint only if its command "
+        "has a size in --drift-tolerance. memqos did not check for that option.",
+        advice=fix(
+            "Before the next reboot, make sure that the service is enabled and has that option. "
+            "'memqos rebaseline-checkpoint --drift-tolerance SIZE --print-unit' prints the unit."
+        ),
         location=node.state_location(),
     )
 

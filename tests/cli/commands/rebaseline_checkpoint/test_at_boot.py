@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from memqos.reporting.rules.memory_manager import STAYS_DOWN
 from tests.support.examples import EXAMPLES, STATIC_CONFIG
 from tests.support.processes import POD_CGROUP, add_process
 from tests.support.program import CommandResult, memqos
@@ -166,3 +167,14 @@ def test_implausible_kernel_leaves_the_checkpoint_unchanged(root: Path) -> None:
     assert metrics(root)["memqos_kubelet_starts"] == 0
     assert boot(root, "--drift-tolerance=64Mi").code == 0
     assert (root / STATE).read_bytes() != before
+
+
+def test_doctor_does_not_rely_on_a_repair_that_will_be_refused(root: Path) -> None:
+    shutil.copytree(EXAMPLES / "systemd", root / "etc/systemd/system")
+    assert boot(root).code == 0
+    assert STAYS_DOWN.code not in memqos("doctor", "--root", root, "-o", "json").out
+
+    iomem = root / "proc/iomem"
+    iomem.write_text(iomem.read_text() + "  f00000000-f005fffff : Kernel bss\n")
+
+    assert STAYS_DOWN.code in memqos("doctor", "--root", root, "-o", "json").out
