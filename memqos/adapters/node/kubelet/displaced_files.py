@@ -12,20 +12,22 @@ from os.path import basename
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.references import PassedFiles
-from memqos.kubelet.config import UNNAMED_DROP_INS, UNNAMED_FLAGS
+from memqos.kubelet.config import UNNAMED_DROP_INS, UNNAMED_FLAGS, UNNAMED_MAIN_FILE
 from memqos.kubelet.sources.flags.arguments import FileRole, ReferencedFile
 from memqos.kubelet.sources.settings.fragment import ConfigFragment, includes_flags
-from memqos.kubelet.sources.settings.overrides import Overrides
+from memqos.kubelet.sources.settings.overrides import DROP_IN_SUFFIX, Overrides
 
 
 def find_displaced_files(
-    host: Host, node: Overrides, given: ConfigFragment, passed: PassedFiles
+    host: Host, main_file: str | None, node: Overrides, given: ConfigFragment, passed: PassedFiles
 ) -> tuple[ReferencedFile, ...]:
-    """Return the files of `node` to ask for. `given` is the merged content of `passed`."""
+    """Return the node's files to ask for. `given` is the merged content of `passed`."""
     # A command line or a directory is complete, so the user means to remove whatever it lacks.
     if any(part.is_whole_command for part in passed.by_path.values()):
         return ()
     roles: dict[str, FileRole] = {}
+    if main_file and _displaces_main_file(main_file, given, passed):
+        roles[UNNAMED_MAIN_FILE] = FileRole.MAIN
     if given.replaces_drop_ins and not passed.includes_directory:
         roles |= dict.fromkeys(_displaced_drop_ins(host, node, given, passed), FileRole.DROP_INS)
     if given.shows_flags:
@@ -33,6 +35,14 @@ def find_displaced_files(
             _displaced_flag_files(node.command, given, passed), FileRole.ENVIRONMENT
         )
     return tuple(ReferencedFile(path, role) for path, role in roles.items())
+
+
+def _displaces_main_file(path: str, given: ConfigFragment, passed: PassedFiles) -> bool:
+    """Return whether a mere part, such as a lone drop-in, would take the place of the file."""
+    if any(file.role is FileRole.MAIN for file in given.referenced_files):
+        return False  # The input names its own main file, which memqos asks for instead.
+    is_passed = basename(path) in map(basename, passed.by_path)
+    return given.is_partial and not given.is_pool and not is_passed
 
 
 def _displaced_drop_ins(
@@ -45,7 +55,7 @@ def _displaced_drop_ins(
     if earlier and not earlier[0].node_files:  # In a snapshot, only its position identifies it.
         earlier = earlier[1:]
     already_requested = tuple(f"{file.path.strip('/')}/" for file in given.referenced_files)
-    if node.command.missing_config_dir:
+    if node.command.missing_config_dir or (node.drop_ins and _is_out_of_order(passed)):
         yield UNNAMED_DROP_INS
     for drop_in in (*earlier, *(node.drop_ins or ())):
         if not drop_in.node_files:
@@ -53,6 +63,13 @@ def _displaced_drop_ins(
         for path in drop_in.node_files:
             if basename(path) not in names and not path.startswith(already_requested):
                 yield host.display(path)
+
+
+def _is_out_of_order(passed: PassedFiles) -> bool:
+    """Return whether kubelet, which sorts drop-ins by name, would let another one win."""
+    files = [basename(path) for path, part in passed.by_path.items() if part.describes_file]
+    drop_ins = [name for name in files[1:] if name.endswith(DROP_IN_SUFFIX)]
+    return drop_ins != sorted(drop_ins)
 
 
 def _displaced_flag_files(

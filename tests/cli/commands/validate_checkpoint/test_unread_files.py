@@ -246,3 +246,28 @@ def test_no_failing_example_turns_ok_with_its_own_configuration(tmp_path: Path) 
 
     assert len(statuses) > 50
     assert [file for file, status in statuses.items() if status == "OK"] == []
+
+
+@pytest.mark.parametrize("part", ["copy.d", "copy.d/a.conf", "node/etc/default/kubelet"])
+def test_part_does_not_hide_an_error_in_the_main_file(node: Path, part: str) -> None:
+    files = {
+        CONFIG: config_text({"featureGates": {"No": True}}),
+        "etc/default/kubelet": variable("KUBELET_EXTRA_ARGS", ["--memory-manager-policy=None"]),
+    }
+    write_files(node, files)
+    (node / "var/lib/kubelet/memory_manager_state").unlink()
+    memqos("snapshot", "--root", node, "--allow-incomplete", "node.tar.gz")
+
+    for root in (node, Path("node.tar.gz")):
+        assert asks_for(check(root, part), "(--config)")
+        assert check(root, "draft.yaml", part)["status"] == "OK"
+
+
+def test_drop_ins_in_the_wrong_order_do_not_pass(tmp_path: Path) -> None:
+    case = CASES / "validate-checkpoint/passed-drop-in-hides-the-others"
+    root, first, last = case / "node", case / "fixed/20-memory.conf", tmp_path / "30-static.conf"
+    last.write_bytes((root / "etc/kubernetes/kubelet.conf.d/20-memory.conf").read_bytes())
+
+    assert check(root, root / CONFIG, first, last)["status"] == "FAIL"
+    assert asks_for(check(root, root / CONFIG, last, first), "--config-dir")
+    assert check(root, root / CONFIG, first, case / "30-pods.conf")["status"] == "OK"
