@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from tests.support.cases import CASES
 from tests.support.program import memqos
 
@@ -17,6 +19,21 @@ def test_stray_task_row_does_not_hide_that_a_larger_process_was_killed_next() ->
 
     codes = {item["evidence"]["workload"]: item["code"] for item in result.json["findings"]}
     assert codes["indexer"] == "bystander"
+
+
+@pytest.mark.parametrize(("pages", "code"), [(6000000, "undetermined"), (6000, "process-memory")])
+def test_large_victim_is_not_blamed_beside_a_much_larger_task(pages: int, code: str) -> None:
+    log = (
+        "[102.330297] [  pid  ] uid tgid total_vm rss pgtables_bytes swapents oom_score_adj name\n"
+        f"[102.330308] [    963] 0 963 7000000 {pages} 73728 0 -997 java\n"
+        "[102.330309] [    265] 0 265 500000 400000 73728 0 1000 web\n"
+        "[102.330337] Out of memory: Killed process 265 (web) total-vm:2000000kB, "
+        "anon-rss:1600000kB, file-rss:0kB, shmem-rss:0kB, UID:0 pgtables:72kB oom_score_adj:1000\n"
+    )
+
+    result = memqos("explain-oom", "-", "-o", "json", stdin=log.encode())
+
+    assert [item["code"] for item in result.json["findings"]] == [code]
 
 
 def test_largest_victim_stands_for_other_programs_with_the_same_problem() -> None:

@@ -117,10 +117,15 @@ def _large_victim(incident: Incident, victim: Consumer) -> Finding | None:
     """Suspect a victim because of its absolute size alone."""
     if private_bytes(incident, victim) < _LARGE_PROCESS_BYTES:
         return None
+    # An excerpt that starts at the task table has no total, but can show a much larger process.
+    suspect = find_suspect(incident) or victim
+    if private_bytes(incident, suspect) >= _BYSTANDER_RATIO * victim.size_bytes:
+        return None
+    unknown = "the total memory" if incident.memory.consumers else "what else used memory"
     return diagnosis(
         rules.PROCESS_MEMORY,
         f"Process {victim.name} used {format_bytes(victim.rss_bytes)} RSS. The log does not show "
-        "what else used memory.",
+        f"{unknown}.",
         resize_victim(incident),
         certain=False,
     )
