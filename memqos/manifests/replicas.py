@@ -62,6 +62,10 @@ class Replicas:
         for pod in self.killed_with_sizes_of(fixed[0], container):
             if has_fix(pod):
                 return FixProgress(FixState.KILLED_TOO, pod)
+        # After kills at 256Mi and 512Mi, a pod that runs with 512Mi must not vouch for a Pending
+        # one with 1Gi.
+        too_small = {_sizes(pod) for pod in self._killed_in(container) if has_fix(pod)}
+        fixed = [pod for pod in fixed if _sizes(pod) not in too_small]
         if len(fixed) == len(self.current):
             state = FixState.APPLIED if self.can_run else FixState.NOT_RUNNING
         elif all(map(self._predates_victim_sizes, fixed)):
@@ -79,9 +83,7 @@ class Replicas:
         that alone decides, because another request or a larger sidecar gives it no more memory.
         """
         limit = limit_bytes_of(fixed, container) or math.inf
-        for pod in self.killed:
-            if container and container not in pod.oom_killed:
-                continue
+        for pod in self._killed_in(container):
             if (limit_bytes_of(pod, container) or 0) >= limit or _sizes(pod) == _sizes(fixed):
                 yield pod
 
@@ -101,6 +103,9 @@ class Replicas:
         return evolve(
             victim, containers=newest.containers, requests=newest.requests, limits=newest.limits
         )
+
+    def _killed_in(self, container: str | None) -> Iterator[Pod]:
+        return (pod for pod in self.killed if not container or container in pod.oom_killed)
 
     def _predates_victim_sizes(self, pod: Pod) -> bool:
         if pod.created is None or self.victim_sizes_since is None:

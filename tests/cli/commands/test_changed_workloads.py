@@ -277,6 +277,19 @@ def test_raised_limit_in_the_cgroup_is_no_cure_if_a_newer_pod_was_killed_elsewhe
     assert memqos("doctor", root, "--kernel-log", case / "dmesg.txt", "-f", file).code == exit_code
 
 
+@pytest.mark.parametrize(
+    ("killed_phase", "larger_phase", "exit_code"),
+    [("Running", "Pending", 1), ("Running", "Running", 1), ("Failed", "Running", 0)],
+)
+def test_second_raise_is_a_cure_only_after_its_rollout(
+    tmp_path: Path, killed_phase: str, larger_phase: str, exit_code: int
+) -> None:
+    killed = pod(app("512Mi"), 40, killed_phase, containerStatuses=killed_in("app"))
+    file = write(tmp_path, [ENDED, killed, pod(NEW, 50, larger_phase), BYSTANDER])
+
+    assert memqos("doctor", NODE / "node.tar.gz", "-f", file).code == exit_code
+
+
 def test_pending_resize_of_a_pod_without_an_owner_gets_no_edit(tmp_path: Path) -> None:
     bare = copy.deepcopy(RESIZING)
     del bare["metadata"]["ownerReferences"]
