@@ -1,8 +1,9 @@
 """Choose how much of a cgroup plan to show, and lay it out.
 
 A plan has a value for each memory file of each cgroup, which is more than most readers need. A
-*comparison* is a plan for a proposed configuration or version, which has `Plan.summary`. The
-*state* is the text that gives kubelet's version and its Memory QoS settings.
+*comparison* is a plan for a proposed configuration or version. It has `Plan.changes` (the values
+that differ), `Plan.summary` (their totals) and `Plan.behavior` (how throttling and protection
+change). The *state* is the text that gives kubelet's version and its Memory QoS settings.
 """
 
 from __future__ import annotations

@@ -61,7 +61,8 @@ class _Problem(NamedTuple):
 
 def cause_texts(groups: Sequence[KillGroup], log_name: str, *, verbose: bool) -> list[str]:
     """Describe the main problems, or with `verbose`, each group. The largest must be first."""
-    # Real victims and the first kill of a storm come first, because the others refer to their fix.
+    # A fix is printed once, and later problems refer to it, so real kills come first. The
+    # aftermath is what Talos goes on to do after its kills have freed most of the memory.
     ranked = sorted(groups, key=lambda group: (not _has_victim(group), group.example.is_aftermath))
     problems = [_Problem(group) for group in ranked] if verbose else _main_problems(ranked)
     texts = [
