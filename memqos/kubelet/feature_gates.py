@@ -191,10 +191,13 @@ def versions_to_try(config: KubeletConfig) -> tuple[int, ...]:
 
 def _may_predate_table(config: KubeletConfig) -> bool:
     """Return whether the gates point to an old kubelet rather than to a mistake."""
-    # OpenShift 4.18 to 4.20 set gates that no version in the table accepts together.
+    # OpenShift 4.18 to 4.20 are older than the table, and set gates that no version in it accepts
+    # together. For example, 4.20 disables NodeSwap, which 1.34 to 1.37 lock to true, and another
+    # gate that 1.38 locks. `unverified_gates` returns a note for such a case: the oldest version
+    # in the table rejects the gates, but an older one may accept them.
     is_like_openshift = config.source.distribution.ignores_unknown_gates
     if is_like_openshift and unverified_gates(config, _BEFORE_TABLE):
-        return True  # There is a note only if the table rejects gates that an older version takes.
+        return True
     # A running kubelet has accepted the gates on its command line, even if no known version does.
     # That does not excuse the other gates, because its files may have changed since it started.
     running = config.source.running_gates or {}

@@ -173,9 +173,10 @@ def static_policy_uncertainty(
 ) -> MissingInputError | None:
     """Return why the input does not show whether the Static policy accepts ``reservedMemory``.
 
-    Return None if it does, or if the policy is not Static. A total that does not match is an error
-    in a complete kubelet or node pool configuration. In a partial one, another file may fix it.
-    The node's memory and the names of its hugepage resources are None if they are unknown.
+    None means that the input decides the question, either way, or that the policy is not Static. A
+    total that does not match is an error in a complete kubelet or node pool configuration. In a
+    partial one, another file may fix it. The node's memory and the names of its hugepage resources
+    are None if they are unknown.
     """
     if config.memory_manager_policy != "Static":
         return None

@@ -51,10 +51,13 @@ def _displaced_drop_ins(
     names = set(map(basename, passed.by_path))
     # k3s and RKE2 generate a drop-in with their defaults, which memqos applies in any case.
     names |= {"00-k3s-defaults.conf", "00-rke2-defaults.conf"}
+    # `earlier` has the drop-ins that k3s and RKE2 merge before the main file, sorted by name. A
+    # snapshot records no names, so the first one is assumed to be that 00-* file of defaults.
     earlier = node.earlier
-    if earlier and not earlier[0].node_files:  # In a snapshot, only its position identifies it.
+    if earlier and not earlier[0].node_files:
         earlier = earlier[1:]
     already_requested = tuple(f"{file.path.strip('/')}/" for file in given.referenced_files)
+    # kubelet exits if its --config-dir does not exist, and a passed drop-in would hide that.
     if node.command.missing_config_dir or (node.drop_ins and _is_out_of_order(passed)):
         yield UNNAMED_DROP_INS
     for drop_in in (*earlier, *(node.drop_ins or ())):
@@ -85,6 +88,9 @@ def _displaced_flag_files(
     # A KubeletConfiguration in config.yaml does not stand for k3s' file of that name.
     names = {basename(path) for path, part in passed.by_path.items() if includes_flags(part)}
     if given.is_pool:
-        # Under any name, this is the main file of k3s or RKE2. Those in config.yaml.d add to it.
+        # `is_pool` marks a platform's complete configuration. For k3s or RKE2, that is a file with
+        # a whole kubelet-arg list. Under any name, it stands in for the node's config.yaml, and
+        # for flags whose file is unknown. Files in config.yaml.d add to it, so they are still
+        # needed.
         names |= {basename(command.distribution.flags_file), UNNAMED_FLAGS}
     return (file for file in files if basename(file) not in names)

@@ -89,7 +89,11 @@ class Unit(NamedTuple):
         return set(re.findall(_VARIABLE, " ".join(words))).difference(self.variables)
 
     def with_empty_variables(self) -> Unit:
-        """Return the unit with each unset ``$NAME`` empty, if all of its environment is known."""
+        """Return the unit with each unset ``$NAME`` that is a whole word set to an empty value.
+
+        Call this only if the unit's whole environment was read. Such a word then adds no flags,
+        and `can_expand` accepts it. ``${NAME}``, as in ``memory=${SIZE}``, still counts as unset.
+        """
         names = (word[1:] for word in self.words if re.fullmatch(r"\$\w+", word))
         return self._replace(variables={**dict.fromkeys(names, ""), **self.variables})
 
@@ -130,8 +134,8 @@ def parse_unit(text: str, environment: Iterable[str] | None = None) -> Unit | No
 
     Args:
         text: The unit.
-        environment: The text of each environment file, or None if they were not read. Variables
-            that an unread file could set are not expanded.
+        environment: The text of each environment file, or None if they were not read. An unset
+            ``${NAME}`` stays as written if an unread file could set it.
 
     Returns:
         The unit, or None if it sets neither a command nor an environment.
@@ -323,7 +327,7 @@ def _service_settings(
     settings: dict[str, list[str]] = {name: [] for name in names}
     invalid_lines = []
     other_lines = []
-    section = "[Service]"
+    section = "[Service]"  # A user can pass settings that were copied without their header.
     for number, line in _logical_lines(text):
         setting = re.fullmatch(_SETTING, line)
         if re.fullmatch(r"\[[\w -]+\]", line):  # "[Service]"
@@ -357,7 +361,13 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
 
 
 def _expand(words: Sequence[str], variables: Mapping[str, str], *, is_complete: bool) -> list[str]:
-    """Expand variables as systemd does: ``$NAME`` is split into words, ``${NAME}`` is not."""
+    """Expand variables as systemd does: ``$NAME`` is split into words, ``${NAME}`` is not.
+
+    Unless `is_complete`, an unread file may set more variables. ``memory=${SIZE}`` then stays as
+    written if SIZE is unset, so that the value is reported as unexpanded rather than as invalid.
+    An unset word such as ``$KUBELET_EXTRA_ARGS`` is always dropped, which leaves the other flags
+    usable.
+    """
     length = 0
 
     def look_up(name: str, default: str = "") -> str:
