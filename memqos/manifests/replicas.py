@@ -148,11 +148,18 @@ class Workloads:
         if key not in self._histories:  # A workload can have thousands of evicted pods.
             pods = self._by_workload.get(key, ())
             specs = [_with_sizes_of_spec(pod) for pod in pods]
+            # During a resize, a pod has two sets of sizes: `pods` has those in force, and `specs`
+            # those that the operator wants. The wanted sizes show a fix, but a kill says nothing
+            # about them. The victim's sizes can match either set, so the oldest pod is looked up
+            # in both.
             self._histories[key] = _History(
                 _current_pods(specs), _oldest_by_sizes([*pods, *specs]), _killed_pods(pods)
             )
         current, oldest_by_sizes, killed = self._histories[key]
-        # Deleting the victim does not make an earlier run of its CronJob the newest pod.
+        # If the victim was deleted, the newest listed pod can be an earlier run of its CronJob. If
+        # that run had a higher limit, it would look like a fix made after the kill. So drop the
+        # pods that have ended and are older than the victim. Without its spec, only the names show
+        # that.
         if victim is None:
             current = tuple(pod for pod in current if not _is_past_run(pod, pod_name or ""))
             killed = tuple(pod for pod in killed if not _is_past_run(pod, pod_name or ""))
