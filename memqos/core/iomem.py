@@ -112,6 +112,8 @@ class KernelImage:
 
         Either the addresses were hidden from the reader, or the text is empty or truncated.
         """
+        # The kernel hides all addresses from an unprivileged reader. If only some are zero,
+        # nothing was hidden, and kubelet would find no size either.
         return self.is_incomplete or (
             self.status is ImageStatus.HIDDEN and not any(segment.end for segment in self.segments)
         )

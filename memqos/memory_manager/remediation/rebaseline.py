@@ -85,7 +85,11 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
 
 
 def for_repair(inputs: ValidationInput) -> ValidationInput:
-    """Return the inputs that `RebaselineResult.decision` is the result of."""
+    """Mark the inputs so that the checks set aside errors that cannot affect the checkpoint.
+
+    Otherwise, such an error would end the validation before the sizes are compared, and so block
+    the update. `RebaselineResult.decision` is the result for the marked inputs.
+    """
     return with_coverage(inputs, is_repair=True)
 
 
@@ -103,6 +107,8 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
         decision.tolerance is not None and decision.tolerance.source is ToleranceSource.UNSET
     )
     if decision.verdict not in STARTING and has_no_tolerance and is_static:
+        # No tolerance was chosen, so limit the update to the drift that a reboot explains. This
+        # limit is memqos' own and not kubelet's, so the new decision carries no assumption.
         settings = settings.with_tolerance("auto")
         decision = evaluate(inputs, settings)
     if decision.verdict is Verdict.EXACT:
