@@ -234,7 +234,9 @@ def audited_node(
     """
     all_cgroups = tuple(cgroups)
     pods = tuple(pods)
-    # The kernel distributes protection by each cgroup's own value, so crun's are joined afterward.
+    # Under crun, a container has two cgroups: a scope and its child. The kernel distributes
+    # protection by each one's own value, so `claims` and `protections` use the values as they were
+    # read. Only then does each scope get the values of its container as a whole.
     claims: Counter[tuple[str, str]] = Counter()
     for cgroup in all_cgroups:
         for file in PROTECTION:

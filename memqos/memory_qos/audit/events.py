@@ -173,7 +173,9 @@ def event_deltas(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDel
     """
     roots = [{item.inode for item in tree.cgroups if item.path == "/"} for tree in (before, after)]
     if roots[0] != roots[1]:
-        # A mount's root keeps its inode, so these are copies whose inodes are meaningless.
+        # A new inode normally means that a cgroup was recreated, but a mount's root keeps its
+        # inode. These trees are therefore copies, in which every cgroup would look recreated. Drop
+        # the old inodes, so that only a falling counter shows a reset.
         before = evolve(before, cgroups=tuple(evolve(item, inode=0) for item in before.cgroups))
     old, new = (
         {item.path: _parse_sample(item, tree) for item in tree.cgroups if item.files}
@@ -185,7 +187,12 @@ def event_deltas(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDel
 
 
 def join_crun_deltas(deltas: Mapping[str, EventDelta]) -> Mapping[str, EventDelta]:
-    """Count the events of crun's child as those of the container's scope, and omit the child."""
+    """Count the events of crun's child as those of the container's scope, and omit the child.
+
+    crun runs a container in ``crio-ID.scope/container``, and writes most values to both that child
+    and the scope. Throttling is then counted in both: with 100 ``high`` events in each, the pod's
+    total rises by 200, of which 100 are duplicates.
+    """
     joined = dict(deltas)
     for path, scope in deltas.items():
         if child_path := crun_child(path, deltas):

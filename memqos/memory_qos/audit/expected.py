@@ -270,7 +270,11 @@ def _expect_unset(
 def _with_unrecognized_containers(
     cgroups: list[AuditedCgroup], base_values: _BaseValues, plan: Plan
 ) -> list[AuditedCgroup]:
-    """Treat any direct child of a pod as a container, if that reveals a stale value in it."""
+    """Treat any direct child of a pod as a container, if that reveals a stale value in it.
+
+    A child whose name or ID matches no known container has no role, and so no expected values. A
+    value left in it would otherwise go unreported.
+    """
     pod_paths = {cgroup.path for cgroup in cgroups if cgroup.kind == "pod"}
     by_path = {cgroup.path: cgroup for cgroup in cgroups}
 

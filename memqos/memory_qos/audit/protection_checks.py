@@ -32,7 +32,9 @@ _LOWER_REQUESTS = edit_memory(
 def protection_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     """Check a cgroup's actual protection and limits, regardless of who set them."""
     yield from _check_limited_by_ancestor(cgroup, node)
-    if container_scope(cgroup.path) == cgroup.path:  # A scope has the limits of crun's child.
+    # crun runs a container in `ID.scope/container`. Skip that child, because its limits have been
+    # merged into those of `ID.scope`, and the container would be reported twice.
+    if container_scope(cgroup.path) == cgroup.path:
         yield from _check_high(cgroup)
     yield from _check_min_equals_max(cgroup, node)
     yield from _check_overcommit(cgroup, node)
@@ -138,7 +140,7 @@ def _protect_total(cgroup: AuditedCgroup, file: str, node: AuditedNode) -> Advic
 def _check_high(cgroup: AuditedCgroup) -> Iterator[Finding]:
     """Compare a cgroup's memory.high with its protection and its limit."""
     if cgroup.is_stale("memory.high"):
-        return
+        return  # `value_findings` already reports that the file should have no value.
     protected = max(cgroup.sizes[file] for file in PROTECTION)
     high, limit = cgroup.sizes["memory.high"], cgroup.sizes["memory.max"]
     if limit <= high < MAX:
@@ -185,6 +187,9 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
     is_stale = any(
         item.is_leftover("memory.min", node.plan.config) for item in (cgroup, *children)
     )
+    # A memory.min at the limit is harmless if the children protect less. It still counts if the
+    # tree shows no children (`is_filled_by_itself`), or if a kill may have removed the protected
+    # container. If the value is a leftover, a restarted container will not get it again.
     blocks_reclaim = (
         is_filled
         or node.is_filled_by_itself(cgroup)
@@ -281,6 +286,8 @@ def _burstable_effects(node: AuditedNode) -> Iterator[str]:
 
 
 def _check_overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
+    # A resize updates a parent and its children at different times, so the children can briefly
+    # claim more than the parent has.
     if node.is_resizing and cgroup.role in (KUBEPODS, BURSTABLE):
         return
     if (pod := node.manifest(cgroup)) and is_resizing(pod):
@@ -306,6 +313,8 @@ def _check_allocatable(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Fin
     if cgroup.role != KUBEPODS or allocatable.absolute is None or allocatable.status is None:
         return
     setting = cgroup.sizes["memory.min"]
+    # `absolute` is the capacity minus the reservations. `status` is what the scheduler can use,
+    # which also excludes the eviction threshold and hugepages.
     if setting > min(allocatable.absolute, allocatable.status):
         exceeds_absolute = setting > allocatable.absolute
         limit = allocatable.absolute if exceeds_absolute else allocatable.status

@@ -85,6 +85,7 @@ def _find_stalls(tree: CgroupTree) -> Iterator[Finding]:
     for cgroup in tree.cgroups:
         pressure = cgroup.value("memory.pressure", parse_pressure)
         if cgroup.path != "/" and pressure is not None and pressure.full.avg10:
+            # With an empty first sample, the stall time is unknown, and only the averages remain.
             deltas[cgroup.path] = event_delta(CounterSample(), CounterSample(pressure=pressure))
     return event_findings(deltas)
 

@@ -83,6 +83,9 @@ def _counts_finished_pods(
         return False
     if file not in (cgroup.desired or {}) or cgroup.is_leftover(file, node.plan.config):
         return False  # kubelet does not keep a total in this file.
+    # It is unknown which finished pods kubelet still counts, so try the subsets of their requests.
+    # If 1Gi is expected and pods of 128Mi and 256Mi have ended, 1152Mi, 1280Mi and 1408Mi are all
+    # accepted. The kernel rounds the total down to a whole page.
     actual = cgroup.sizes[file]
     rounds_to_actual = range(actual, actual + node.plan.node.page_size)
     totals = {parse_size(expected)}
