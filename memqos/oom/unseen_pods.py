@@ -52,7 +52,8 @@ def with_doubts(
         return result
 
     # This message replaces the general ones about custom resources. The one about HelmReleases
-    # advises piping Flux's output, which can lack a release and would then pass.
+    # leads to piping `flux-local build` to memqos. That command omits a release whose chart it
+    # cannot find and still succeeds, so the check could pass without seeing a killable pod.
     replaced = (MissingInput.GENERATED_PODS, MissingInput.RENDERED_RELEASES)
     report = evolve(
         result.report,
@@ -97,6 +98,8 @@ def _unknown_if_patched(
     pod: KillablePod, patches: Sequence[FluxPatch], protected: Collection[str]
 ) -> KillablePod:
     """Withdraw the claim that Talos spares a protected pod if one of `patches` mentions it."""
+    # `eligible` is True if Talos can kill the pod, False if it cannot, and None if that is
+    # unknown.
     if pod.eligible is not False or not any(map(pod.matches, protected)):
         return pod
     if files := {patch.file for patch in patches if patch.mentions(_object_name(pod))}:
