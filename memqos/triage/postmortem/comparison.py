@@ -10,6 +10,7 @@ The steps depend on each other in this order:
 1. Find the series that still go on, and put the kills of each into one group.
 2. Judge each kill alone, and then take back `POD_GONE` if its group shows that the kills go on.
 3. Split each group, so that all kills of a part have the same change.
+4. The caller passes each part to `with_applied_fix`, which compares it with the pod list.
 """
 
 from __future__ import annotations
@@ -76,9 +77,14 @@ def split_by_change(
 
 
 def with_applied_fix(group: KillGroup, change: ChangeSinceKill | None) -> ChangeSinceKill | None:
-    """Replace a change that leaves kills an error, if their pods ended and the fix is applied."""
+    """Return the change to report for a group, given the specs of its workload's current pods.
+
+    A change of None or ``recurring`` leaves the kills an error. That is wrong once the killed pods
+    have ended and all current pods of their workload have the advised size.
+    """
     kill = group.example
-    # A missing entry in the pod list does not prove that a pod has ended, but a series does.
+    # A missing entry in the pod list does not prove that a pod has ended. Recurring kills do,
+    # because they are reported only if a killed pod is gone from the node too.
     is_over = change.name == "recurring" if change else kill.has_pod_ended
     # Whether an eviction is over also depends on the node's memory, which `doctor` checks later.
     if kill.event.eviction or not (is_over and _is_fixed(group)):
@@ -87,6 +93,7 @@ def with_applied_fix(group: KillGroup, change: ChangeSinceKill | None) -> Change
     now = min(map(reached_limit(kill).size_in, kill.replicas.current))
     if kill.is_own_limit and then and now > then:
         return limit_raised(kill, then, now)
+    # The applied fix changed either a limit or a request. No higher limit is evident here.
     return REQUEST_CHANGED
 
 
@@ -205,6 +212,9 @@ def _reconsider_gone_pods(
             # The pod that still exists, and so has no change, is part of the series too.
             recurring = recurring_kills(kill, series)
             return [recurring if item in (None, POD_GONE) else item for item in changes]
+    # `may_leak` marks a kill after the workload was already killed at a lower limit. While that
+    # kill stands, the pods that are gone belong to the same possible leak, and are no sign of a
+    # fix.
     may_still_leak = any(kill.may_leak and change is None for kill, change in judged)
     if may_still_leak:
         return [None if item is POD_GONE else item for item in changes]

@@ -44,7 +44,12 @@ def build_incidents(
     min_equals_max: Mapping[str, Advice | None],
     pods_in_log: Iterable[Pod],
 ) -> list[Incident]:
-    """Return one incident for each event, in the same order. `pods` is None without a pod list."""
+    """Return one incident for each event, in the same order.
+
+    `pods` is None without a pod list. `pods_in_log` are the Pod objects in the log itself, which
+    can be a victim's replicas. `min_equals_max` has the node's audited cgroups by path, with the
+    audit's advice if memory.min equals the cgroup's limit, and otherwise None.
+    """
     # The kernel identifies a pod by its UID, and kubelet by its name.
     pods_by_id = {}
     for pod in pods or ():
@@ -162,7 +167,10 @@ def _add_logged_capacity(incidents: list[Incident]) -> list[Incident]:
 def _add_replicas(incident: Incident, workloads: Workloads) -> Incident:
     victim = incident.manifest or incident.event.manifest
     replicas = workloads.replicas_of(victim, incident.pod_name)
-    if victim is None:  # A replica with its sizes can still show that they were lowered.
+    # A replica with 2Gi looks like a fix for a kill at 1Gi, unless the operator lowered the limit
+    # to 1Gi after that replica was created. A deleted victim has no spec that shows which came
+    # first, so a current pod with the sizes in the event stands in for it.
+    if victim is None:
         alike = [pod for pod in replicas.current if _has_recorded_sizes(pod, incident)]
         if alike:
             replicas = workloads.replicas_of(alike[-1])

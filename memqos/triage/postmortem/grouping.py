@@ -171,12 +171,15 @@ def _edited_limit(kill: KillExplanation) -> _EditedLimit | None:
     advice = kill.diagnoses[0].advice
     edit = intended_edit(advice)
     fields = list(edit.fields) if edit else []
+    # If a replica already has the new limit, the advice can lack an edit. Use the fields that it
+    # would have changed, so that the kills of two containers still stay apart.
     if advice.fix_state and not fields:
         fields = limit_fields(reached_limit(kill))
     if not (kill.is_own_limit and kill.pod_name and fields):
         return None
     workload = kill.workload if is_named_by_kubernetes(kill) else workload_name(kill.pod_name)
-    # The path of a field names its container, as in containers[app].resources.limits.memory.
+    # The first field is enough to tell edits apart, because its path names the container, as in
+    # containers[app].resources.limits.memory.
     return _EditedLimit(workload, field=fields[0])
 
 

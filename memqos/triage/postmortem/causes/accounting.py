@@ -136,6 +136,7 @@ def account_memory(event: OOMEvent) -> MemoryAccount:
         breakdown[MemoryKind.UNEXPLAINED] = max(total - counted, 0)
     consumers, victim = _find_consumers(event, page_size)
     if (swap := event.swap_bytes) is None:
+        # Processes can share swapped pages, so use the largest value as a lower bound.
         swap = max((item.swap_bytes for item in consumers), default=0)
     return MemoryAccount(
         total_bytes=total + swap if total > 0 else None,
@@ -246,7 +247,8 @@ def _processes_by_pid(event: OOMEvent, page_size: int) -> dict[int, Consumer]:
         )
         for task in event.tasks
     }
-    # The next page size is four times as large, so the table then misses most of the memory.
+    # The table counts pages, but the cgroup's statistics are in bytes. If 4Ki is assumed on a node
+    # with pages of 16Ki or more, the table seems to hold only a quarter of the memory, or less.
     listed_bytes = sum(process.rss_bytes for process in processes.values())
     if event.page_size is None and event.cgroup_stats.get("anon", 0) > 2 * listed_bytes:
         return {}

@@ -195,7 +195,12 @@ def diagnose_own_limit(incident: Incident) -> Finding | None:
 
 
 def _victim_filled_limit(incident: Incident, advice: Advice) -> Finding | None:
-    """Detect a victim whose anonymous and shared memory fill the limit only together."""
+    """Detect a victim whose anonymous and shared memory fill the limit only together.
+
+    Without the cgroup's counters, `diagnose_process` judges a victim's private memory, and
+    `diagnose_tmpfs` its shared memory. They cover a part that is large enough alone, but neither
+    is certain if each part is 45% of the limit.
+    """
     victim, memory = incident.event.victim, incident.memory
     if victim is None or not lacks_user_counters(incident):
         return None
