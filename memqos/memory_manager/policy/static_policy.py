@@ -178,6 +178,7 @@ def _validate_state(
     result = _compare_for_pod_order(
         stored, default, sorted_order, tolerance.bytes, per_node=per_node
     )
+    # If there are too many orders to try them all, assume that an untried one changes the verdict.
     orders = other_orders(sorted_order)
     result = evolve(
         result, drifts=_node_drifts(stored, default), order_dependent=not orders.complete
@@ -236,6 +237,11 @@ def _compare_for_pod_order(
 
 
 def _sort_cells(state: MachineState) -> MachineState:
+    """Return the expected state as it is saved after a tolerated drift.
+
+    kubelet's ``areGroupsEqual`` sorts the cells in place when it compares them. After an exact
+    match, nothing is saved, so the file keeps its own order.
+    """
     return {
         node_id: node and evolve(node, cells=tuple(sorted(node.cells or ())))
         for node_id, node in state.items()

@@ -187,7 +187,10 @@ def _add_edits(inputs: ValidationInput, remedy: Remedy) -> tuple[Remedy, list[Re
 
 
 def _add_checkpoint_changes(remedy: Remedy, remaining: Sequence[Remedy]) -> Remedy:
-    """Add the resets and re-baselines that remain after the edits, and warn of anything else."""
+    """Add the resets and re-baselines that remain after the edits, and warn of anything else.
+
+    A *reset* moves a checkpoint aside. A *re-baseline* updates the NUMA node sizes in it.
+    """
     rebaselines, resets, unresolved = [], [], []
     for partial in remaining:
         if partial.action is Action.REBASELINE:

@@ -164,7 +164,10 @@ def _has_other_totals(
 
 
 def _total_fields(config: KubeletConfig, totals: Mapping[str, int]) -> dict[str, object]:
-    """Return reservations that add up to `totals`. Only their sum matters to kubelet."""
+    """Return reservations that add up to `totals`. Only their sum matters to kubelet.
+
+    The earlier parts are unknown, so ``systemReserved`` gets all of it, and the others get none.
+    """
     system, kube = (
         {name: size for name, size in amounts.items() if name != MEMORY and not is_hugepages(name)}
         for amounts in (config.system_reserved, config.kube_reserved)

@@ -60,7 +60,8 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
     if has_placeholder_memory(setting_errors(inputs)):
         return {}  # The totals depend on a value that only the operator can choose.
     if inputs.version_assumed and _checkpoint_reserves_hugepages(inputs):
-        # A fix for the assumed version would remove them, and invalidate the checkpoint.
+        # Only newer kubelets can reserve hugepages. If memqos has assumed an older one, its fix
+        # would remove that reservation, and so invalidate the checkpoint.
         return {}
 
     # The corrections for this machine's CPUs and number of NUMA nodes are left to
@@ -69,11 +70,13 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
     setting_edits = combine_edits(review.setting_errors)
     fails_before_memory_manager = inputs.resolved.settings.config_rejection is not None
     if fails_before_memory_manager and _has_uncertain_totals(inputs, review.corrected):
-        # The wrong settings explain the failure, and the totals cannot be checked. Leave them,
-        # because a new reservedMemory could replace a correct one in an unseen file.
+        # A drop-in with an invalid feature gate, for example, stops kubelet whatever the totals
+        # are. Correct only such settings, because a new reservedMemory could replace a correct one
+        # in a file that memqos has not seen.
         return setting_edits
 
-    # The review proposes a drift tolerance without knowing this node's kernel image.
+    # `_review` can propose the drift tolerance "auto", which kubelet derives from the size of the
+    # kernel in /proc/iomem. Where that file omits the kernel, as on IBM POWER, "auto" means 0.
     setting_edits = _with_usable_tolerance(inputs, setting_edits)
     after_settings = review.corrected.with_fields(setting_edits)
     if _settings_were_the_only_cause(inputs, after_settings):
@@ -108,7 +111,8 @@ def _settings_were_the_only_cause(inputs: ValidationInput, corrected: KubeletCon
     return (
         _is_rejected(inputs, inputs.resolved.config)
         and not _is_rejected(inputs, corrected)
-        # kubelet compares the totals with the node's capacity later than `_is_rejected` looks.
+        # Reserving 20Gi on a node of 16Gi can pass `_is_rejected`, because kubelet compares the
+        # total with the capacity only after the Memory Manager has started. It still exits then.
         and not excess_reservation(corrected, inputs.machine)
     )
 
@@ -124,6 +128,8 @@ def _with_valid_totals(inputs: ValidationInput, config: KubeletConfig) -> Kubele
 
     machine = inputs.machine
     recorded = recorded_reservations(inputs.resolved.loaded)
+    # reservedMemory can match only a total that is a whole number of bytes and above zero. So
+    # first round any fraction of a byte, and add memory to systemReserved if that is needed.
     config = with_matchable_total(config, machine.capacity_bytes, recorded_total(recorded))
     if kubelet_has(inputs.minor_version, Feature.RESERVED_HUGEPAGES):
         config = _with_recorded_hugepages(config, machine, recorded)
@@ -165,6 +171,8 @@ def setting_errors(
     review = _review(inputs, hardware)
     errors = list(review.setting_errors)
     if review.totals.findings:
+        # Apply every correction that needs no guess. If a size is still too large, or is a typo
+        # such as 512m, only the operator knows what was meant.
         config = _without_excess(inputs, review.corrected.with_fields(planned_edits or {}))
         if unclear_size := unclear_size_error(config, hardware.capacity_bytes):
             errors.append(name_flags(unclear_size, config.source))

@@ -99,6 +99,7 @@ def memory_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remedy
     if decision.memory_checks_pass:
         text = "kubelet can still fail to start for reasons that memqos does not check."
         if decision.verdict is Verdict.TOLERATED:
+            # A NUMA node has changed size, and kubelet accepts that only with a drift tolerance.
             text += " Without this tolerance, you must update the sizes in the checkpoint."
         return Remedy(action=Action.NONE, explanation=text)
     if reason in CONFIG_ERRORS:
@@ -144,6 +145,7 @@ def _unreadable_file_remedy(inputs: ValidationInput) -> Remedy:
     data = inputs.checkpoint or b""
     if is_cpu_checkpoint(data):
         return Remedy(action=Action.INVESTIGATE, explanation=_IS_CPU_CHECKPOINT)
+    # A file that is empty, zero-filled or just "{}" lacks the first key, but counts as damaged.
     is_blank = not data.strip(b"\0 \n{}")
     if not is_blank and _FIRST_KEY_PREFIX not in data[:_HEADER_BYTES]:
         return Remedy(action=Action.INVESTIGATE, explanation=_IS_OTHER_FILE)
@@ -179,7 +181,9 @@ def _explain_config_error(
 def _can_state_total(inputs: ValidationInput, *, has_edits: bool) -> bool:
     """Return whether memqos can tell the user what ``reservedMemory`` must add up to."""
     if not has_edits and excess_reservation(inputs.resolved.config, inputs.machine):
-        return False  # The total is more than the node has, so one of its parts is the mistake.
+        # With systemReserved at 100Gi on a node of 16Gi, asking for a reservedMemory that matches
+        # would only repeat the mistake.
+        return False
     if inputs.config and inputs.config.has_relative_threshold:
         return inputs.coverage.machine_known  # evictionHard is a percentage of the node's memory.
     return True

@@ -153,12 +153,15 @@ def plan_reservation(
     """
     require_type(inputs, ValidationInput, "inputs")
     requested_config = _apply_overrides(inputs, reservations)
-    # If only the newest kubelet accepts these reservations, plan for it, and report the doubt.
+    # If kubelet's version is unknown, the assumed one may reject reservations that the newest
+    # accepts, such as hugepages. Then plan for the newest, and let the report say so.
     version_doubt = find_version_doubt(inputs, requested_config)
     if not has_numa_sizes(inputs):
         _require_answer_without_sizes(inputs, reservations, numa_nodes, has_pod=bool(requests))
+        # A split needs only the IDs of the NUMA nodes, so continue with a machine of made-up size.
         inputs = evolve(inputs, machine=placeholder_machine(inputs.config, numa_nodes))
 
+    # If the caller changes nothing, test the pod against the memory that other pods hold now.
     only_tests_pod = requests and not reservations and not numa_nodes
     if only_tests_pod and (current := keep_reservation(inputs)):
         reservation = current

@@ -61,7 +61,8 @@ _NO_HUGEPAGES = Note(
 )
 _AVOID_BLOCKERS = "Run the pod on another node, or after the blocking pods have ended."
 _REQUEST_LESS = "Request less memory, or run the pod on a node with more memory per NUMA node."
-#: This advises no edit, because one reservation alone must not change under the Static policy.
+#: The fix for a reservation such as 512m. It has no edit, because under the Static policy, kubelet
+#: rejects a changed reservation unless reservedMemory changes with it.
 _PASS_UNIT = fix("Run memqos again with the unit that you meant, such as Mi.")
 _STALE = Note("kubelet will fail at its next start; run memqos validate-checkpoint")
 
@@ -77,6 +78,8 @@ def report_reservation(
     findings = [
         *_rejections(reservation, admission),
         *(evolve(typo, advice=_PASS_UNIT) for typo in millibyte_warnings(reservation.config)),
+        # Talos can delete a valid checkpoint if a flag sets the policy or reservedMemory. On other
+        # distributions, this yields nothing.
         *default_access(inputs).talos.flag_warnings(),
     ]
     unchecked = [version_doubt] if version_doubt else []
@@ -109,8 +112,8 @@ def find_version_doubt(inputs: ValidationInput, config: KubeletConfig) -> Note |
     """
     if not inputs.version_assumed:
         return None
-    # The version that is assumed for a node follows from its own files, and can be the newest.
-    # Files without a node do not show which version will read them, so the default applies.
+    # On a node, memqos infers the version from the files that kubelet uses there. A file that is
+    # checked without a node may be meant for any kubelet, so judge it by the default version.
     assumed = inputs.minor_version if inputs.coverage.is_node else DEFAULT_KUBELET
     errors = list(reservation_errors(config, assumed))
     if not errors or any(reservation_errors(config, NEWEST_KUBELET)):
@@ -147,8 +150,8 @@ def _config_notes(inputs: ValidationInput, reservation: Reservation) -> Iterator
         yield Note(warning)
     yield from unverified_gates(inputs.resolved.config, inputs.minor_version)
 
-    # The unknown version can also decide whether kubelet starts. If it decides whether the
-    # reservation is valid, the report already says so among its reasons for UNKNOWN.
+    # kubelet may exit even if all checks pass, for example if its version is not the assumed one.
+    # If there is a version doubt, `report_reservation` already lists that, so add no second note.
     uncertainty = startup_uncertainty(inputs)
     if uncertainty and not find_version_doubt(inputs, reservation.config):
         message = f"{uncertainty.message}. This result is for kubelet 1.{inputs.minor_version}"
@@ -194,6 +197,7 @@ def _policy_note(inputs: ValidationInput) -> Note | None:
         return Note(f"{message}. {_RESTORE_STATIC}")
     if inputs.checkpoint is None or config.source.distribution.rollout_resets_checkpoints:
         return Note(message)  # memqos knows of no checkpoint that the operator must replace.
+    # The missing input is the copy of the configuration that the note asks for.
     return Note(f"{message}. {_ENABLE_STATIC}", MissingInput.KUBELET_CONFIG)
 
 
@@ -224,8 +228,9 @@ def _remaining_errors(inputs: ValidationInput, reservation: Reservation) -> Repo
         advice = _advice_without_edit(error, config, version)
         message = f"{kubelet} rejects the configuration. {error.message}"
         errors.append(evolve(error, message=message, advice=advice))
-    # A value that only a newer kubelet may accept makes the result UNKNOWN. The review's other
-    # doubts, such as about a file that memqos has not seen, are only mentioned.
+    # A kubelet that is newer than memqos may accept a value that memqos does not know, such as a
+    # new policy name. That goes in `unchecked`, which makes the result UNKNOWN. The other open
+    # questions, such as about a file that memqos has not seen, become plain notes.
     unknown_values = new_values(config, version).values()
     other_doubts = [note for note in report.unchecked if note not in unknown_values]
     return Report(findings=errors, unchecked=unknown_values, notes=other_doubts)

@@ -106,7 +106,8 @@ class Reservation:
         )
         fields = {} if self.is_set_in(current) else self.fields
         change = Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
-        # The steps stop kubelet, so they must also fix whatever else keeps it from starting.
+        # The steps stop kubelet, so they must also fix whatever else keeps it from starting. The
+        # checkpoint is left out of that check, because the reset removes it.
         remedy = complete_remedy(evolve(inputs, checkpoint=None), change)
         if remedy.instructions:
             # Another setting has a mistake that only the operator can correct, and the reset must
@@ -247,7 +248,9 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
     result = evaluate(inputs)
     is_complete = inputs.config is not None and not inputs.config.source.is_partial
     if result.reason is Reason.POLICY_MISMATCH and is_complete and inputs.coverage.machine_known:
-        inputs = with_new_checkpoint(inputs)  # the configured policy needs a new checkpoint
+        # The policy has changed since the checkpoint was written. kubelet can run with the new
+        # policy only after a reset, so describe the node as it will be then.
+        inputs = with_new_checkpoint(inputs)
         result = evaluate(inputs)
     cause = result.cause
     if isinstance(cause, LoadFailure):

@@ -57,6 +57,7 @@ FIRST_FORMAT: Final = (
 
 def check_numa_limit(config: KubeletConfig | None, node_count: int, minor_version: int) -> Report:
     """Check the number of NUMA nodes against the Topology Manager's limit."""
+    # In a partial configuration, "none" may be just the default, which an unseen file overrides.
     if config is None or (config.source.is_partial and config.topology_manager_policy == "none"):
         skipped = SkippedCheck(NUMA_NODE_LIMIT.code, _needed_config(config))
         return Report(skipped=[skipped] if node_count > DEFAULT_NUMA_LIMIT else [])
@@ -88,6 +89,8 @@ def check_cgroup_version(
     """Check the settings that require cgroup v2. `cgroup_version` is None if it is unknown."""
     check = CGROUP_V1_REFUSED.code
     settings = config or with_source(KubeletConfig(), is_partial=True)
+    # `cgroup_v1_errors` finds settings that cannot work on cgroup v1, such as LimitedSwap.
+    # `requires_cgroup_v2` is the value of failCgroupV1, which defaults to true since 1.35.
     error = next(cgroup_v1_errors(settings, minor_version), None)
     if cgroup_version == 2 or not (error or requires_cgroup_v2(settings, minor_version)):
         return None
@@ -111,7 +114,9 @@ def check_cgroup_version(
     )
     if settings.fail_cgroup_v1 or not version_assumed:
         return refusal
-    if is_running:  # It has accepted the cgroup version.
+    # The refusal rests only on the default of an assumed version, and an older kubelet would
+    # start. One that is running has evidently accepted cgroup v1.
+    if is_running:
         return SkippedCheck(check, MissingInput.KUBELET_VERSION)
     return uncertain_refusal([refusal], first_kubelet(Feature.FAIL_CGROUP_V1) - 1)
 
@@ -212,6 +217,7 @@ def _check_with_config(
         stale = _stale(
             f"was written with the policy {state.policy}, but cpuManagerPolicy is now "
             f"{config.cpu_manager_policy}",
+            # The new policy takes effect only with the reset, so the reset has its side effects.
             describe_changes({"cpuManagerPolicy": config.cpu_manager_policy}),
         )
         cause = explain_lost_policy(config, "cpuManagerPolicy")
@@ -275,13 +281,15 @@ def _compare_cpu_count(
             f"lists only CPUs {format_cpu_list(state.shared)} as shared, "
             f"but the shared set must include all {count} reserved CPUs"
         )
+    # If every CPU is shared, so are the reserved ones. Otherwise, their unknown IDs decide.
     if state.shared == online:
         return None
     return SkippedCheck("reserved-cpus", MissingInput.RESERVED_CPUS)
 
 
 def _lacks_reserved_cpus(config: KubeletConfig) -> bool:
-    # kubelet fails either way, so the fix does not rely on flags that were not seen.
+    # An unseen flag could reserve CPUs, which normally leaves this error unconfirmed. Here the
+    # changed policy stops kubelet in any case, so the fix should not count on such a flag.
     config = with_source(config, may_hide_reserved_cpu=False)
     return bool(confirm_rejections(config, unreserved_cpu_errors(config)).findings)
 

@@ -78,6 +78,8 @@ def predict_startup(inputs: ValidationInput, *, first_start: bool = False) -> Va
             MissingInput.KUBELET_CONFIG,
             "memqos found no checkpoint and no kubelet configuration, so all checks were skipped",
         )
+    # `starts` also covers other failures, such as swap. Unread hugepages or an unknown kernel size
+    # matter only if the Memory Manager itself rejects the checkpoint, which `verdict` shows.
     was_compared_with_machine = result.expected is not None
     if was_compared_with_machine and result.verdict not in STARTING:
         _require_hugepages(inputs, result)
@@ -164,8 +166,10 @@ def _require_stated_policy(inputs: ValidationInput, config: KubeletConfig) -> No
         if recorded_policy != config.memory_manager_policy:
             raise MissingInputError(needs, f"{prefix}, and the checkpoint uses {recorded_policy}")
     elif checkpoint is None:
-        # A complete node pool configuration without a policy has the default policy. That does not
-        # hold for a patch, an input that names unseen files, or a node that may have other files.
+        # A node pool's configuration (`is_pool`) that omits the policy has the default, because
+        # provisioning tools set none. But the policy may be set elsewhere if the input is only
+        # flags or a patch (`is_overlay`), names unread files, or is a part of a real node's
+        # settings.
         may_have_other_files = source.is_partial and inputs.coverage.is_node
         may_be_set_elsewhere = source.is_overlay or source.missing_files or may_have_other_files
         if may_be_set_elsewhere and not _has_problem_under_any_policy(inputs):
