@@ -129,7 +129,8 @@ def pods_of_node(
 ) -> tuple[Pod, ...]:
     """Select the pods that run on the node that a cgroup tree came from.
 
-    If no pod is bound to any node, all pods are selected, except for those at admission.
+    If no pod is bound to any node, all pods are selected, except for those *at admission*.
+    Those were captured as a webhook sees them, before scheduling, so no cgroup is expected.
 
     Args:
         pods: The pods of one or more nodes.
@@ -154,7 +155,8 @@ def node_of(pods: Iterable[Pod], identities: Mapping[str, Identity]) -> str | No
     present = {item.uid for item in identities.values()}
     bound = [pod for pod in pods if pod.node]
     in_tree = [pod for pod in bound if pod.uid in present]
-    # A mirror pod's UID in the tree can be forged, so such pods count only if there are no others.
+    # A mirror pod names its cgroup's UID in an annotation, which a pod on any node can forge. So
+    # mirror pods count only if there are no others.
     in_tree = [pod for pod in in_tree if pod.mirror_uid is None] or in_tree
     names = Counter(pod.node for pod in in_tree or bound)
     has_other_pods = any(present) and any(pod.container_ids for pod in bound)

@@ -2,6 +2,8 @@
 
 Source: effective_protection in mm/page_counter.c (mm/memcontrol.c before Linux 6.12). Like the
 kernel, this module counts whole pages and rounds divisions down.
+
+A cgroup's *claim* is the part of its setting that it uses: the smaller of the setting and usage.
 """
 
 from __future__ import annotations
@@ -170,6 +172,7 @@ def protect(
     if reclaim_root == "/" or reclaim_root in pages_by_path:
         stack.append((None, _UNPROTECTED, _UNPROTECTED))
     while stack:
+        # Record the result of this cgroup, and then divide its protection among its children.
         parent, parent_min, parent_low = stack.pop()
         if parent is not None:
             results.append(
@@ -278,6 +281,7 @@ def _distribute(
 
 def _limiter(parent: _Pages, inherited: _Effective, field: str) -> str:
     """Find the cgroup that limits the children's protection: the parent or an ancestor."""
+    # If the parent gets all that its own setting asks for, no ancestor is to blame.
     if inherited.limited_by is None or inherited.pages >= getattr(parent, field):
         return parent.path
     return inherited.limited_by

@@ -219,7 +219,10 @@ def _complete_node_facts(node: NodeFacts, tree: CgroupTree) -> NodeFacts:
         raise MissingInputError(
             MissingInput.NODE_NAME, "cannot tell which Node these cgroups belong to"
         )
-    return evolve(node, allocatable_bytes=None)  # An estimate cannot show that a value is wrong.
+    # Without known reservations, a plan would calculate memory.high from the Node's allocatable
+    # memory. kubelet uses a higher figure, which includes the eviction threshold and hugepages, so
+    # correct values would be reported as wrong.
+    return evolve(node, allocatable_bytes=None)
 
 
 def _resolve_settings(

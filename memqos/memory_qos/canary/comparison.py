@@ -333,6 +333,7 @@ def _node_caveats(earlier: float | None, current: float | None) -> Iterator[str]
 
 
 def _is_idle_pod(item: ContainerComparison) -> bool:
+    """Return whether this is the extra row for a pod's own events, and it has none to show."""
     has_events = any(any(rates.event_rates) for rates in (item.earlier, item.current) if rates)
     return item.container == POD_LEVEL and not has_events
 

@@ -116,7 +116,8 @@ def measure_workloads(
     samples = []
     for uid, pod_path in pod_paths.items():
         manifest = manifests.get(uid)
-        # The full name of a static pod would never match that on another node.
+        # A static pod's owner is its own full name, such as etcd-worker-1, which would never match
+        # on another node. Without an owner, `workload_name` removes a suffix such as "-1".
         owner = manifest.owner if manifest and manifest.owner_kind != STATIC_POD else None
         workload = workload_name(names.pods[uid], owner) if uid in names.pods else uid
         paths = _current_containers(container_paths[uid], deltas, names, manifest)
@@ -180,12 +181,14 @@ def _current_containers(
     """Map each container name to its latest cgroup. The unnamed sandbox is omitted."""
     ended = {identifier: name for name, identifier in manifest.ended_ids} if manifest else {}
     named, unnamed = {}, {}
+    # A restarted container has two cgroups. The removed one sorts first, so the live one wins.
     for path in sorted(paths, key=lambda path: deltas[path].state is not CgroupState.REMOVED):
         identifier = names.identities[path].container_id or ""
         if name := names.containers.get(identifier) or ended.get(identifier):
             named[name] = path
         else:
             unnamed[identifier[:_SHORT_ID_LENGTH]] = path
+    # If no name is known, the sandbox cannot be told from the containers, so keep them all.
     return named or unnamed
 
 
@@ -214,11 +217,13 @@ def _pod_samples(
         events = {key: own.get(key, 0) + remainder.get(key, 0) for key in {*own, *remainder}}
         sample = _sample(workload, name, delta, events)
         if delta.state is not CgroupState.SAME and not local_events:
+            # The container started or ended in the window, but its pod's counters kept running.
             sample = evolve(sample, stall_percent=pod.stall_percent, partial=is_pod_partial)
         yield sample
         return
     for name, delta in containers.items():
         yield _sample(workload, name, delta, delta.events or {})
+    # This sample has only the leftover events, but a pod's stall time includes its containers'.
     yield evolve(_sample(workload, POD_LEVEL, pod, remainder), stall_percent=None)
 
 

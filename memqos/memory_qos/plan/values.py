@@ -76,6 +76,9 @@ def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
 
 def node_after_change(current: Plan, proposed: KubeletConfig) -> NodeFacts:
     """Return the node of a plan, without its allocatable memory if a change can outdate that."""
+    # The Node's figure reflects the current settings. If the current plan did not need it, the new
+    # plan must not fall back on it, or a new eviction threshold could look like a hidden
+    # reservation.
     keeps_reservations = _reserved_memory(current.config.kubelet) == _reserved_memory(proposed)
     if current.allocatable.is_estimate and keeps_reservations:
         return current.node
@@ -110,7 +113,11 @@ def _calculate_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocata
 
 
 def counts_on_node(pod: Pod, node: NodeFacts) -> bool:
-    """Return whether a planned pod is part of a node's totals."""
+    """Return whether a planned pod is part of a node's totals.
+
+    A pod that is captured before scheduling, as a webhook sees it, runs nowhere yet. It adds
+    nothing to a specific node (one with a `selected_name`), but counts on one that stands for any.
+    """
     return not (pod.is_new_and_unbound and node.selected_name)
 
 
@@ -298,7 +305,8 @@ def _container_files(
         return _files({**values, _HIGH: "max" if config.is_beta else None})
     request = to_bytes(container.requests.memory)
     if pod.resize and limit:
-        # The status takes the two values from different sources, so either can change first.
+        # During an in-place resize, both values come from the pod's status, where either can
+        # change first. The request can then briefly exceed the limit.
         request = min(request, limit)
     memory = container_memory(
         qos_class=qos,
