@@ -104,6 +104,7 @@ class SettingsCommand(GroupedCommand):
         if error := ctx.meta.get(_SETTINGS_ERROR):
             raise error
         for name, option in _applied_presets(ctx):
+            # A pull request can edit the file, but paths from the environment are trusted.
             if name in _PATH_PRESETS and not os.environ.get(_variable(name)):
                 value = ctx.params[str(option.name)]
                 _require_in_repository(name, value if option.multiple else [value])
@@ -133,7 +134,9 @@ def _preset_options(ctx: click.Context) -> dict[str, click.Option]:
     """Return the command's options that accept a default, by the name of their setting."""
     # The plugin reads the real node, which settings meant for CI must not override.
     presets = set(PRESETS if find_source(ctx).has_files else _PLUGIN_PRESETS)
-    if ctx.info_name == "audit-cgroups":  # A capacity in the settings is for plans.
+    # The capacity in the settings describes a node to plan for. An audit reads a real node, and
+    # would reject a capacity that disagrees with it.
+    if ctx.info_name == "audit-cgroups":
         presets.discard("capacity")
     return {
         name: param
@@ -151,7 +154,11 @@ def _applied_presets(ctx: click.Context) -> Iterator[tuple[str, click.Option]]:
 
 
 def _require_in_repository(name: str, paths: Iterable[str]) -> None:
-    """Confine the paths of a setting. A pull request can choose them, and errors quote keys."""
+    """Raise InputError if a path from the settings file leaves the repository or is in .git.
+
+    A pull request could point a setting at a secret file on the CI runner. Parse errors quote a
+    file's keys, so parts of that file would appear in the job's log.
+    """
     from memqos.adapters.repository import boundary  # noqa: PLC0415  # slow to import
     from memqos.kubelet.sources.settings.overrides import DROP_IN_SUFFIX  # noqa: PLC0415  # slow to import
 
@@ -214,7 +221,8 @@ def read_settings() -> CLIDefaults:
     from memqos.adapters.repository import boundary  # noqa: PLC0415  # slow to import
     from memqos.formats.documents import parse_documents  # noqa: PLC0415  # slow to import
 
-    if os.path.islink(SETTINGS_FILE):  # A pull request can add it, and errors quote its keys.
+    # A pull request could link this name to a secret file, whose keys an error would then print.
+    if os.path.islink(SETTINGS_FILE):
         boundary.require_inside(SETTINGS_FILE, boundary.repository_root("."))
     is_world_writable = os.stat(".").st_mode & stat.S_IWOTH
     if is_world_writable and os.stat(SETTINGS_FILE).st_uid not in (0, os.geteuid()):

@@ -72,6 +72,7 @@ def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str
             and (hint := did_you_mean(policy.title(), _POLICIES))
         ):
             raise click.BadParameter(f"{policy!r} is an unknown policy. {sentence(hint)}")
+        # kubelet rejects a threshold of 0, but accepts 0%, which disables the threshold.
         if fields.get("evictionHard", {}).get("memory.available") == "0":
             note("0 in --eviction-hard is treated as no threshold. For kubelet, write 0%")
             fields["evictionHard"]["memory.available"] = "0%"
@@ -181,7 +182,9 @@ class CheckpointOptions:
         require_one_stdin(*self.files)
         flags = self.flags
         if not self.kubelet_config and flags.keys() == {"featureGates"}:
-            flags = {}  # gates alone do not describe a kubelet
+            # If no configuration is found, any flag creates one with defaults for the other
+            # fields. Gates alone say too little for that. They still apply via `InputOverrides`.
+            flags = {}
         kubelet = KubeletReader(
             self.host,
             self.kubelet_config,

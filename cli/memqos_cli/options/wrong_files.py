@@ -54,6 +54,7 @@ _PLACES = {
         ("--kubelet-config",), "plan-cgroups --kubelet-config", is_useful_alone=True
     ),
     FileKind.OOM_CONFIG: _Place(("--config", "--config-patch", "FILE"), "check-oom-config"),
+    # LOG is the argument of explain-oom, which also finds kills in the statuses of pods.
     FileKind.POD_LIST: _Place(("--filename", "PATH", "LOG"), "plan-cgroups"),
     FileKind.MANIFESTS: _Place(
         ("--filename", "PATH"),

@@ -97,7 +97,8 @@ class FindingFormatter:
         # One edit fixes all replicas, but a command that names a pod or cgroup fixes only that.
         steps = repr([step.edit.fields if step.edit else step for step in advice.steps])
         in_pod = find_pod(finding.path or "")
-        cgroup = finding.container or (in_pod and in_pod.child)  # A sandbox has no name.
+        # A pod's sandbox (its pause container) has no container name, so use its cgroup's name.
+        cgroup = finding.container or (in_pod and in_pod.child)
         problem = cgroup, finding.severity, finding.message, finding.evidence.get("diagnosis")
         return workload, problem, advice.explanation, steps, advice.side_effects
 

@@ -81,7 +81,8 @@ def fetch_inputs(
     if inputs.config:
         config = _get_configz(kubectl, facts)
         notes += map(Note, config.notes)
-        # As configz, so that the flags and drop-ins in a snapshot are not applied again.
+        # The running configuration already includes kubelet's flags and drop-ins. The key
+        # "kubeletconfig" marks it as /configz output, so those in a snapshot are not reapplied.
         values |= save(
             inputs.config, "configz", [json.dumps({"kubeletconfig": config.document()})]
         )
@@ -217,6 +218,7 @@ def _read_node(
         if not inputs.node:  # The command gets no Node object that would name the node.
             snapshot = record_node_name(snapshot, node)
         return snapshot, pods, hidden
+    # The other commands must not see the temporary pod, which select-victim would rank too.
     others = [pod for pod in pods if pod["metadata"]["uid"] != reader.uid]
     return record_node_name(without_pod_cgroups(snapshot, reader.uid), node), others, []
 

@@ -149,7 +149,8 @@ def _check_own_inputs(context: click.Context) -> None:
         if path not in ("", "-") and not os.access(path, os.R_OK):
             read_input(path)  # This raises the usual error.
     values = context.params
-    # A pipe can be read only once.
+    # A command with --ranking, such as select-victim, reads an OOM configuration. If that comes
+    # from a pipe, checking it now would leave nothing for the command to read.
     if "ranking" in values and (values["config"] is None or Path(values["config"]).is_file()):
         from memqos_cli.options.oom import Policy  # noqa: PLC0415 - slow to import
 
@@ -160,7 +161,10 @@ def _check_own_inputs(context: click.Context) -> None:
 
 
 def _add_values(context: click.Context, values: Mapping[str, object]) -> None:
-    """Add the cluster's values. The user's repeatable options extend them, and others win."""
+    """Set the command's options to the values that were fetched from the cluster.
+
+    In a repeatable option, the user's values follow the cluster's. In any other, they replace it.
+    """
     params = {param.opts[-1]: param for param in context.command.params}
     for option, value in values.items():
         param = params[option]

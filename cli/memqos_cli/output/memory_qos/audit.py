@@ -128,7 +128,9 @@ def _rollback_headline(audit: Audit, output: Output, active: int) -> str | list[
             return "Memory QoS is still on, and the rollback could not be verified."
         return "The rollback of Memory QoS could not be verified."
     if not active and any(item.rule in rules.ACTIVE_STALE for item in audit.report.suppressed):
-        return None  # The accepted values are still in the cgroups.
+        # `active` does not count the values that a baseline or an ignore rule hides. They are
+        # still in effect, so the headline must not say that none remain.
+        return None
     values = counted(active, "old value") if active else "no old values"
     if audit.is_preview:
         start = f"Memory QoS is still on, and a rollback would leave {values}"
@@ -136,6 +138,7 @@ def _rollback_headline(audit: Audit, output: Output, active: int) -> str | list[
     if active:
         return f"The rollback of Memory QoS left {values} in effect."
     if audit.report.failures([Severity.WARNING, *output.fail_on]):
+        # No old value is active, but the default headline has another problem to report.
         return None
     return "No old Memory QoS value still throttles or protects a cgroup."
 

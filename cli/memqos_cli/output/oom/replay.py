@@ -72,7 +72,8 @@ def replay_screen(
         title + _replay_section(replay, pod_names, is_wide=is_wide)
         for title, replay in zip(titles, replays)
     )
-    # A truncated recording is only a note if every trigger fired. Otherwise, it is "Not checked".
+    # If the recording was cut off, a trigger that never fired may have fired in the lost part, so
+    # the report says "Not checked". If every trigger fired, the cut is only a note, shown here.
     truncation_notes = [note for note in result.report.notes if note == result.truncation]
     scope = paragraph(f"Cgroups counted as node services (System class): {system}", hanging=2)
     scope += paragraph(
@@ -278,7 +279,10 @@ def _count_skipped(result: ActionsResult) -> int:
 
 
 def _count_fires(results: Sequence[Sequence[Cycle]]) -> list[str]:
-    """Count the actions for which each trigger fires, or give "-" if it always fails."""
+    """Count the actions for which each trigger fires, or give "-" if it always fails.
+
+    `results` has a row for each action, with one evaluation (a `Cycle`) for each configuration.
+    """
     return [
         "-"
         if all(cycle.error for cycle in cycles)
