@@ -54,6 +54,7 @@ class ReaderPod:
             if time.monotonic() >= deadline:
                 break
             time.sleep(1)
+        # kubelet writes the container statuses, so they show that it has picked up the pod.
         if status.get("containerStatuses"):
             raise PodStartTimeoutError(
                 f"pod {self.name}", f"the pod is still starting after {timeout:g}s"
@@ -67,7 +68,8 @@ class ReaderPod:
         """Return the snapshot as a tar archive. The pod exits afterward."""
         result = self.kubectl.run("attach", self.name, "--stdin", "--quiet", input=b"\n")
         archive = result.stdout
-        # kubectl attach does not return the container's exit status.
+        # kubectl attach does not return the container's exit status, so a failure shows only in
+        # the output. A complete archive has whole records, and ends with two blocks of zeros.
         if len(archive) % tarfile.RECORDSIZE or not archive.endswith(_END_OF_ARCHIVE):
             reason = f"the pod did not send a complete snapshot: {last_line(result.stderr)}"
             raise HostIOError(f"pod {self.name}", reason)

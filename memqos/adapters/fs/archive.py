@@ -208,7 +208,8 @@ class Archive(Host):
     def _read(self, tar: tarfile.TarFile, file: _ForwardReader) -> None:
         while (member := tar.next()) is not None:
             tar.members.clear()  # type: ignore[attr-defined]  # tarfile caches every member
-            if len(tar.pax_headers) > _MAX_HEADER_LINES:  # each member gets a copy
+            # Global pax headers accumulate, and tarfile copies them into every later member.
+            if len(tar.pax_headers) > _MAX_HEADER_LINES:
                 raise TooLargeError("oversized headers")
             if member.size < 0:
                 raise ValueError("a file has a negative size")
@@ -234,7 +235,11 @@ class Archive(Host):
             parent = parent.rpartition("/")[0]
 
     def _link_top_directory(self) -> None:
-        """Treat a single top-level directory as the root, as in an sos report."""
+        """Treat a single top-level directory as the root, if it contains proc, sys or var.
+
+        An sos report has paths such as ``sosreport-node1/proc/meminfo``. A link from ``proc`` to
+        ``sosreport-node1/proc`` makes that file readable at its usual path.
+        """
         links = {
             name: _Link(f"{top}/{name}")
             for top, _, name in (entry.partition("/") for entry in self._entries)
@@ -417,7 +422,9 @@ def _open_decompressed(path: str, stack: ExitStack) -> _Readable:
     """Open a file, decompressing it if it is gzip, bzip2 or xz."""
     descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC | os.O_NOCTTY)
     file = stack.enter_context(os.fdopen(descriptor, "rb"))
-    magic = os.pread(descriptor, 6, 0)  # read() returns None for /proc/kmsg
+    # On a special file without data, such as /proc/kmsg, a nonblocking file.read() would return
+    # None. pread() returns bytes or raises OSError, which the caller reports.
+    magic = os.pread(descriptor, 6, 0)
     if magic.startswith(GZIP_MAGIC):
         return stack.enter_context(gzip.GzipFile(fileobj=file))
     if magic.startswith(b"BZh"):

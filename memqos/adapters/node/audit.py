@@ -76,7 +76,7 @@ class NodeAuditor:
         shows_protection: bool = False,
         suppressions: Suppressions = ANNOTATIONS,
     ) -> Audit:
-        """Run the checks, suppress the ignored findings, and complete and place the fixes.
+        """Run the checks, suppress the ignored findings, and adapt the fixes to this node.
 
         Args:
             reclaim_root: See `audit_cgroups`.
@@ -91,6 +91,8 @@ class NodeAuditor:
         inputs = self.inputs
         draft = partial(inputs.draft, reclaim_root=reclaim_root, rollback=rollback, resets=resets)
         audit = draft()
+        # The cgroups are read one by one while their usage changes, so an ancestor can falsely
+        # seem to limit a cgroup's protection. Report that only if a second reading agrees.
         if needs_second_reading(audit):
             audit = confirm_ineffective_protection(audit, draft(second_reading=self.read_tree()))
         if subtrees is not None:
@@ -168,6 +170,8 @@ def prepare_audit(
     node = node or NodeChoice()
     detected = read_facts(host) if reads_host else NodeFacts()
     if pods is not None:
+        # Any pod can claim to mirror a static pod with an annotation, and would then be matched
+        # with that pod's cgroup. Disregard the claims that cannot be true.
         pods = ignore_false_mirrors(pods, detected.name)
     names = name_cgroups((cgroup.path for cgroup in tree.cgroups), pods, logs)
     facts, notes = node.complete(detected, pod_node=names.node)
@@ -203,7 +207,9 @@ def prepare_audit(
         inputs = inputs.with_config_gap(config_gap, is_given=bool(kubelet.files))
     if reads_host and inputs.needs_checkpoint:
         inputs = _add_checkpoint(host, inputs)
-    if tree.version != 2:  # The only finding would advise draining and rebooting this machine.
+    # With cgroup v1, the audit would only advise draining and rebooting the machine to switch to
+    # v2. Make sure first that it is a node, and not the user's workstation.
+    if tree.version != 2:
         require_node(host, inputs)
     return NodeAuditor(
         host=host,

@@ -104,6 +104,7 @@ def replace_checkpoint(
             metadata = _check_unchanged(path, name, dir_fd, expected)
         with ExitStack() as rollback:
             if backup is not None:
+                # An earlier run may have made the same backup, which a failure must not remove.
                 if not os.path.lexists(backup):
                     rollback.callback(_discard_backup, backup, path, dir_fd, expected)
                 _back_up(path, dir_fd, expected, metadata, backup)
@@ -127,7 +128,8 @@ def replace_checkpoint(
 
 def _require_stopped_kubelet(host: Host, path: str) -> None:
     directory = parent_directory(path)
-    # kubelet creates this directory next to its checkpoints. Copies do not have it.
+    # A running kubelet overwrites only the checkpoint in its --root-dir, so a copy elsewhere is
+    # safe to write. kubelet creates "pods" next to its checkpoints, which identifies that place.
     has_pods = os.path.lexists(os.path.join(directory, "pods"))
     if not has_pods and not _may_be_root_dir(host, directory):
         return
