@@ -93,6 +93,7 @@ class ActionRecord:
     @property
     def programs(self) -> tuple[str, ...]:
         """The distinct programs other than pause, without arguments, which can hold secrets."""
+        # "/usr/bin/java -jar a.jar" becomes "java", and "nginx: worker process" becomes "nginx".
         names = (
             command.partition(" ")[0].rpartition("/")[2].rstrip(":")[:_MAX_PROGRAM_LENGTH]
             for command in self.processes
@@ -206,7 +207,7 @@ def parse_action(body: Mapping[str, object]) -> ActionRecord:
     identifier = body.get("id")
     outcome = body.get("outcome")
     time = body.get("time")
-    if "spec" in body:
+    if "spec" in body:  # This is a resource of Talos, which has no field for the outcome.
         spec = fields.mapping(body["spec"], "$.spec")
         metadata = fields.mapping(body.get("metadata"), "$.metadata")
         identifier = metadata.get("id")
@@ -259,6 +260,7 @@ def _oldest_first(actions: Sequence[ActionRecord]) -> Sequence[ActionRecord]:
     """Sort one node's actions. Talos lists its IDs as text, with 10 before 2."""
     if all(action.time is not None for action in actions):
         return sorted(actions, key=lambda action: (action.time, action.id))
+    # IDs start at 0 again after a restart, so sorting repeated IDs would interleave two runs.
     has_restarted = len({action.id for action in actions}) < len(actions)
     return actions if has_restarted else sorted(actions, key=lambda action: action.id)
 

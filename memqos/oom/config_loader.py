@@ -154,15 +154,18 @@ def _embedded_patches(documents: Sequence[object]) -> list[object]:
     """Return the patches inside the documents. Copies of one OOMConfig count only once."""
     owners = [document for document in documents if not is_machine_resource(document)]
     if any(map(_is_in_talos_format, documents)):
-        # Text in a document of another kind may quote an OOMConfig. It must not compete with
-        # the configuration that the input really has.
+        # The input has a real Talos configuration. An OOMConfig that is only quoted beside it, as
+        # in the `data` of a ConfigMap, must not count as a second one.
         owners = [document for document in owners if _may_hold_patches(document)]
     patches: list[object] = []
     for owner in owners:
         is_list_of_patches = isinstance(owner, list)
         found = _search_patches(owner, in_patch=is_list_of_patches)
+        # The search also yields a top-level OOMConfig itself, which the caller already has.
         patches += [patch for patch in found if patch is not owner]
 
+    # A file can repeat one OOMConfig for several nodes, or also have it at the top level. Two
+    # OOMConfigs would be rejected as duplicates, so only one copy may remain in all.
     oom_patches = [patch for patch in patches if _is_oom_config(patch)]
     other_patches = [patch for patch in patches if not _is_oom_config(patch)]
     if any(patch != oom_patches[0] for patch in oom_patches):
@@ -197,6 +200,7 @@ def _search_patches(value: object, *, in_patch: bool) -> Iterator[object]:
                 document for document in parse_strictly(value) if isinstance(document, dict)
             )
     elif isinstance(value, dict):
+        # Patches of other kinds are yielded too, so that a misspelled kind can be reported.
         if _is_oom_config(value) or (in_patch and "kind" in value):
             yield value
         for key, item in value.items():

@@ -117,6 +117,7 @@ def run_cycle(
     """
     layout = layout or detect_layout(tree)
     state = before.state
+    # Select the cgroups to measure again only if the layout or the set of cgroups has changed.
     if state.members_key != (layout, tree.keys()):
         ignored = config.talos.ignored_classes
         selectors = tuple(

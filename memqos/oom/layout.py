@@ -113,11 +113,13 @@ def detect_layout(
     if name == "auto":
         if kubepods is not None and kubepods.endswith(".slice"):
             name = "systemd"
+        # The host runs systemd, and lacks the podruntime and init cgroups of Talos.
         elif top_level & {"system.slice", "init.scope"} and not top_level & {"podruntime", "init"}:
             name = "cgroupfs"
         else:
             name = "talos"
     root = kubepods or ("kubepods.slice" if name == "systemd" else "kubepods")
+    # systemd repeats the parent's name in a slice: kubepods.slice/kubepods-burstable.slice.
     stem = root.removesuffix(".slice").rpartition("/")[2]
     qos_names = [f"{stem}-{qos}.slice" for qos in ("besteffort", "burstable")]
     if name != "systemd":
@@ -208,7 +210,8 @@ def _service_selectors(
         if _is_unit(path):
             selectors.append(CgroupSelector(path, OOMClass.SYSTEM))
             continue
-        # The slice's own pressure would include any runtime unit inside it.
+        # If system.slice has containerd.service, the slice's own pressure includes that of the
+        # runtime. Its units are then measured one by one, and divided between the two classes.
         selectors.append(
             CgroupSelector(
                 path,
@@ -234,7 +237,8 @@ def _service_selectors(
                     )
                 )
         elif pods.startswith(f"{path}/"):
-            # The slice also contains the pods, which must not count as the runtime.
+            # On kind, kubelet.slice has both kubelet.service and the pods, which must not count as
+            # the runtime. `runtime_pattern` may name only the slice, so `_RUNTIME` is used.
             selectors.append(
                 CgroupSelector(path, OOMClass.PODRUNTIME, select_children=True, include=_RUNTIME)
             )

@@ -162,6 +162,7 @@ def parse_sample(document: object) -> Sample:
         tree=_parse_tree(body["tree"]),
         proc=proc,
         acted=acted,
+        # The recorder writes this key, even as null, only at a start or after a gap.
         restarts="last_trigger" in body,
         last_trigger=last_trigger,
         time=_parse_time(body),
@@ -360,6 +361,7 @@ NO_PRESSURE = Note(
 # MemAvailable as a share of MemTotal on a starved node, and on a recovered one.
 _STARVED_SHARE = 0.02
 _RECOVERED_SHARE = 0.1
+# For this long after a kill, pressure may come from processes that read their files back.
 _CACHE_REFILL_NS = 30_000_000_000
 
 

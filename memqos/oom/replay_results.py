@@ -167,6 +167,8 @@ def replay_actions(
     has_same_victims = current.strict == proposed.strict and _is_same(
         current.ranking, proposed.ranking
     )
+    # If Talos would ignore a proposed expression, `proposed.trigger` is what it runs instead, and
+    # can equal the current one. Continue then, so that the report says what Talos ignores.
     has_same_trigger = _is_same(current.trigger, proposed.trigger) and not proposed.ignored_field
     if has_same_trigger and not has_same_victims:
         raise InputError(NO_CANDIDATES)
@@ -178,6 +180,8 @@ def replay_actions(
         _unevaluated(error, count) for error, count in errors.items() if error is not None
     ]
     notes = [_ONLY_TRIGGER]
+    # The node's real trigger fired at every action. If the assumed one does not fire on the same
+    # values, it is probably not the node's.
     as_logged = (explain_trigger(current.trigger, logged_values(action)) for action in actions)
     if is_assumed and any(cycle.outcome is not CycleOutcome.FIRE for cycle in as_logged):
         message = f"the node's trigger may differ from the default of Talos {DEFAULT_TALOS}"
