@@ -50,7 +50,9 @@ class KillRecords(NamedTuple):
         log_names: The entries of /var/log/pods and of /var/log/containers.
         has_pod_logs: Whether /var/log/pods could be listed.
         distribution: The node's distribution.
-        is_live: False for a snapshot or a mounted node with a separate log, which can be newer.
+        is_live: False if the user passed a separate log for a node that is not the local one, such
+            as a snapshot. A kill can then be newer than the cgroups, in which case they cannot
+            show what has changed since.
     """
 
     log: ParsedLog | None
@@ -186,8 +188,9 @@ def _listed_uids(node_pods: Sequence[Pod], hidden_pods: Collection[str]) -> set[
     """Return the UIDs that the pod list shows to exist. Empty if it does not cover this node."""
     if not node_pods:
         return set()
-    # A mirror pod has two UIDs: that of its static pod, and its own. Any pod can falsely claim to
-    # be a mirror, so its cgroup can be named after either.
+    # A static pod's cgroup is named after kubelet's hash (`uid`), not after the UID of its mirror
+    # pod in the API server (`mirror_uid`). An ordinary pod that only has a mirror pod's metadata
+    # still uses the latter, so both count.
     uids = {uid for pod in node_pods for uid in (pod.uid, pod.mirror_uid) if uid}
     return uids.union(hidden_pods)
 

@@ -42,7 +42,13 @@ _V2_STAT_NAMES = {
 
 
 class KernelLogParser:
-    """A line-by-line parser for the kernel OOM reports of one node."""
+    """A line-by-line parser for the kernel OOM reports of one node.
+
+    A handler gets its report in one of three ways. ``current`` is the latest report.
+    ``open_report()`` starts a new one if the latest is past its statistics. ``advance()`` also
+    sets the stage and the outcome, which is KILLED unless the handler passes UNKNOWN because its
+    line does not prove a kill.
+    """
 
     def __init__(self) -> None:
         self._reports = ReportSequence()
@@ -102,7 +108,10 @@ class KernelLogParser:
             self._reports.start().stage = ReportStage.UNRELATED
 
     def _on_charge_frame(self, _match: Match[str]) -> None:
-        """Infer a cgroup's limit from the call trace, unless that is the trace of a hung task."""
+        """Take mem_cgroup_out_of_memory in a call trace to mean that a limit was reached.
+
+        The trace of a hung task can have the same frame, so it counts only within an OOM report.
+        """
         if self._reports.current.stage is ReportStage.COLLECTING:
             self._reports.current.record(by_limit=True)
 
@@ -151,9 +160,10 @@ class KernelLogParser:
             self._on_stat(first_stat)
 
     def _on_stat(self, match: Match[str]) -> None:
-        """Read a line of memory.stat. It is so plain that it counts only before a task table."""
+        """Read a line of memory.stat."""
         key, size = match.groups()
         report = self._reports.current
+        # Unrelated text can look like "kernel 499712", so accept it only before the task table.
         if report.stage is ReportStage.COLLECTING and not report.task_columns:
             name = key.removeprefix("total_")
             report.cgroup_stats[_V2_STAT_NAMES.get(name, name)] = parse_int(size)
@@ -224,6 +234,7 @@ class KernelLogParser:
     def _on_legacy_summary(self, match: Match[str]) -> None:
         if self._reports.current.event.cgroup:  # A report has one summary, so this is the next.
             self._reports.start()
+        # "Task in /a killed as a result of limit of /a" proves a kill, but statistics follow it.
         report = self._reports.advance(ReportStage.COLLECTING)
         cgroup, limited = match.groups()
         is_intact = is_below(cgroup, [limited])  # Otherwise, the end of the line was cut off.
