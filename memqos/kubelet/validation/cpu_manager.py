@@ -79,8 +79,9 @@ def cpu_manager_errors(
             rules.RESERVATION_EXCEEDS_CAPACITY,
             f"the reservation in {settings} needs {count} CPUs, but the node has "
             f"{len(online_cpus)}",
+            # These values only mark the fields as wrong. The advice is the instruction.
             dict.fromkeys(names),
-            unless=("reservedSystemCPUs",),
+            unless=("reservedSystemCPUs",),  # If another file sets this, it replaces the amounts.
             instruction=f"Lower cpu in {settings}. For example, 500m is half of a CPU.",
         )
 
@@ -100,6 +101,9 @@ def cpu_option_errors(config: KubeletConfig, minor_version: int) -> Iterator[Fin
 
 
 def _option_name_errors(options: Mapping[str, str], minor_version: int) -> Iterator[Finding]:
+    # A loose match (0.8) finds an option to suggest, but only a close one (0.9) is advised as an
+    # edit. "full-cpus-only" is corrected to "full-pcpus-only", whereas
+    # "distribute-cpus-across-sockets" only gets the suggestion "distribute-cpus-across-cores".
     nearest_names = {
         name: nearest(name.lower().replace("_", "-"), CPU_OPTIONS, 0.8) or name for name in options
     }

@@ -67,6 +67,8 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
         findings.append(evolve(lost_config, location=Location(start.replacing_file)))
 
     if not start.checks_file_flags:
+        # The files may not show the full command, so the checks did not use their flags. kubelet
+        # may reject any of the edits, so warn about each one.
         problem = "memqos could not read this file, which can set kubelet's flags"
         return Report(
             findings=[*map(_edit_warning, start.edits), *findings],
@@ -75,6 +77,8 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
         )
     if findings:
         return Report(findings=findings)
+    # The checks used the files, but systemd keeps the old command until it reloads the unit.
+    # Remind the user of that, unless the advice for a failure already does.
     advises_reload = any(RELOAD_CAUTION in item.advice.side_effects for item in checks.findings)
     if start.may_need_reload and not advises_reload:
         return Report(notes=[Note(_RELOAD)])
@@ -147,7 +151,9 @@ def lost_flags(config: KubeletConfig | None, state_files: Collection[str]) -> di
     for edit in _checked_edits(config):
         if edit.is_deleted:
             is_lost = edit.flag in READ_FLAGS  # the flags that memqos' checks depend on
-        else:  # Only the process still has the value that the CPU checkpoint was made with.
+        else:
+            # A changed --reserved-cpus can invalidate the CPU checkpoint, which does not record
+            # the flag. Only the running process still has the value that would avoid a reset.
             is_lost = edit.flag in _CPU_FLAGS and CPU_CHECKPOINT in state_files
         if is_lost:
             instructions[f"--{edit.flag}"] = _restore_running_flag(edit, config)
@@ -186,7 +192,11 @@ def _checked_edits(config: KubeletConfig | None) -> tuple[EditedFlag, ...]:
 
 
 def without_checked(start: NextStart, fields: Mapping[str, Any]) -> NextStart:
-    """Drop the edits whose new values the user has passed as `fields`."""
+    """Drop the edits whose new values the user has passed to memqos, which are in `fields`.
+
+    If the unit now has ``--kube-reserved=memory=2Gi`` and the user passes the same value, the
+    checks cover it. A warning that only the running flags were checked would then be wrong.
+    """
     edits = (
         edit
         for edit in start.edits

@@ -68,7 +68,7 @@ class Review(NamedTuple):
 
     @property
     def setting_errors(self) -> list[Finding]:
-        """The errors of the `settings`. One that has no edit can be repeated."""
+        """The errors of the `settings`, with duplicates if several passes find the same one."""
         return [error for report in self.settings for error in report.findings]
 
     @property
@@ -111,6 +111,8 @@ def review_config(
 
     reports: list[Report] = []
     errors: list[Finding] = []
+    # Each pass stops at the first check that corrects something, because the later checks must see
+    # the corrected values. A pass without a correction is the last.
     for _ in range(MAX_CORRECTIONS):
         before = config
         for report in checks(before):
@@ -121,6 +123,8 @@ def review_config(
                 break
         if config == before:
             break
+    # If a memory setting has no evident correction, or a file cannot be decoded, the intended
+    # reservations are unknown, and so are their totals.
     if has_placeholder_memory(errors) or decode_errors(config, minor_version).findings:
         return Review(config, reports, Report())
     # The totals come last, because an earlier correction can change them.

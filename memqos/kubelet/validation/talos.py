@@ -66,11 +66,15 @@ def talos_errors(config: KubeletConfig, minor_version: int) -> Report:
     """Return an error for each refused field, or a note if that depends on the Talos release."""
     source = config.source
     settings = source.talos_settings or {}
+    # `DELETE` is "$patch: delete", which removes a field instead of setting it.
     protected = [name for name in PROTECTED_FIELDS if settings.get(name, DELETE) != DELETE]
     errors = [_protected_error(protected)] if protected else []
     if source.has_kubepods_limit and (conflicts := _limit_conflicts(config)):
         errors.append(_limit_error(conflicts))
     uncertainties = []
+    # Talos decodes the settings with the Kubernetes version that it was built with, which can
+    # differ from kubelet's. Without the Talos release, only a field that no known kubelet has is
+    # certain to be refused.
     for field in _fields_beyond_release(config):
         if field.first_minor <= max(minor_version, source.minor_version or 0):
             continue  # kubelet has the field, which leaves it to `talos_warnings`.
@@ -163,6 +167,8 @@ def _new_fields(value: object, struct: str, prefix: str = "") -> Iterator[_NewFi
         if item == DELETE or path in PROTECTED_FIELDS:
             continue
         if name not in known:
+            # KEP-6232 proposes memoryManagerPolicyOptions, so no release has it yet. It resembles
+            # memoryManagerPolicy, but advice to rename it to that would be wrong.
             similar = None if path == OPTIONS_FIELD else nearest(str(name), known, 0.8)
             yield _NewField(path, _AFTER_KNOWN_KUBELETS, similar)
             continue

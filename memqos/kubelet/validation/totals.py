@@ -105,7 +105,8 @@ def total_errors(
             setting="reservedMemory",
         )
     for message in excess_by_resource.values():
-        # Only hugepages get this explanation. Too much memory always gets the instruction.
+        # Too much memory has led to an instruction above, which `reject` advises instead of the
+        # explanation. The explanation therefore appears only for too many hugepages.
         yield reject_total(rules.RESERVATION_EXCEEDS_CAPACITY, message, explanation=_ADD_HUGEPAGES)
 
 
@@ -161,7 +162,10 @@ def _with_matching_totals(
     if numa_nodes is not None:
         entries = [entry for entry in entries if entry.numa_node in numa_nodes]
 
-    # Settle the total first. That can be enough to make the present reservedMemory valid.
+    # reservedMemory can only match a total that is known, above zero and in whole bytes, so ensure
+    # that first. Then replace a threshold such as 5%, which changes with MemTotal, by an amount.
+    # If reservedMemory is within 1% of the total, that amount absorbs the difference. These steps
+    # can be enough to make the present reservedMemory valid.
     config = with_matchable_total(config, capacity_bytes)
     if capacity_bytes is not None:
         config = with_absolute_threshold(config, capacity_bytes, [listed_memory_bytes(entries)])

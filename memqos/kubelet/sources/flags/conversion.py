@@ -83,6 +83,7 @@ FLAGS: Final[Mapping[str, FlagSpec]] = {
 
 _ALL_FLAGS: Final = frozenset((*FLAGS, *OTHER_FLAGS.split()))
 #: The fields that memqos uses and that have no flag, by the name that such a flag would have.
+#: `spelled_field` leaves out apiVersion, kind and the unreleased memoryManagerPolicyOptions.
 CONFIG_ONLY_FIELDS: Final[Mapping[str, str]] = {
     flag_spelling(field): field
     for field in FIELDS
@@ -127,7 +128,8 @@ def _require_plausible_name(name: str, flags: Mapping[str, object]) -> None:
         raise FlagError(f"kubelet has no flag --{name}. {how_to_set(path)}")
     if similar := similar_flag(name):
         raise FlagError(f"kubelet has no flag --{name}. Did you mean --{similar}?")
-    # An unknown name passes as a vendor's flag, but only beside a flag that kubelet has.
+    # A vendor's build of kubelet can have flags of its own, so an unknown name is accepted,
+    # provided that at least one of the other names is a flag that kubelet is known to have.
     if not has_flag(flags):
         raise FlagError(f"kubelet has no flag --{name}")
 

@@ -83,7 +83,8 @@ def decode_overrides(data: bytes, source: str) -> Overrides:
 def _decode_command(record: Mapping[str, object]) -> ConfigFragment:
     defaults = _decode_settings(record.get("defaults"), "$.defaults")
     if defaults == NO_FILE_DEFAULTS:
-        # Snapshots of 0.3.0 record these, which must not apply to a file that the user passes.
+        # Snapshots of 0.3.0 record the defaults of a kubelet without --config: an empty
+        # evictionHard. If the user passes a file, they would remove its default thresholds.
         defaults = {}
     faults = fields.items(record.get("flagFaults"), "$.flagFaults")
     gates, directory = record.get("runningGates"), record.get("missingConfigDir")
@@ -147,6 +148,7 @@ def _decode_flag_fault(value: object, path: str) -> FlagFault:
         line=_decode_line(item.get("line"), path),
         affects_checkpoint=fields.boolean(item.get("affectsCheckpoint"), path),
         is_running=fields.boolean(item.get("isRunning"), path),
+        # This key was added after the others, so an older snapshot can lack it.
         needs_executable=fields.boolean(item.get("needsExecutable", False), path),
     )
 
@@ -169,6 +171,7 @@ def decode_next_start(value: object) -> NextStart:
     item = fields.mapping({"edits": value} if isinstance(value, list) else value, "$")
     edits = fields.items(item.get("edits"), "$.edits")
     return NextStart(
+        # For a running kubelet, "whole" means that the files show its whole command line.
         checks_file_flags=fields.boolean(item.get("isWhole", False), "$.isWhole"),
         may_need_reload=fields.boolean(item.get("mayNeedReload", False), "$.mayNeedReload"),
         edits=tuple(_decode_edit(edit, "$.edits") for edit in edits),

@@ -165,8 +165,9 @@ class _Walker:
             value = value if float in form.json_types else int(value)
         if type(value) not in form.json_types or not form.accepts(value):
             self.faults.append(self._fault(value, form, keys, minor))
-            # A null lets the other settings be parsed. But an older kubelet that lacks the field
-            # ignores this fault, and the enclosing map is then parsed as it was written.
+            # The value becomes null, so that memqos can still parse the other settings. Inside a
+            # field that older kubelets lack, the fault is not reported for those versions. Keep
+            # the value there, so that any error from parsing it describes what the user wrote.
             is_inside_newer_field = minor > OLDEST_DECODER and len(keys) > 1
             return value if is_inside_newer_field else None
         if go_type in KUBELET_TYPES:

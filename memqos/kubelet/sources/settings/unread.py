@@ -73,6 +73,7 @@ def settings_in_text(text: str, active: str | None = None) -> list[NamedSetting]
         text: The file.
         active: The part of it that is in effect, if some lines are overridden.
     """
+    # A later assignment overrides an earlier one, so the last place is the one to report.
     places = {name: NamedSetting(name, line) for name, line in find_setting_names(text)}
     if active is None:
         return list(places.values())
