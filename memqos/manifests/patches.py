@@ -115,7 +115,9 @@ class PatchTrace:
         candidates = self._candidates_in_output()
         if candidates and candidates[0].is_certain:
             return candidates[0].assignments[0].location
-        # The patches may be for other workloads, so only a value with one source is evidence.
+        # A patch with a label selector, for example, may be for other workloads. If the base has
+        # 1Gi and only that patch has the output's 2Gi, it must have applied. If the base or
+        # another patch has 2Gi too, the value proves nothing.
         for candidate in candidates:
             for assignment in candidate.assignments:
                 if self._is_only_source(assignment):
@@ -263,9 +265,12 @@ def _before_patch(container: _Container, patch: object, base: object) -> _Contai
     """Return the container with its name in the base, if this is a JSON Patch that renames it."""
     if not isinstance(patch, list):
         return container
+    # A rename is {op: replace, path: /spec/containers/0/name, value: NEW}. It does not state the
+    # old name, so take that from the container at the same index in the base.
     renamed = {_target_path(item) for item in patch if lookup(item, "value") == container.name}
     for path, item in iterate_containers(base):
-        # An earlier patch can shift the indexes, so this may be another container.
+        # If an earlier patch has inserted a container, the index means another one in the base. A
+        # container whose name is still in the output is therefore not taken as renamed.
         keeps_its_name = item.get("name") in container.workload.container_names.values()
         if f"{path}.name" in renamed and not keeps_its_name:
             return container._replace(name=str(item.get("name")))
