@@ -220,8 +220,9 @@ def _elements(
     """
     if value is None:
         return None
-    if type(value) is not list:
+    if type(value) is not list:  # `Object` is a subclass of list, so isinstance would accept it.
         errors.add(value, "an array", path)
+        # Go leaves the array unchanged. Decoding null into each element has the same effect.
         return [(None, old) for old in current] if current is not None else None
     return zip(cast("list[Value]", value), chain(current or (), repeat(empty)))
 

@@ -121,6 +121,8 @@ def other_orders(items: tuple[Assignment, ...]) -> AssignmentOrders:
             affected.setdefault(item.pod, []).append(item)
         else:
             unaffected.append(item)
+    # kubelet loops over a Go map of pods, and within it over a map of containers. Both orders are
+    # random, but a pod's containers stay together, so each item here is one pod's assignments.
     pods = list(affected.values())
     # The count is only compared with the limit, so the cap of 20 just avoids huge factorials.
     count = factorial(min(len(pods), 20)) * prod(factorial(min(len(pod), 20)) for pod in pods)
@@ -182,6 +184,8 @@ def apply_assignments(
             failure = _allocate_block(nodes, usage, item, block)
             if failure is None:
                 continue
+            # A missing NUMA node or resource always stops kubelet. A block that does not fit is an
+            # error only with a drift tolerance, so record it, and let the caller decide.
             if failure.reason is not Reason.ASSIGNMENT_DOES_NOT_FIT:
                 return failure
             unsatisfiable.append(failure)

@@ -113,6 +113,8 @@ def settings_from_config(
     has_options = kep_6232 or kubelet_has(minor_version, Feature.DRIFT_TOLERANCE)
     options = dict(config.memory_manager_policy_options) if has_options else {}
     has_gate = drift_tolerance is not None or DRIFT_TOLERANCE_GATE in gates.on
+    # Only the undecided part of this report is kept. `check_memory_manager` finds the certain
+    # errors in the options again, at the point of startup where kubelet would report them.
     report = confirm_rejections(
         config, policy_option_errors(config, minor_version, gate=has_gate) if options else ()
     )
@@ -136,11 +138,15 @@ def settings_from_config(
             errors = others.findings
         if errors:
             rejection = ConfigRejection(Reason.CONFIG_INVALID, errors[0].message, errors)
+        # reservedMemory must equal the sum of the reservations and the eviction threshold. Skip
+        # that comparison if the threshold is a percentage of an unknown capacity, or if a
+        # provisioning tool or a missing file supplies one of the amounts.
         is_sum_known = machine_known or not config.has_relative_threshold
         is_sum_known = is_sum_known and not unknown_reservations(config)
         reservation = node_reservation(config, machine) if is_sum_known else None
         reserved = check_reserved_memory(config.reserved_memory, reservation, machine)
     except InputError as error:
+        # A reservation that is not a quantity cannot be added up. An earlier error still wins.
         rejection = rejection or ConfigRejection(Reason.CONFIG_INVALID, str(error))
         reserved = rejection
     return MemoryManagerConfig(

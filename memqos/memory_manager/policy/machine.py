@@ -130,7 +130,7 @@ def parse_mem_total(text: str) -> int:
         InputError: There is no MemTotal line.
     """
     match = re.search(_MEM_TOTAL, text)
-    if match is None or len(match[1]) > 20:
+    if match is None or len(match[1]) > 20:  # A 64-bit number has at most 20 digits.
         raise InputError(
             "the file has no 'MemTotal: … kB' line, so cAdvisor would find no NUMA topology"
         )
@@ -155,6 +155,7 @@ def parse_numa_node(
     4194304
     """
     hugepages = None if pages is None else tuple(_hugepages(*item) for item in pages.items())
+    # The cpulist of a NUMA node without CPUs is "\n". If the file is unknown, assume it has CPUs.
     has_cpus = cpulist == "" or bool(cpulist.strip())
     return NUMANode(node_id, parse_mem_total(meminfo), hugepages, has_cpus)
 

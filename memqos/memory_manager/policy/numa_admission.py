@@ -195,7 +195,8 @@ def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) ->
     if not large_enough:
         message = "The request exceeds the allocatable memory of all NUMA nodes together."
         return Admission(message=message, rejection=Rejection.UNEXPECTED)
-    # A hint is "preferred" if it has as few NUMA nodes as an idle machine would need.
+    # A hint is a set of NUMA nodes that can take the container. It is "preferred" if it has as few
+    # nodes as an idle machine would need. All of these lists have the smallest set first.
     preferred_width = len(large_enough[0])
     free_enough = [
         nodes for nodes in large_enough if _covers([node.free_bytes for node in nodes], requests)
@@ -235,6 +236,7 @@ def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) ->
             "Enough memory is free, but not within one NUMA group. Containers can share a NUMA "
             "node only if they are pinned to exactly the same group of NUMA nodes."
         )
+    # Blame the assignments on those NUMA nodes that could take the container on an idle machine.
     candidate_ids = {
         node.id for nodes in large_enough if len(nodes) == preferred_width for node in nodes
     }

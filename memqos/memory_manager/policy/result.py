@@ -241,6 +241,7 @@ def first_failure(result: ValidationResult) -> Finding:
     """Return the main reason why kubelet does not start. The result must have a failure."""
     failure, *_ = (*result.memory_failures, *result.other_failures)
     # kubelet reports a resized pool of hugepages in the same way as the drift of a reboot.
+    # The codes in the report follow kubelet, but this finding, for the screen, names the cause.
     if result.reason in SIZE_DIFFERS and result.hugepages_differ:
         return Finding(rule=rules.HUGEPAGES_DIFFER, message=failure.message)
     return failure
@@ -249,6 +250,7 @@ def first_failure(result: ValidationResult) -> Finding:
 def _message(decision: ValidationResult) -> str:
     if decision.excess is not None:
         return f"the Memory Manager starts, but kubelet does not: {decision.detail}"
+    # A new checkpoint has no state if the machine is unknown. Only the settings were checked then.
     if decision.reason is Reason.INITIALIZED and decision.state_after is None:
         return "the configuration checks pass"
     prefix = {Verdict.EXACT: f"{_PASSES}:", Verdict.TOLERATED: f"{_PASSES}, and"}
