@@ -47,7 +47,8 @@ class _NoKubeletError(MissingFileError):
     """This machine lacks kubelet's directory."""
 
     def __str__(self) -> str:
-        # Without the path, this equals the audit's error, so a diagnosis has it only once.
+        # `memqos doctor` also runs the cgroup audit, which raises NOT_A_NODE without a path.
+        # Omitting the path here makes the two texts equal, so the problem is reported once.
         return self.message
 
 
@@ -78,8 +79,8 @@ def read_checkpoint(
         host: The node.
         path: A local file to read instead of the node's checkpoint.
         location: The node's checkpoint, relative to the root. See `locate_checkpoint`.
-        directory_required: Whether a missing directory is an error. A missing directory
-            suggests that the wrong path was mounted.
+        directory_required: Whether a missing directory, which suggests a wrong mount, is an
+            error. If `location` is not the default, it is always an error.
         limit: The maximum size, in bytes.
 
     Raises:
@@ -90,6 +91,7 @@ def read_checkpoint(
             return _read_node_checkpoint(host, location, limit)
         return read_file(path, limit=limit)
     except HostIOError as error:
+        # An empty path names no file, but below it would pass for an absent checkpoint in ".".
         if error.errno != errno.ENOENT or path == "":
             raise
 
@@ -102,6 +104,8 @@ def read_checkpoint(
         has_directory = os.path.isdir(directory or ".")
     if has_directory:
         return None
+    # kubelet has a custom --root-dir that is not visible here, as in a container that mounts
+    # only /var/lib/kubelet. A checkpoint may exist there, so it must not be reported as absent.
     if location != CHECKPOINT:
         message = (
             "kubelet's --root-dir does not exist; mount that directory, "
@@ -252,7 +256,7 @@ def _read_node(host: Host, node_id: int, path: str, warnings: list[str]) -> NUMA
         if not host.exists(path):
             warnings.append(f"NUMA node {node_id} disappeared while it was being read")
             return None
-        if not host.is_local:  # kubelet may well read the original
+        if not host.is_local:  # A gap in a copy does not show that kubelet cannot read the file.
             raise
         warnings.append(f"{error}; kubelet counts NUMA node {node_id} as 0 bytes")
         meminfo = "MemTotal: 0 kB"

@@ -35,6 +35,7 @@ _MAX_PROCS_BYTES = 64 * 1024 * 1024  # Linux has at most 4 million processes
 # Cgroups can be nested beyond PATH_MAX (4,096 bytes). This leaves space for two more components.
 _MAX_PATH_BYTES = 3_500
 _WAIT_SECONDS = 5.0
+# Linux system call numbers
 _PIDFD_OPEN = 434
 _PROCESS_MRELEASE = 448
 

@@ -89,7 +89,7 @@ def select_host_victim(
             read_oom_tree(host, root=root),
             layout=layout,
             guards=guards,
-            is_table=root is None and host.is_rounded,
+            is_table=root is None and host.is_rounded,  # the output of `talosctl cgroups`
         )
     except InputError as error:
         source = root or (host.root if host.is_rounded else host.display(CGROUP_MOUNT))
@@ -252,6 +252,8 @@ def read_history(
     except (OSError, EOFError, zlib.error) as error:
         stack.close()
         raise HostIOError(name, f"cannot be read: {error}") from None
+    # A line of memqos' action log starts with its ID. talosctl prints the resource type,
+    # OOMAction.
     if head.startswith(b'{"id"') or b"OOMAction" in head:
         with stack:
             return _read_actions(file, name)

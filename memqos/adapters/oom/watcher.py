@@ -113,7 +113,8 @@ class Watcher:
     layout: Layout = field(init=False)
     _last: Cycle = field(factory=initial_cycle, init=False)
     _actions: int = field(default=0, init=False)
-    # The inode of each candidate's directory when its files were read.
+    # The inode of each candidate's directory at the latest `_read_candidates`. `_kill` checks it,
+    # so that a new cgroup that has taken the victim's path is not killed.
     _inodes: dict[str, int] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -241,6 +242,7 @@ class Watcher:
                     break
                 if report.outcome is not ActionOutcome.GONE:
                     failures[path] = str(report.error)
+            # Nothing was killed. Read the tree again, and choose without the cgroups that failed.
             remaining = (item for item in self._candidates() if item.path not in failures)
             selection = select_victim(remaining, self.config)
         return record
