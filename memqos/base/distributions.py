@@ -128,7 +128,8 @@ class Distribution:
         """Return the row with only the fields that it offers for a kubelet version, if known."""
         if minor_version is None or not self.offered_with:
             return self
-        row = DISTRIBUTIONS[self.key]  # This one can be for the version before an upgrade.
+        # Start from the table, because `self` may already be restricted to an older kubelet.
+        row = DISTRIBUTIONS[self.key]
         too_new = [
             name
             for name, feature in row.offered_with.items()
@@ -296,6 +297,7 @@ def recognize(
     # `clientCAFile: /etc/kubernetes/kubelet-ca.crt`, with or without quotes, outside a comment.
     client_cas = re.findall(r"""(?m)^[^#\n]*clientCAFile["']?: *["']?([\w./-]+)""", config_text)
     os_ids = re.findall(r"""(?m)^ID=["']?([\w.-]+)""", os_release)  # `ID=bottlerocket`
+    # A sign that a row leaves empty matches every node.
     for row in DISTRIBUTIONS.values():
         if (
             not row.flags_file
@@ -305,7 +307,9 @@ def recognize(
             and kernel.endswith(row.kernel_suffix)
         ):
             return row
-    # Files that were read with talosctl. Other distributions use this path too.
+    # Files that were copied with talosctl can lack the kernel release, which is the sign of Talos.
+    # The path of kubelet's file then serves instead. Other distributions use that path too, so it
+    # does not count if the kernel or os-release shows another system.
     may_be_talos = not kernel and (not os_release or "talos" in os_release)
     return TALOS if may_be_talos and _TALOS_CONFIG in paths else UPSTREAM
 
