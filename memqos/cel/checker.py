@@ -113,7 +113,8 @@ class Checker:
         if call.name in MACROS and len(call.args) == 3:
             return self._loop_type(call)
         if call.name == "dyn" and len(call.args) == 1 and is_whole_expression:
-            # dyn() is unsupported elsewhere, but here Talos is certain to reject the result type.
+            # dyn() is unsupported, except around the whole expression. Talos requires a bool or a
+            # double there, so returning dyn lets the caller report that Talos rejects it.
             self.check(call.args[0])
             return DYN
         if call.name in UNSUPPORTED_NAMES:

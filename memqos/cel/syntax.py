@@ -293,6 +293,7 @@ def _check_string(text: str, offset: int) -> None:
         raise CompileError("Syntax error: unterminated string", offset)
     is_raw = text[0].isalpha()
     ends_with_backslash = text[-2] == "\\"
+    # In `r"a\" + "b"`, the raw string ends after the backslash, but celpy reads an escaped quote.
     if text in ('"""', "'''") or (is_raw and ends_with_backslash):
         raise UnsupportedError("this kind of string", offset)
     if is_raw:
