@@ -224,7 +224,7 @@ def _is_spared_by_limit(candidate: Candidate, policy: OOMPolicy) -> bool:
     """Return whether a candidate that is not eligible owes that to its limit."""
     if candidate.memory_max is None or "memory_max" not in policy.ranking.names:
         return False
-    if policy.has_default_ranking:  # It tests the limit first.
+    if policy.has_default_ranking:  # That ranking gives 0 to every cgroup that has a limit.
         return True
     return score_candidate(evolve(candidate, memory_max=None), policy).is_positive
 
