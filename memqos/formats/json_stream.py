@@ -202,6 +202,7 @@ def _unique_members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     members = dict(pairs)
     if len(members) != len(pairs):
         ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
+        # A key that does not look like a field name could be a secret, so it is not shown.
         raise ValueError(f"duplicate key {key!r}" if is_field_name(key) else "duplicate key")
     return members
 
