@@ -156,7 +156,8 @@ def system_reserved_to_match(
         threshold = _round_up_to_mib(threshold)
     amount = wanted_total - threshold
     fits_node = capacity_bytes is None or wanted_total < capacity_bytes
-    is_unchanged = amount == reservation_bytes(config.system_reserved)  # the default of Talos
+    # Any memory in systemReserved is Talos' default here, and may already be the right amount.
+    is_unchanged = amount == reservation_bytes(config.system_reserved)
     if amount <= 0 or is_unchanged or not fits_node:
         return {}
     return {"systemReserved": {**config.system_reserved, "memory": str(bytes_quantity(amount))}}

@@ -121,7 +121,8 @@ def _read_argument(
 
 def _parse_checked(fragment: ConfigFragment, source: str) -> KubeletConfig:
     """Parse the settings that memqos uses, and record the faults of the others for the checks."""
-    # Parsing does not see these faults, so a wrong type in a setting that memqos uses raises.
+    # A wrong type in a setting that memqos uses must raise InputError. Given `checked`,
+    # `effective_config` would instead return defaults with the fault, so it gets the original.
     config = effective_config(fragment, source)
     checked = check_passed_types(fragment, source)
     if fragment.talos_settings is not None:

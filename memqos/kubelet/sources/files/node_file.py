@@ -73,6 +73,8 @@ def parse_node_file(
         added_reservations=openshift_reservations(body),
         notes=repeated_key_notes(document, file),
     )
+    # kubelet decodes a main JSON file directly, so it rejects 110.0 for an integer. YAML and
+    # drop-ins are first written out as JSON, which turns that number into 110.
     keeps_decimals = is_json and not is_drop_in
     decoding = Decoding(is_patch=is_drop_in, is_on_node=True, keeps_decimals=keeps_decimals)
     config = check_types(config, file, decoding)
@@ -95,6 +97,7 @@ def _require_go_values(data: bytes, file: str, *, is_json: bool) -> None:
         raise InputError(f"{constant} is not valid JSON", source=file)
 
     if is_json:
+        # parse_int=str avoids Python's limit on the number of digits in an integer.
         json.loads(data.decode("utf-8", "replace"), parse_constant=refuse, parse_int=str)
         return
     from memqos.formats import goyaml  # noqa: PLC0415 - slow to import
@@ -171,6 +174,9 @@ def _parse_yaml(data: bytes, *, is_drop_in: bool) -> Document:
 
 
 def _syntax_fault(error: InputError, file: str) -> DecodeFault:
+    # A `first_minor` of 0 means that every kubelet rejects the file. Only a drop-in must not
+    # repeat a key, and memqos knows the rules for drop-ins only from the version OLDEST_DECODER
+    # on.
     field, first_minor = "", 0
     if isinstance(error, DuplicateKeyError):
         field, first_minor = error.name, OLDEST_DECODER
@@ -222,6 +228,7 @@ def _header_faults(
             problem=f"{name} has the wrong value" if keys else f"{name} is missing",
             fix=f"Write '{name}: {expected}' in the same document as the settings, "
             "which must be the first document in the file.",
+            # Every kubelet needs the main file's header. Older rules for drop-ins are unknown.
             first_minor=OLDEST_DECODER if is_drop_in else 0,
             hides_settings=name == "kind",
         )
