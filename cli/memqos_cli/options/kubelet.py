@@ -65,6 +65,8 @@ def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str
             fields = parse_flag(name, values)
         except InputError as error:
             raise click.BadParameter(error.message) from None
+        # A typo in this option, such as "static", is a usage error. Otherwise, the report would
+        # blame the node for a policy that kubelet rejects.
         policy = fields.get("memoryManagerPolicy")
         if (
             policy

@@ -98,6 +98,8 @@ def fetch_inputs(
         hidden = []
     if command == "plan-cgroups":
         hidden = _unselected(kubectl, arguments, name, pods)
+        # A node can have no pods. Without this option, plan-cgroups would treat the empty list as
+        # a mistake in its input, and the result would be UNKNOWN.
         values["--allow-empty"] = True
     elif arguments.forward(SELECTORS):
         note(f"{command} covers all pods on {name}, and uses the selectors only to find the node")
@@ -215,7 +217,9 @@ def _read_node(
     if command in ("audit-cgroups", "doctor"):
         # kubelet has added the reader's request to its parent cgroups, so the audit must count it.
         hidden = [pod for pod in pods if pod["metadata"]["uid"] == reader.uid]
-        if not inputs.node:  # The command gets no Node object that would name the node.
+        # Of the commands that read a snapshot, only audit-cgroups also gets the Node object. All
+        # others need the node's name in the snapshot.
+        if not inputs.node:
             snapshot = record_node_name(snapshot, node)
         return snapshot, pods, hidden
     # The other commands must not see the temporary pod, which select-victim would rank too.

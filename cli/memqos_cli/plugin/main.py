@@ -157,6 +157,7 @@ def _check_own_inputs(context: click.Context) -> None:
         policy = Policy(
             **{name: values[name] for name in ("config", "talos", "ranking", "strict")}
         )
+        # This exits if the configuration is invalid, with a report if -o is json or yaml.
         policy.require(values["output"])
 
 

@@ -55,6 +55,7 @@ def audit_screen(
     screen = Screen(
         headline=_headline(audit, output),
         name_subject=cgroup_subject,
+        # `protected` has an entry for every audited cgroup, even one without protection.
         subject=counted(len(audit.protected), "cgroup"),
         header=_state(audit),
         always_shown=ALWAYS_SHOWN,

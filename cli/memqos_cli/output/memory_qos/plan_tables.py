@@ -40,6 +40,8 @@ def workload_table(
     cgroups = _cgroups_with_rows(plan)
     if not cgroups:
         return ""
+    # `cgroup.files` has only the known values. `all_files` adds "?" for those that cannot be
+    # calculated without the node's allocatable memory.
     has_swap = any(cgroup.files.get(_SWAP_FILE, "0") != "0" for cgroup in plan.cgroups)
     if has_swap or plan.node.swap_bytes:
         files = (*files, _SWAP_FILE)

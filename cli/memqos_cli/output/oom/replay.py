@@ -59,7 +59,11 @@ def replay_screen(
     assumed: str,
     is_wide: bool,
 ) -> Screen:
-    """Lay out one replay, or a comparison of the current and proposed configurations."""
+    """Lay out one replay, or a comparison of the current and proposed configurations.
+
+    `assumed` names the Talos version if memqos had to assume one that affects the result. It is
+    shown below the headline. If it is empty, the version in `talos` is shown after the replays.
+    """
     replays = result.replays
     titles = [""]
     if len(replays) > 1:
