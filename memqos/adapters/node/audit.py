@@ -143,7 +143,8 @@ def prepare_audit(
         feature_gates: Overrides for the configuration's feature gates.
         node: Selects a Node object. Its facts and a stated capacity only fill gaps.
         pods: The running pods. Without them, the names come from kubelet's log directories.
-        cgroup_root: A directory with a cgroup tree. If it is given, nothing is read from `host`.
+        cgroup_root: A directory with a cgroup tree. If it is given, the cgroups, capacity and pod
+            names are not read from `host`, but the distribution still is.
         recursive: Replaces the detected memory_recursiveprot mount option.
         events: Whether to also read the event counters, which the metrics need.
 

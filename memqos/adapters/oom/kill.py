@@ -137,6 +137,8 @@ def kill_cgroup(target: KillTarget) -> KillReport:
     directory = target.directory
     try:
         with (
+            # A plain open(path, "wb") would try to create a missing cgroup.kill. Without O_CREAT,
+            # the error is ENOENT, which is reported below as a removed cgroup.
             open(os.open(f"{directory}/cgroup.kill", os.O_WRONLY), "wb", buffering=0) as kill,
             open(f"{directory}/cgroup.events", "rb", buffering=0) as events,
         ):
