@@ -119,17 +119,12 @@ class KernelImage:
         )
 
     @property
-    def is_implausible(self) -> bool:
-        """Whether the span is far larger than any kernel, as a stray segment can make it."""
-        return self.size_bytes is not None and self.size_bytes > _IMPLAUSIBLE_BYTES
-
-    @property
     def warning(self) -> str | None:
         """A warning that explains an unknown or implausible kernel image size, if any."""
         if problem := why_size_is_unknown(self):
             is_hidden = self.status is ImageStatus.HIDDEN and not self.is_incomplete
             return f"{problem}. {_HOW_TO_REVEAL if is_hidden else _HOW_TO_COPY}"
-        if self.is_implausible:
+        if has_implausible_size(self):
             return (
                 f"a span of {self.size_bytes} bytes is not a plausible kernel image, but "
                 "kubelet would still calculate the drift tolerance from that size"
@@ -140,6 +135,11 @@ class KernelImage:
 def omits_kernel(image: KernelImage | None) -> bool:
     """Return whether ``/proc/iomem`` was read and does not list the kernel, as on IBM POWER."""
     return image is not None and image.status is ImageStatus.ABSENT and not image.is_incomplete
+
+
+def has_implausible_size(image: KernelImage | None) -> bool:
+    """Return whether the span is far larger than any kernel, as a stray segment can make it."""
+    return image is not None and (image.size_bytes or 0) > _IMPLAUSIBLE_BYTES
 
 
 def why_size_is_unknown(image: KernelImage) -> str | None:

@@ -12,6 +12,7 @@ from memqos.base.arguments import require_type
 from memqos.base.quantity import format_bytes
 from memqos.base.versions import NEWEST_KUBELET, Feature, kubelet_has
 from memqos.base.wording import format_names
+from memqos.core.iomem import has_implausible_size
 from memqos.memory_manager.checkpoint.encoder import (
     encode_v1,
     encode_v2,
@@ -23,6 +24,7 @@ from memqos.memory_manager.policy.config import ToleranceSource
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
 from memqos.memory_manager.policy.static_policy import check_memory_manager
 from memqos.memory_manager.reasons import SIZE_DIFFERS, Reason, Verdict
+from memqos.memory_manager.remediation.node_access import TOLERANCE_OPTION
 from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
 from memqos.memory_manager.startup.prediction import require_verdict
 from memqos.memory_manager.startup.validate import evaluate
@@ -179,14 +181,14 @@ def implausible_tolerance_refusal(
     A stray line in ``/proc/iomem`` can make the kernel seem to span many Gi. The repair runs
     unattended at boot, and with such a tolerance it would hide a failed memory module.
     """
-    image, tolerance = inputs.kernel_image, decision.tolerance
+    tolerance = decision.tolerance
     is_derived = tolerance is not None and tolerance.source is ToleranceSource.KERNEL_IMAGE
-    if not (is_derived and image and image.is_implausible):
+    if not (is_derived and has_implausible_size(inputs.kernel_image)):
         return None
     return (
         "memqos cannot tell whether a reboot explains the change, because the kernel's size in "
         "/proc/iomem is not plausible. If no memory has failed, run rebaseline-checkpoint with a "
-        "size in --drift-tolerance that covers the change"
+        f"size in {TOLERANCE_OPTION} that covers the change"
     )
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from memqos.base.distributions import BootService
 from memqos.base.quantity import bytes_quantity, format_bytes
-from memqos.core.iomem import KernelImage
+from memqos.core.iomem import KernelImage, has_implausible_size
 from memqos.kubelet.config import (
     KubeletConfig,
     eviction_hard_with_memory,
@@ -80,9 +80,8 @@ def _unrepairable_warning(service_refusal: str, node: NodeContext) -> Finding:
 
 def _service_needs_size(inputs: ValidationInput, node: NodeContext) -> bool:
     """Return whether the node relies on the service, which refuses the automatic tolerance."""
-    image = inputs.kernel_image
     can_run = node.access.distribution.boot_service is not BootService.UNSUPPORTED
-    return can_run and image is not None and image.is_implausible
+    return can_run and has_implausible_size(inputs.kernel_image)
 
 
 def _implausible_kernel_warning(node: NodeContext) -> Finding:
