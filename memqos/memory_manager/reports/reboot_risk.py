@@ -88,11 +88,11 @@ def _implausible_kernel_warning(node: NodeContext) -> Finding:
     return Finding(
         rule=rules.STAYS_DOWN,
         message="kubelet might fail to start after a reboot. The kernel's size in /proc/iomem is "
-        "not plausible, so memqos-rebaseline.service repairs the checkpoint only if its command "
-        "has a size in --drift-tolerance. memqos did not check for that option.",
+        "not plausible, so memqos-rebaseline.service repairs the checkpoint only if it has a "
+        "fixed drift tolerance, which memqos did not check.",
         advice=fix(
-            "Before the next reboot, make sure that the service is enabled and has that option. "
-            "'memqos rebaseline-checkpoint --drift-tolerance SIZE --print-unit' prints the unit."
+            "Before the next reboot, make sure that the service is enabled, and that its command "
+            "sets the drift tolerance to a size."
         ),
         location=node.state_location(),
     )
