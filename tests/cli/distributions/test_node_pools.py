@@ -122,10 +122,16 @@ def test_pool_with_another_total_fails_with_the_total(name: str, settings: Setti
         assert "no other file" in finding["message"]
 
 
-@pytest.mark.parametrize("settings", [{}, reserved("3Gi")], ids=["missing", "wrong"])
 @pytest.mark.parametrize("name", OVERLAYS)
-def test_overlay_with_another_total_is_unknown(name: str, settings: Settings) -> None:
-    assert codes(write(name, STATIC | settings)) == [UNKNOWN, UNKNOWN]
+def test_overlay_without_reserved_memory_is_unknown(name: str) -> None:
+    assert codes(write(name, STATIC)) == [UNKNOWN, UNKNOWN]
+
+
+@pytest.mark.parametrize("name", OVERLAYS)
+def test_overlay_with_another_total_fails_only_if_flags_set_all_terms(name: str) -> None:
+    expected = FAIL if name in ("flags", "k3s-drop-in", "init", "join") else UNKNOWN
+
+    assert codes(write(name, STATIC | reserved("3Gi"))) == [expected, expected]
 
 
 @pytest.mark.parametrize("name", ADDING)
@@ -136,12 +142,13 @@ def test_pool_without_the_amount_that_its_tool_adds_is_unknown(name: str) -> Non
 
 
 @pytest.mark.parametrize("amount", ["1Gi", "3Gi"])
-def test_pool_that_names_a_missing_file_is_unknown_until_it_is_passed(amount: str) -> None:
+def test_pool_that_names_a_missing_file_is_not_ok_until_it_is_passed(amount: str) -> None:
     pool = {"kubelet-arg": ["config=/etc/main.conf", *arguments(STATIC | reserved(amount))]}
     Path("pool").write_text(json.dumps(pool))
     Path("main.conf").write_text("kind: KubeletConfiguration\n")
 
-    assert codes("pool") == [UNKNOWN, UNKNOWN]
+    # The flags set all terms of the total, so no file can correct a wrong one.
+    assert codes("pool") == [UNKNOWN if amount == "1Gi" else FAIL] * 2
     assert codes("pool", "main.conf") == [OK if amount == "1Gi" else FAIL] * 2
 
 

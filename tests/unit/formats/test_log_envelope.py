@@ -250,7 +250,7 @@ def test_failed_start_is_read_after_a_prefix(prefix: str) -> None:
     [json.dumps({"program": "messages", "message": EVICTION}), f"w7 start.sh[9]: {EVICTION}"],
 )
 def test_log_with_only_other_programs_is_not_ok(log: str) -> None:
-    with pytest.raises(InputError, match="mentions a kill"):
+    with pytest.raises(InputError, match="journalctl -o json"):
         explain_text(log)
 
 
@@ -285,8 +285,9 @@ def test_healthy_journal_with_the_words_of_a_kill_is_ok(line: str) -> None:
 )
 def test_forwarded_kill_among_kernel_messages_is_not_ok(message: str) -> None:
     log = f"Mar 11 08:14:07 w7 kernel: eth0: up\nMar 11 08:14:08 w7 relay[7]: {message}\n"
+    event = "an eviction" if message == EVICTION else "a kill"
 
-    with pytest.raises(InputError, match="mentions a kill"):
+    with pytest.raises(InputError, match=f"mentions {event}"):
         explain_text(log)
 
 

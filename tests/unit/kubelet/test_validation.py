@@ -119,7 +119,10 @@ def test_plan_and_checkpoint_validation_reject_the_same_configurations_with_the_
         planned = {item.code for item in plan.report.findings if item.prevents_startup}
         validated = {item.code for item in report_validation(inputs, result).report.failures()}
         assert planned == validated, config
-        assert plan.kubelet_starts == result.starts, config
+        is_unknown = (
+            minor_version is None and "MemoryManagerDriftTolerance" in config.feature_gates
+        )
+        assert plan.kubelet_starts == (result.starts and not is_unknown), config
         verdicts.append(result.starts)
     assert min(verdicts.count(True), verdicts.count(False)) > 30
 

@@ -132,7 +132,7 @@ def test_node_argument_rejects_other_kinds(node: Any) -> None:
     [
         ({"node": "node-1"}, "^node is of type str;"),
         ({"pods": b"kind: Pod"}, "^pods is of type bytes;"),
-        ({"pods": [POD, None]}, "^an item of pods is of type NoneType;"),
+        ({"pods": [POD, 7]}, "^an item of pods is of type int;"),
         ({"pods": plan_cgroups(CONFIG)}, "^pods is of type Plan;"),
         ({"config": official(NODE)}, "^config is of type V1Node;"),
     ],
