@@ -75,7 +75,7 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
         # in a file that memqos has not seen.
         return setting_edits
 
-    # `_review` can propose the drift tolerance "auto", which kubelet derives from the size of the
+    # `_review` can propose the drift tolerance "auto", which KEP-6232 derives from the size of the
     # kernel in /proc/iomem. Where that file omits the kernel, as on IBM POWER, "auto" means 0.
     setting_edits = _with_usable_tolerance(inputs, setting_edits)
     after_settings = review.corrected.with_fields(setting_edits)

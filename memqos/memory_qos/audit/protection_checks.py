@@ -188,8 +188,8 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
         item.is_leftover("memory.min", node.plan.config) for item in (cgroup, *children)
     )
     # A memory.min at the limit is harmless if the children protect less. It still counts if the
-    # tree shows no children (`is_filled_by_itself`), or if a kill may have removed the protected
-    # container. If the value is a leftover, a restarted container will not get it again.
+    # cgroup is not a container and the tree shows no children, or if a kill may have removed the
+    # protected container. If the value is a leftover, a restarted container will not get it again.
     blocks_reclaim = (
         is_filled
         or node.is_filled_by_itself(cgroup)
