@@ -48,7 +48,8 @@ END
 systemctl daemon-reload
 systemctl start dbus.socket dbus.service
 systemctl restart containerd
-ctr --connect-timeout 5m version
+# ctr does not wait if the socket exists but refuses the connection.
+timeout 300 sh -c 'until ctr version; do sleep 1; done'
 """
 
 
