@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 
 from memqos.base._util import parse_int
@@ -37,16 +37,22 @@ def is_template(text: str) -> bool:
 
 def require_literal(value: object, path: str | None = None, *, hint: str = "") -> None:
     """Raise InputError if any string in plain data contains a variable or template action."""
-    pending = [value]
+    if any(map(is_template, strings_in(value))):
+        problem = "the value contains an unexpanded variable or template"
+        raise TemplateError(f"{problem}; {hint}" if hint else problem, path=path)
+
+
+def strings_in(value: object) -> Iterator[str]:
+    """Yield every string in plain data, including the keys."""
+    pending = [value]  # JSON can be nested deeper than Python's recursion limit.
     while pending:
         item = pending.pop()
         if isinstance(item, dict):
             pending += [*item, *item.values()]
         elif isinstance(item, list):
             pending += item
-        elif isinstance(item, str) and is_template(item):
-            problem = "the value contains an unexpanded variable or template"
-            raise TemplateError(f"{problem}; {hint}" if hint else problem, path=path)
+        elif isinstance(item, str):
+            yield item
 
 
 def is_field_name(key: object) -> bool:
