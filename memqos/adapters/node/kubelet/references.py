@@ -8,8 +8,6 @@ the user has passed something in its place, or the node shows that it adds nothi
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
-from typing import NamedTuple
 
 from attrs import evolve
 
@@ -18,14 +16,7 @@ from memqos.adapters.node.kubelet.service.discovery import find_service
 from memqos.adapters.node.kubelet.sources.config_files import list_drop_ins, parse_file
 from memqos.errors import MemqosError
 from memqos.kubelet.sources.flags.arguments import FileRole, ReferencedFile
-from memqos.kubelet.sources.settings.fragment import ConfigFragment
-
-
-class PassedFiles(NamedTuple):
-    """The user's files, before they are merged."""
-
-    by_path: Mapping[str, ConfigFragment]
-    includes_directory: bool
+from memqos.kubelet.sources.settings.fragment import ConfigFragment, PassedFiles
 
 
 def resolve_references(

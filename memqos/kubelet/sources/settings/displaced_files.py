@@ -7,21 +7,27 @@ snapshot records no names to order them by, and a wrong order could also pass a 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from os.path import basename
+from collections.abc import Callable, Iterator
+from posixpath import basename
 
-from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.references import PassedFiles
 from memqos.kubelet.config import UNNAMED_DROP_INS, UNNAMED_FLAGS, UNNAMED_MAIN_FILE
 from memqos.kubelet.sources.flags.arguments import FileRole, ReferencedFile
-from memqos.kubelet.sources.settings.fragment import ConfigFragment, includes_flags
+from memqos.kubelet.sources.settings.fragment import ConfigFragment, PassedFiles, includes_flags
 from memqos.kubelet.sources.settings.overrides import DROP_IN_SUFFIX, Overrides
 
 
 def find_displaced_files(
-    host: Host, main_file: str | None, node: Overrides, given: ConfigFragment, passed: PassedFiles
+    main_file: str | None,
+    node: Overrides,
+    given: ConfigFragment,
+    passed: PassedFiles,
+    display: Callable[[str], str],
 ) -> tuple[ReferencedFile, ...]:
-    """Return the node's files to ask for. `given` is the merged content of `passed`."""
+    """Return the node's files to ask for.
+
+    `given` is the merged content of `passed`. `display` turns the path of one of the node's
+    drop-ins into the name to show in a message.
+    """
     # A command line or a directory is complete, so the user means to remove whatever it lacks.
     if any(part.is_whole_command for part in passed.by_path.values()):
         return ()
@@ -29,7 +35,9 @@ def find_displaced_files(
     if main_file and _displaces_main_file(main_file, given, passed):
         roles[UNNAMED_MAIN_FILE] = FileRole.MAIN
     if given.replaces_drop_ins and not passed.includes_directory:
-        roles |= dict.fromkeys(_displaced_drop_ins(host, node, given, passed), FileRole.DROP_INS)
+        roles |= dict.fromkeys(
+            _displaced_drop_ins(node, given, passed, display), FileRole.DROP_INS
+        )
     if given.shows_flags:
         roles |= dict.fromkeys(
             _displaced_flag_files(node.command, given, passed), FileRole.ENVIRONMENT
@@ -46,7 +54,7 @@ def _displaces_main_file(path: str, given: ConfigFragment, passed: PassedFiles) 
 
 
 def _displaced_drop_ins(
-    host: Host, node: Overrides, given: ConfigFragment, passed: PassedFiles
+    node: Overrides, given: ConfigFragment, passed: PassedFiles, display: Callable[[str], str]
 ) -> Iterator[str]:
     names = set(map(basename, passed.by_path))
     # k3s and RKE2 generate a drop-in with their defaults, which memqos applies in any case.
@@ -65,7 +73,7 @@ def _displaced_drop_ins(
             yield UNNAMED_DROP_INS
         for path in drop_in.node_files:
             if basename(path) not in names and not path.startswith(already_requested):
-                yield host.display(path)
+                yield display(path)
 
 
 def _is_out_of_order(passed: PassedFiles) -> bool:
