@@ -379,6 +379,11 @@ def _stale_protection(
     if file == "memory.min" and _prevents_reclaim_at_limit(cgroup, node):
         effect = "can cause an OOM kill by protecting page cache at the limit"
         return rules.STALE_PROTECTION_EFFECTIVE, Severity.ERROR, effect
+    if cgroup.parts:
+        # Under crun, reclaim at the container's limit starts at its scope. The value in the child
+        # then counts in full, although kubelet no longer protects the cgroups above it.
+        effect = "can protect memory from reclaim when the container or its pod reaches a limit"
+        return rules.STALE_PROTECTION_EFFECTIVE, Severity.WARNING, effect
     effect = (
         "applies only when the pod reaches its memory limit"
         if cgroup.kind == "container"

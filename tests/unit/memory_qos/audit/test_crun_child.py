@@ -5,7 +5,7 @@ import pytest
 from memqos.cgroup.paths import MOUNT, container_scope
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import CgroupState, EventDelta, Window, join_crun_deltas
-from memqos.reporting.findings import Finding
+from memqos.reporting.findings import Finding, Severity
 from tests.support.audit_trees import (
     BURSTABLE,
     BURSTABLE_POD,
@@ -56,14 +56,14 @@ def test_other_cgroups_named_container_stand_alone(path: str) -> None:
 
 @pytest.mark.parametrize("holders", HOLDERS)
 @pytest.mark.parametrize("name", ["min", "low", "high"])
-def test_old_value_is_cleared_wherever_it_is(name: str, holders: list[str]) -> None:
+def test_old_value_fails_and_is_cleared_wherever_it_is(name: str, holders: list[str]) -> None:
     file = f"memory.{name}"
     cgroups = {path: {file: "max" if name == "high" else "0"} for path in (SCOPE, CHILD)}
     cgroups |= {path: {file: str(MIB)} for path in (*holders, f"{CHILD}/system.slice")}
 
     (finding,) = audit(cgroups, OFF, rollback=True, kubelet_version="1.37").report.findings
 
-    assert (finding.path, finding.symptoms) == (SCOPE, ())
+    assert (finding.path, finding.severity, finding.symptoms) == (SCOPE, Severity.ERROR, ())
     assert written(finding) == [f"{MOUNT}{path}/{file}" for path in holders]
 
 
