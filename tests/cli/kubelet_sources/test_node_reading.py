@@ -133,7 +133,9 @@ def test_configz_and_own_flags_or_drop_ins_replace_those_of_the_node(
     node: str, given: list[str], reserved: str, tmp_path: Path
 ) -> None:
     host = Host(make_node(tmp_path, NODES[node]))
-    files = {f"{number}.conf": text for number, text in enumerate(given)}
+    # A file stands for the one of the same name on the node.
+    second_name = "kubelet" if given[-1].startswith("--") else "10.conf"
+    files = dict(zip(["config.yaml", second_name], given, strict=False))
     write_files(tmp_path, files)
 
     config = kubelet_config.KubeletReader(host, [tmp_path / name for name in files]).config

@@ -263,6 +263,91 @@ def test_part_does_not_hide_an_error_in_the_main_file(node: Path, part: str) -> 
         assert check(root, "draft.yaml", part)["status"] == "OK"
 
 
+@pytest.fixture
+def static_node(node: Path) -> Path:
+    """Return a healthy node with its policy in a drop-in, beside a new drop-in, `pods.conf`."""
+    static = {
+        "memoryManagerPolicy": "Static",
+        "systemReserved": {"memory": "512Mi"},
+        "reservedMemory": [{"numaNode": n, "limits": {"memory": "512Mi"}} for n in (0, 1)],
+        "reservedSystemCPUs": "0",
+    }
+    files = {
+        "node/etc/default/kubelet": variable("KUBELET_EXTRA_ARGS", ["--config-dir=/etc/static.d"]),
+        "node/etc/static.d/memory.conf": config_text(static),
+        "pods.conf": config_text({"maxPods": 200}),
+    }
+    write_files(Path(), files)
+    return node
+
+
+@pytest.mark.parametrize(
+    "command", ["validate-checkpoint", "rebaseline-checkpoint", "reserve-memory"]
+)
+def test_displaced_drop_in_does_not_fail_a_healthy_node(static_node: Path, command: str) -> None:
+    report = check(static_node, "draft.yaml", "pods.conf", command=command)
+    files = ["draft.yaml", "node/etc/static.d/memory.conf", "pods.conf"]
+
+    assert (report["status"], report["findings"]) == ("UNKNOWN", [])
+    assert asks_for(report, "static.d/memory.conf")
+    assert check(static_node, *files, command=command)["status"] == "OK"
+
+
+def test_invalid_gate_beside_a_displaced_drop_in_gets_no_drain(static_node: Path) -> None:
+    Path("pods.conf").write_text(config_text({"featureGates": {"No": True}}), encoding="utf-8")
+    files = ["draft.yaml", "node/etc/static.d/memory.conf", "pods.conf"]
+
+    assert check(static_node, "draft.yaml", "pods.conf")["status"] == "UNKNOWN"
+    assert [item["code"] for item in check(static_node, *files)["findings"]] == ["gate-invalid"]
+
+
+def test_diff_of_a_lone_drop_in_asks_for_a_complete_configuration(static_node: Path) -> None:
+    files = {"cgroup.controllers": "memory", "kubepods.slice/memory.current": "0"}
+    write_files(static_node / "sys/fs/cgroup", files)
+
+    result = memqos("plan-cgroups", "--root", static_node, "--diff=pods.conf")
+
+    assert result.code == 3
+    assert "configz" in result.err
+
+
+@pytest.mark.parametrize("command", ["doctor", "audit-cgroups", "plan-cgroups"])
+def test_cgroups_are_not_judged_without_a_displaced_drop_in(
+    static_node: Path, command: str
+) -> None:
+    files = {"cgroup.controllers": "memory", "kubepods.slice/memory.min": "1073741824"}
+    write_files(static_node / "sys/fs/cgroup", files)
+
+    report = check(static_node, "draft.yaml", "pods.conf", command=command)
+
+    assert asks_for(report, "static.d/memory.conf")
+    assert not any(finding["code"].startswith("stale-") for finding in report["findings"])
+
+
+def test_repair_asks_for_a_displaced_drop_in_although_the_rest_matches() -> None:
+    case = CASES / "validate-checkpoint/passed-drop-in-hides-the-others"
+    files = [f"--kubelet-config={case / file}" for file in (f"node/{CONFIG}", "30-pods.conf")]
+
+    result = memqos("rebaseline-checkpoint", "--root", case / "node", *files, "-q")
+
+    assert result.code == 3
+    assert "20-memory.conf" in result.err
+
+
+def test_repair_writes_nothing_while_a_drop_in_is_displaced(node: Path) -> None:
+    flags = variable("KUBELET_EXTRA_ARGS", ["--config-dir=/etc/k.d", *FLAGS])
+    write_files(node, {"etc/default/kubelet": flags})
+    resize(node, -8)
+    checkpoint = node / "var/lib/kubelet/memory_manager_state"
+    before = checkpoint.read_bytes()
+    repair = ["rebaseline-checkpoint", f"--root={node}", "--write", "--kubelet-config=draft.yaml"]
+
+    assert memqos(*repair, "--kubelet-config=copy.d/a.conf").code == 3
+    assert checkpoint.read_bytes() == before
+    assert memqos(*repair, "--kubelet-config=node/etc/k.d").code == 0
+    assert checkpoint.read_bytes() != before
+
+
 def test_drop_ins_in_the_wrong_order_do_not_pass(tmp_path: Path) -> None:
     case = CASES / "validate-checkpoint/passed-drop-in-hides-the-others"
     root, first, last = case / "node", case / "fixed/20-memory.conf", tmp_path / "30-static.conf"
