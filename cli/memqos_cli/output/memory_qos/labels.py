@@ -34,7 +34,6 @@ class DisplayName(NamedTuple):
 
     pod: str
     container: str | None = None
-    is_id: bool = False  # The container's name is unknown.
 
     def __str__(self) -> str:
         """Format the name as ``shop/db, container postgres``."""
@@ -48,13 +47,13 @@ def display_names(names: CgroupNames) -> dict[str, DisplayName]:
         if identity.uid is None or not identity.role:
             parent = by_path.get(parent_of(path))
             if parent and parent.container is None:
-                by_path[path] = DisplayName(parent.pod, short_name(path), is_id=True)
+                by_path[path] = DisplayName(parent.pod, short_name(path))
             continue
         pod = names.pods.get(identity.uid) or _shorten(f"pod{identity.uid}")
         container = None
         if container_id := identity.container_id:
             container = names.containers.get(container_id, container_id[:_CONTAINER_ID_LENGTH])
-        by_path[path] = DisplayName(pod, container, is_id=container_id not in names.containers)
+        by_path[path] = DisplayName(pod, container)
     return by_path
 
 
