@@ -40,7 +40,7 @@ def reject_displaced_files(
     drop-ins into the name to show in a message.
     """
     # A command line or a directory is complete, so the user means to remove whatever it lacks.
-    if any(part.is_whole_command for part in passed.by_path.values()):
+    if passed.has_whole_command:
         return
     displaced = []
     if main_file and _displaces_main_file(main_file, given, passed):

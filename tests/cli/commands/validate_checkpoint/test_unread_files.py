@@ -324,6 +324,18 @@ def test_cgroups_are_not_judged_without_a_displaced_drop_in(
     assert not any(finding["code"].startswith("stale-") for finding in report["findings"])
 
 
+def test_some_flags_do_not_stand_for_an_unreadable_drop_in(static_node: Path) -> None:
+    (static_node / "etc/static.d/loop.conf").symlink_to("loop.conf")
+    files = {"some.flags": "--max-pods=10", "command": " ".join(["kubelet", MAIN, *FLAGS])}
+    write_files(Path(), files)
+
+    report = check(static_node, "draft.yaml", "node/etc/static.d/memory.conf", "some.flags")
+
+    assert report["status"] == "UNKNOWN"
+    assert asks_for(report, "loop.conf")
+    assert check(static_node, "draft.yaml", "command")["status"] == "OK"
+
+
 def test_repair_asks_for_a_displaced_drop_in_although_the_rest_matches() -> None:
     case = CASES / "validate-checkpoint/passed-drop-in-hides-the-others"
     files = [f"--kubelet-config={case / file}" for file in (f"node/{CONFIG}", "30-pods.conf")]
