@@ -381,7 +381,8 @@ def _stale_protection(
         return rules.STALE_PROTECTION_EFFECTIVE, Severity.ERROR, effect
     if cgroup.parts:
         # Under crun, reclaim at the container's limit starts at its scope. The value in the child
-        # then counts in full, although kubelet no longer protects the cgroups above it.
+        # then counts in full, although kubelet no longer protects the cgroups above it. The value
+        # in the scope applies at the pod's limit, and the two cgroups are reported as one.
         effect = "can protect memory from reclaim when the container or its pod reaches a limit"
         return rules.STALE_PROTECTION_EFFECTIVE, Severity.WARNING, effect
     effect = (
