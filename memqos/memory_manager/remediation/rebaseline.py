@@ -13,6 +13,7 @@ from memqos.base.quantity import format_bytes
 from memqos.base.versions import NEWEST_KUBELET, Feature, kubelet_has
 from memqos.base.wording import format_names
 from memqos.core.iomem import has_implausible_size
+from memqos.kubelet.config import upgraded_version, with_source
 from memqos.memory_manager.checkpoint.encoder import (
     encode_v1,
     encode_v2,
@@ -81,9 +82,20 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
         InputError: The result depends on unknown configuration fields or node data.
     """
     require_type(inputs, ValidationInput, "inputs")
-    inputs = for_repair(inputs)
+    inputs = for_repair(before_upgrade(inputs))
     require_verdict(inputs)
     return try_rebaseline(inputs)
+
+
+def before_upgrade(inputs: ValidationInput) -> ValidationInput:
+    """Keep the node's kubelet version, even if a Talos configuration names a newer image.
+
+    The node may not have that configuration yet. By the newer rules, the update could be in a
+    format that the node's kubelet cannot read, or overwrite the copy of the state that it uses.
+    """
+    if inputs.config is None or not upgraded_version(inputs.config, inputs.kubelet_version):
+        return inputs
+    return evolve(inputs, config=with_source(inputs.config, minor_version=None))
 
 
 def for_repair(inputs: ValidationInput) -> ValidationInput:

@@ -13,7 +13,7 @@ from attrs import evolve
 from memqos.base.quantity import format_bytes
 from memqos.base.versions import DEFAULT_KUBELET, NEWEST_KUBELET, kubelet_warning
 from memqos.base.wording import sentence
-from memqos.kubelet.config import KubeletConfig, config_notes
+from memqos.kubelet.config import KubeletConfig, config_notes, upgrade_notes
 from memqos.kubelet.feature_gates import effective_gates, unverified_gates
 from memqos.kubelet.gate_repairs import describe_gate_repairs
 from memqos.kubelet.validation import misspellings, uncertain_refusal
@@ -146,6 +146,7 @@ def _config_notes(inputs: ValidationInput, reservation: Reservation) -> Iterator
     if config is not None:
         yield from config_notes(config)
         yield from (Note(finding.message) for finding in misspellings(config))
+    yield from upgrade_notes(config, inputs.kubelet_version)
     if warning := kubelet_warning(inputs.minor_version):
         yield Note(warning)
     yield from unverified_gates(inputs.resolved.config, inputs.minor_version)

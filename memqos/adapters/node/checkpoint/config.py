@@ -31,6 +31,6 @@ def has_user_settings(kubelet: KubeletReader) -> bool:
 
 def describe_version_source(kubelet: KubeletReader, validation: ValidationInput) -> str:
     """Say how memqos knows kubelet's version."""
-    # A known version that neither the user nor the node gave can only be the configuration's.
-    is_stated = kubelet.version is None and not validation.version_assumed
+    # A version other than the one that the user or the node gave can only be the configuration's.
+    is_stated = validation.known_version != kubelet.version
     return "stated in the configuration" if is_stated else kubelet.version_source

@@ -21,7 +21,12 @@ from memqos.adapters.node.checkpoint.writer import (
 )
 from memqos.base.arguments import require_booleans, require_optional
 from memqos.errors import HostIOError, InputError
-from memqos.memory_manager.remediation.rebaseline import RebaselineResult, for_repair, rebaseline
+from memqos.memory_manager.remediation.rebaseline import (
+    RebaselineResult,
+    before_upgrade,
+    for_repair,
+    rebaseline,
+)
 from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, WriteResult
 from memqos.reporting.findings import Note
 
@@ -97,7 +102,7 @@ def rebaseline_inputs(
     finally:
         if on_outcome is not None:
             on_outcome(update, outcome)
-    original = for_repair(inputs.require_validation())
+    original = for_repair(before_upgrade(inputs.require_validation()))
     validation = report_node(
         inputs._replace(validation=original), result=update.decision, program=program
     )

@@ -9,6 +9,8 @@ from attrs import evolve
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from memqos.base.distributions import TALOS
+from memqos.kubelet.config import with_source
 from memqos.memory_manager.checkpoint.checksum import (
     STRUCT_NAME_V1,
     content_checksums,
@@ -64,6 +66,18 @@ def test_sizes_change_but_the_format_and_the_assignments_stay(
         StateChange(f"$.machineState.0.memoryMap.memory.{name}", size, size - 40 * MIB)
         for name, size in sizes.items()
     )
+
+
+def test_newer_talos_image_does_not_choose_a_format_that_the_node_cannot_read() -> None:
+    node = static_node(machine=DRIFTED, kubelet_version=35)
+    assert node.config is not None
+    draft = with_source(node.config, distribution=TALOS, minor_version=37)
+    v1, v2 = (encode(content(checkpoint())).encode() for encode in (encode_v1, encode_v2))
+
+    updated = rebaseline(evolve(node, config=draft, checkpoint=v1)).checkpoint
+
+    assert validate_checkpoint(evolve(node, checkpoint=updated)).result.verdict is Verdict.EXACT
+    assert rebaseline(evolve(node, config=draft, checkpoint=v2)).checkpoint is None
 
 
 def test_checksum_that_only_1_36_accepts_does_not_prevent_the_update() -> None:
