@@ -79,7 +79,8 @@ def fetch_inputs(
     values = save(inputs.node, "node", [json.dumps(node)])
     notes: list[Note] = []
     if inputs.config:
-        config = _get_configz(kubectl, facts)
+        # plan-cgroups recognizes the default factor itself, and names the option that sets it.
+        config = _get_configz(kubectl, facts, keeps_factor=command == "plan-cgroups")
         notes += map(Note, config.notes)
         # The running configuration already includes kubelet's flags and drop-ins. The key
         # "kubeletconfig" marks it as /configz output, so those in a snapshot are not reapplied.
@@ -149,12 +150,12 @@ def _require_facts(node: NodeFacts, inputs: CommandInputs) -> None:
         )
 
 
-def _get_configz(kubectl: Kubectl, node: NodeFacts) -> ConfigFragment:
+def _get_configz(kubectl: Kubectl, node: NodeFacts, *, keeps_factor: bool) -> ConfigFragment:
     """Return kubelet's running configuration."""
     url = f"/api/v1/nodes/{node.name}/proxy/configz"
     try:
         response = kubectl.read("get", "--raw", url, timeout=_CONFIGZ_TIMEOUT_SECONDS)
-        return parse_configz(json.loads(response), node.minor_version)
+        return parse_configz(json.loads(response), node.minor_version, keeps_factor=keeps_factor)
     except (MemqosError, ValueError) as error:
         raise HostIOError(
             f"node {node.name}",

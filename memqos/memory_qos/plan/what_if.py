@@ -85,6 +85,7 @@ def _require(feature: Feature, minor_version: int | None, setting: str) -> None:
 def override(config: KubeletConfig, fields: Mapping[str, Any]) -> KubeletConfig:
     """Apply the result of `WhatIf.fields`, and keep the other feature gates."""
     gates = {**config.feature_gates, **fields.get("featureGates", {})}
+    config = with_source(config, overridden_fields=config.source.overridden_fields.union(fields))
     return config.with_fields({**fields, "featureGates": gates})
 
 

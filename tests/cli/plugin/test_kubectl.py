@@ -452,10 +452,12 @@ def test_report_notes_that_the_default_factor_is_taken_as_unset(
     responses["node-1"] = {"apiVersion": "v1", "kind": "Node"} | node_object("node-1", "v1.36.3")
     responses["configz"] = {"kubeletconfig": FACTOR}
 
-    notes = plugin("plan-cgroups --node node-1 -o json").json["notes"]
+    upgrade = "plan-cgroups --node node-1 --diff-version 1.37"
 
-    assert sum("memoryThrottlingFactor 0.9" in note["message"] for note in notes) == 1
-    assert plugin("plan-cgroups --node node-1").err.count("memoryThrottlingFactor 0.9") == 1
+    notes = plugin(f"{upgrade} -o json").json["notes"]
+
+    assert sum("memoryThrottlingFactor" in note["message"] for note in notes) == 1
+    assert plugin(upgrade).err.count("--memory-throttling-factor 0.9") == 1
 
 
 @pytest.mark.parametrize(

@@ -12,12 +12,14 @@ from memqos.kubelet.feature_gates import is_upstream_gate
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
 
 
-def parse_configz(response: object, minor_version: int | None) -> ConfigFragment:
+def parse_configz(
+    response: object, minor_version: int | None, *, keeps_factor: bool = False
+) -> ConfigFragment:
     """Parse a kubelet's decoded /configz response.
 
     The response does not distinguish defaults from explicit values. A memoryThrottlingFactor that
-    equals the version's default is treated as unset, with a note. So is failCgroupV1 before its
-    default changes, without a note.
+    equals the version's default is treated as unset, with a note, unless `keeps_factor` is true.
+    So is failCgroupV1 before its default changes, without a note.
 
     Raises:
         InputError: The response contains no configuration.
@@ -35,13 +37,22 @@ def parse_configz(response: object, minor_version: int | None) -> ConfigFragment
     if allows_v1 and config.get("failCgroupV1") is False:
         del config["failCgroupV1"]
     notes = []
-    has_default = minor_version and not kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
-    if has_default and config.get("memoryThrottlingFactor") == ALPHA_FACTOR:
+    if not keeps_factor and is_default_factor(config.get("memoryThrottlingFactor"), minor_version):
         del config["memoryThrottlingFactor"]
         notes.append(
             f"this result assumes that memoryThrottlingFactor {ALPHA_FACTOR} is kubelet's "
-            "default, and "
-            "is not set explicitly"
+            "default, and is not set explicitly"
         )
     # kubelet has already merged its flags, drop-ins and defaults.
     return ConfigFragment(fields=config, notes=tuple(notes), is_merged=True)
+
+
+def is_default_factor(factor: object, minor_version: int | None) -> bool:
+    """Return whether a kubelet shows this memoryThrottlingFactor even if the field is not set.
+
+    Few nodes set a field to its default, so memqos then assumes that it is not set. That matters
+    in an upgrade to 1.37, which has no default and throttles only if the field is set.
+    """
+    if minor_version is None or kubelet_has(minor_version, Feature.MEMORY_QOS_BETA):
+        return False
+    return factor == ALPHA_FACTOR
