@@ -42,16 +42,6 @@ def locate_flags(flags: Flags, texts: Mapping[str, str]) -> dict[str, Location]:
     return locations
 
 
-def find_flag_files(flags: Flags, texts: Mapping[str, str]) -> dict[str, list[str]]:
-    """Return the files of each flag by its field. Several can add to one, as to the gates."""
-    files: dict[str, list[str]] = {}
-    for name in FLAGS:
-        for value in flags.get(name, ()):
-            for field, location in locate_flags({name: [value]}, texts).items():
-                files.setdefault(field, []).append(location.file)
-    return files
-
-
 def locate_flag(name: str, text: str, texts: Mapping[str, str]) -> tuple[str, int | None]:
     """Return the file and the number of the line that has a flag and a text, such as its value.
 

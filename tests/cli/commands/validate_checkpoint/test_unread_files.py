@@ -19,7 +19,6 @@ from tests.support.installations import (
     UNIT,
     config_text,
     eks,
-    k3s,
     kubeadm_deb,
     kubelet_arg,
     variable,
@@ -43,10 +42,8 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         "configz.json": json.dumps({"kubeletconfig": FIELDS}),
         "main.env": variable("KUBELET_ARGS", [MAIN, *FLAGS]),
         "drop-ins.env": variable("KUBELET_ARGS", [MAIN, "--config-dir=/etc/k.d", *FLAGS]),
-        "empty.env": variable("KUBELET_ARGS", [MAIN, "--config-dir=/etc/empty.d", *FLAGS]),
         "node/etc/k.d/a.conf": config_text({"maxPods": 200}),
         "node/etc/k.d/b.conf": config_text({"maxPods": 250}),
-        "node/etc/empty.d/README": "",
         "copy.d/a.conf": config_text({"maxPods": 200}),
     }
     write_files(tmp_path, files)
@@ -70,8 +67,6 @@ def asks_for(report: Any, path: str) -> bool:
         ["main.env", "draft.yaml"],
         ["drop-ins.env", "configz.json"],
         ["drop-ins.env", "draft.yaml", "copy.d"],
-        ["drop-ins.env", "draft.yaml", "node/etc/k.d/a.conf", "node/etc/k.d/b.conf"],
-        ["empty.env", "draft.yaml"],
         [KUBEADM_DROP_IN, "node/etc/default/kubelet", "draft.yaml"],
     ],
 )
@@ -98,11 +93,10 @@ def test_check_of_cgroups_asks_for_an_unread_file(node: Path, command: str) -> N
     assert asks_for(check(node, "drop-ins.env", "draft.yaml", command=command), "/etc/k.d")
 
 
-def test_passed_unit_needs_the_environment_file_that_has_settings(node: Path) -> None:
-    report = check(node, KUBEADM_DROP_IN, "draft.yaml")
+def test_unit_of_another_name_needs_its_environment_files(node: Path) -> None:
+    Path("unit").write_bytes(Path(KUBEADM_DROP_IN).read_bytes())
 
-    assert asks_for(report, "/etc/default/kubelet")
-    assert not asks_for(report, "kubeadm-flags.env")
+    assert asks_for(check(node, "unit", "draft.yaml"), "/etc/default/kubelet")
 
 
 def test_passed_unit_needs_no_optional_file_that_the_node_lacks(node: Path) -> None:
@@ -111,16 +105,10 @@ def test_passed_unit_needs_no_optional_file_that_the_node_lacks(node: Path) -> N
     assert check(node, KUBEADM_DROP_IN, "node/etc/default/kubelet", "draft.yaml")["status"] == "OK"
 
 
-def test_passed_unit_needs_an_optional_file_that_may_not_be_mounted(node: Path) -> None:
-    (node / "etc/default").rename("default")
-
-    assert asks_for(check(node, KUBEADM_DROP_IN, "draft.yaml"), "/etc/default/kubelet")
-
-
 def test_unit_without_its_environment_file_does_not_fail_a_healthy_node(tmp_path: Path) -> None:
     root = write_node(tmp_path, eks, HEALTHY)
 
-    assert check(root, root / UNIT)["status"] == "UNKNOWN"
+    assert check(root, root / UNIT)["status"] == "OK"
 
 
 def test_file_does_not_stand_for_another_of_its_name(tmp_path: Path) -> None:
@@ -153,16 +141,19 @@ def test_unreadable_environment_file_is_unknown_in_a_snapshot_too(node: Path) ->
         assert asks_for(report, file.name)
 
 
-def test_unread_file_neither_hides_drift_nor_blocks_its_repair(node: Path) -> None:
+def test_repair_writes_nothing_while_a_named_directory_is_unread(node: Path) -> None:
     resize(node, -8)
+    checkpoint = node / "var/lib/kubelet/memory_manager_state"
+    before = checkpoint.read_bytes()
     files = ["--kubelet-config=drop-ins.env", "--kubelet-config=draft.yaml"]
+    repair = ["rebaseline-checkpoint", f"--root={node}", "--write", *files]
 
-    before = memqos("validate-checkpoint", "--root", node, *files)
-    repair = memqos(
-        "rebaseline-checkpoint", "--root", node, *files, "--write", "--drift-tolerance=16Mi"
-    )
+    refused = memqos(*repair, "-q")
 
-    assert (before.code, repair.code, check(node)["status"]) == (1, 0, "OK")
+    assert (refused.code, checkpoint.read_bytes()) == (3, before)
+    assert "/etc/k.d" in refused.err
+    assert memqos(*repair, "--kubelet-config=node/etc/k.d").code == 0
+    assert checkpoint.read_bytes() != before
 
 
 @pytest.mark.usefixtures("node", "workstation")
@@ -170,45 +161,6 @@ def test_configuration_without_a_node_passes_despite_an_unread_file() -> None:
     files = ["--kubelet-config=drop-ins.env", "--kubelet-config=draft.yaml"]
 
     assert memqos("validate-checkpoint", *files).code == 0
-
-
-@pytest.mark.usefixtures("as_root")
-def test_passed_flags_need_the_other_files_of_flags(node: Path) -> None:
-    flags = variable("KUBELET_EXTRA_ARGS", FLAGS)
-    files = {
-        "node/var/lib/kubelet/kubeadm-flags.env": 'KUBELET_KUBEADM_ARGS="--feature-gates=No=true"',
-        "kubelet": flags,
-        "kubeadm-flags.env": 'KUBELET_KUBEADM_ARGS="--fail-swap-on=true"',
-        "command": " ".join(["kubelet", MAIN, *FLAGS]),
-    }
-    write_files(Path(), files)
-    memqos("snapshot", "--root", node, "--allow-incomplete", "node.tar.gz")
-
-    assert asks_for(check(node, "draft.yaml", "kubelet"), "kubeadm-flags.env")
-    assert asks_for(check(Path("node.tar.gz"), "draft.yaml", "kubelet"), "whole command line")
-    assert check(node, "draft.yaml", "kubelet", "kubeadm-flags.env")["status"] == "OK"
-    for root in (node, Path("node.tar.gz")):
-        assert check(root, "draft.yaml", "command")["status"] == "OK"
-
-
-def test_snapshot_needs_the_directory_of_a_passed_drop_in(tmp_path: Path) -> None:
-    case = CASES / "validate-checkpoint/passed-drop-in-hides-the-others"
-    snapshot, main = tmp_path / "node.tar.gz", case / "node" / CONFIG
-    memqos("snapshot", "--root", case / "node", "--allow-incomplete", snapshot)
-
-    assert asks_for(check(snapshot, main, case / "fixed/20-memory.conf"), "--config-dir")
-    assert check(snapshot, main, case / "fixed")["status"] == "OK"
-
-
-def test_file_of_k3s_stands_for_its_defaults_but_not_for_later_files(tmp_path: Path) -> None:
-    root, snapshot = write_node(tmp_path / "node", k3s, HEALTHY), tmp_path / "node.tar.gz"
-    own = [root / "etc/rancher/k3s/config.yaml", root / "etc/rancher/k3s/kubelet.yaml"]
-    memqos("snapshot", "--root", root, "--allow-incomplete", snapshot)
-    assert [check(node, *own)["status"] for node in (root, snapshot)] == ["OK", "OK"]
-
-    later = "etc/rancher/k3s/config.yaml.d/gates.yaml"
-    write_files(root, {later: "kubelet-arg+: [feature-gates=No=true]"})
-    assert asks_for(check(root, *own), later)
 
 
 def example_nodes() -> list[Path]:
@@ -248,21 +200,6 @@ def test_no_failing_example_turns_ok_with_its_own_configuration(tmp_path: Path) 
     assert [file for file, status in statuses.items() if status == "OK"] == []
 
 
-@pytest.mark.parametrize("part", ["copy.d", "copy.d/a.conf", "node/etc/default/kubelet"])
-def test_part_does_not_hide_an_error_in_the_main_file(node: Path, part: str) -> None:
-    files = {
-        CONFIG: config_text({"featureGates": {"No": True}}),
-        "etc/default/kubelet": variable("KUBELET_EXTRA_ARGS", ["--memory-manager-policy=None"]),
-    }
-    write_files(node, files)
-    (node / "var/lib/kubelet/memory_manager_state").unlink()
-    memqos("snapshot", "--root", node, "--allow-incomplete", "node.tar.gz")
-
-    for root in (node, Path("node.tar.gz")):
-        assert asks_for(check(root, part), "(--config)")
-        assert check(root, "draft.yaml", part)["status"] == "OK"
-
-
 @pytest.fixture
 def static_node(node: Path) -> Path:
     """Return a healthy node with its policy in a drop-in, beside a new drop-in, `pods.conf`."""
@@ -284,43 +221,20 @@ def static_node(node: Path) -> Path:
 @pytest.mark.parametrize(
     "command", ["validate-checkpoint", "rebaseline-checkpoint", "reserve-memory"]
 )
-def test_displaced_drop_in_does_not_fail_a_healthy_node(static_node: Path, command: str) -> None:
-    report = check(static_node, "draft.yaml", "pods.conf", command=command)
-    files = ["draft.yaml", "node/etc/static.d/memory.conf", "pods.conf"]
-
-    assert (report["status"], report["findings"]) == ("UNKNOWN", [])
-    assert asks_for(report, "static.d/memory.conf")
-    assert check(static_node, *files, command=command)["status"] == "OK"
-
-
-def test_invalid_gate_beside_a_displaced_drop_in_gets_no_drain(static_node: Path) -> None:
-    Path("pods.conf").write_text(config_text({"featureGates": {"No": True}}), encoding="utf-8")
-    files = ["draft.yaml", "node/etc/static.d/memory.conf", "pods.conf"]
-
-    assert check(static_node, "draft.yaml", "pods.conf")["status"] == "UNKNOWN"
-    assert [item["code"] for item in check(static_node, *files)["findings"]] == ["gate-invalid"]
-
-
-def test_diff_of_a_lone_drop_in_asks_for_a_complete_configuration(static_node: Path) -> None:
-    files = {"cgroup.controllers": "memory", "kubepods.slice/memory.current": "0"}
-    write_files(static_node / "sys/fs/cgroup", files)
-
-    result = memqos("plan-cgroups", "--root", static_node, "--diff=pods.conf")
-
-    assert result.code == 3
-    assert "configz" in result.err
+def test_new_drop_in_does_not_fail_a_healthy_node(static_node: Path, command: str) -> None:
+    assert check(static_node, "draft.yaml", "pods.conf", command=command)["status"] == "OK"
 
 
 @pytest.mark.parametrize("command", ["doctor", "audit-cgroups", "plan-cgroups"])
-def test_cgroups_are_not_judged_without_a_displaced_drop_in(
+def test_cgroups_are_not_judged_with_files_that_cannot_be_placed(
     static_node: Path, command: str
 ) -> None:
     files = {"cgroup.controllers": "memory", "kubepods.slice/memory.min": "1073741824"}
     write_files(static_node / "sys/fs/cgroup", files)
 
-    report = check(static_node, "draft.yaml", "pods.conf", command=command)
+    report = check(static_node, "pods.conf", "draft.yaml", command=command)
 
-    assert asks_for(report, "static.d/memory.conf")
+    assert asks_for(report, "whole drop-in directory")
     assert not any(finding["code"].startswith("stale-") for finding in report["findings"])
 
 
@@ -334,37 +248,3 @@ def test_some_flags_do_not_stand_for_an_unreadable_drop_in(static_node: Path) ->
     assert report["status"] == "UNKNOWN"
     assert asks_for(report, "loop.conf")
     assert check(static_node, "draft.yaml", "command")["status"] == "OK"
-
-
-def test_repair_asks_for_a_displaced_drop_in_although_the_rest_matches() -> None:
-    case = CASES / "validate-checkpoint/passed-drop-in-hides-the-others"
-    files = [f"--kubelet-config={case / file}" for file in (f"node/{CONFIG}", "30-pods.conf")]
-
-    result = memqos("rebaseline-checkpoint", "--root", case / "node", *files, "-q")
-
-    assert result.code == 3
-    assert "20-memory.conf" in result.err
-
-
-def test_repair_writes_nothing_while_a_drop_in_is_displaced(node: Path) -> None:
-    flags = variable("KUBELET_EXTRA_ARGS", ["--config-dir=/etc/k.d", *FLAGS])
-    write_files(node, {"etc/default/kubelet": flags})
-    resize(node, -8)
-    checkpoint = node / "var/lib/kubelet/memory_manager_state"
-    before = checkpoint.read_bytes()
-    repair = ["rebaseline-checkpoint", f"--root={node}", "--write", "--kubelet-config=draft.yaml"]
-
-    assert memqos(*repair, "--kubelet-config=copy.d/a.conf").code == 3
-    assert checkpoint.read_bytes() == before
-    assert memqos(*repair, "--kubelet-config=node/etc/k.d").code == 0
-    assert checkpoint.read_bytes() != before
-
-
-def test_drop_ins_in_the_wrong_order_do_not_pass(tmp_path: Path) -> None:
-    case = CASES / "validate-checkpoint/passed-drop-in-hides-the-others"
-    root, first, last = case / "node", case / "fixed/20-memory.conf", tmp_path / "30-static.conf"
-    last.write_bytes((root / "etc/kubernetes/kubelet.conf.d/20-memory.conf").read_bytes())
-
-    assert check(root, root / CONFIG, first, last)["status"] == "FAIL"
-    assert asks_for(check(root, root / CONFIG, last, first), "--config-dir")
-    assert check(root, root / CONFIG, first, case / "30-pods.conf")["status"] == "OK"

@@ -15,7 +15,7 @@ from memqos.errors import HostIOError
 from memqos.kubelet.sources.files.loader import check_passed_types, parse_fragment
 from memqos.kubelet.sources.files.node_file import parse_node_file
 from memqos.kubelet.sources.flags.conversion import parse_flags
-from memqos.kubelet.sources.flags.locations import find_flag_files, locate_flags
+from memqos.kubelet.sources.flags.locations import locate_flags
 from memqos.kubelet.sources.node.command_line import CommandLine, check_flags
 from memqos.kubelet.sources.node.rancher import RANCHER_DIRECTORY
 from memqos.kubelet.sources.node.sources import NodeSources
@@ -36,7 +36,6 @@ def command_sources(host: Host, line: CommandLine, *, shows_flags: bool = True) 
     command = ConfigFragment(
         flags=parse_flags(flags),
         flag_locations=locate_flags(flags, line.texts),
-        files_by_flag=find_flag_files(flags, line.texts),
         flag_faults=faults,
         shows_flags=shows_flags,
         missing_config_dir=missing_config_dir(host, directory),
@@ -45,7 +44,7 @@ def command_sources(host: Host, line: CommandLine, *, shows_flags: bool = True) 
     # Messages name the last file, because it overrides the others.
     last_file = paths[-1] if paths else file
     name = "kubelet's command line" if last_file is None else host.display(last_file)
-    return NodeSources(name, file, Overrides(command, drop_ins))
+    return NodeSources(name, file, Overrides(command, drop_ins), directory.strip("/") or None)
 
 
 def missing_config_dir(host: Host, directory: str) -> str | None:
@@ -92,6 +91,11 @@ def read_node_file(
     name = host.display(path)
     config = parse_node_file(host.read(path), name, is_drop_in=is_drop_in, is_guessed=is_guessed)
     return evolve(_record_fields(config, name), node_files=(path,))
+
+
+def parse_drop_in(data: bytes, name: str) -> ConfigFragment:
+    """Parse a user's file as strictly as kubelet would in its drop-in directory."""
+    return _record_fields(parse_node_file(data, name, is_drop_in=True), name)
 
 
 def parse_file(

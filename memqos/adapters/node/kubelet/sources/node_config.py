@@ -46,7 +46,7 @@ def find_node_config(
     sources = find(host)
     if sources is None or sources.lacks_file:
         return None
-    return sources.name, sources.merge(_read_main_file(host, sources))
+    return sources.name, sources.merge(read_main_file(host, sources))
 
 
 def find_overrides(host: Host, find: SourceFinder) -> Overrides | None:
@@ -67,7 +67,7 @@ def read_node_files(host: Host) -> dict[str, ConfigFragment]:
         sources = next_sources(host)
         if sources is None:
             return {}
-        main_file = _read_main_file(host, sources)
+        main_file = read_main_file(host, sources)
     except MemqosError:
         return {}
     fragments = [main_file] if main_file else []
@@ -79,7 +79,8 @@ def read_node_files(host: Host) -> dict[str, ConfigFragment]:
     }
 
 
-def _read_main_file(host: Host, sources: NodeSources) -> ConfigFragment | None:
+def read_main_file(host: Host, sources: NodeSources) -> ConfigFragment | None:
+    """Read the node's main file, or return None if kubelet runs without one."""
     path = sources.file
     if path is None:
         return None

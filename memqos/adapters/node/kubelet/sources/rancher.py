@@ -33,7 +33,7 @@ from memqos.base.distributions import DISTRIBUTIONS
 from memqos.kubelet.sources.files.loader import parse_fragment
 from memqos.kubelet.sources.flags.arguments import list_flags
 from memqos.kubelet.sources.flags.conversion import Flags
-from memqos.kubelet.sources.flags.locations import find_flag_files, locate_flags
+from memqos.kubelet.sources.flags.locations import locate_flags
 from memqos.kubelet.sources.node.command_line import CommandLine, check_flags
 from memqos.kubelet.sources.node.launchers import Service
 from memqos.kubelet.sources.node.rancher import (
@@ -127,7 +127,6 @@ def _read_sources(
         _parse_with_defaults(distribution, flags, arguments.place),
         flag_faults=faults,
         flag_locations=locate_flags(flags, texts),
-        files_by_flag=find_flag_files(flags, texts),
         # The command line can add to the files, so it must be seen in the process or in the unit.
         shows_flags=bool(accepted or (service.unit and service.unit.arguments)),
         missing_config_dir=missing_config_dir(host, flags.get("config-dir", [""])[-1]),
@@ -147,7 +146,8 @@ def _read_sources(
         else:
             later.append(drop_in)
     overrides = Overrides(command, drop_ins=later or None, earlier=earlier)
-    return NodeSources(arguments.place, main_file, overrides, is_rancher=True)
+    directory = flags.get("config-dir", [""])[-1].strip("/") or None
+    return NodeSources(arguments.place, main_file, overrides, directory, is_rancher=True)
 
 
 def _parse_with_defaults(distribution: str, flags: Flags, place: str) -> ConfigFragment:
