@@ -20,17 +20,13 @@ from threading import Event
 from attrs import evolve
 
 from memqos.adapters.repository.boundary import is_file_inside
-from memqos.adapters.repository.kustomize_loader import (
-    Kustomization,
-    KustomizationLoader,
-    ProblemKind,
-)
+from memqos.adapters.repository.kustomize_loader import Kustomization, KustomizationLoader
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import COPY, Workspace, open_workspace
 from memqos.errors import InputError
 from memqos.formats.documents import Document, iterate_documents
 from memqos.manifests.kustomization import forward_to, is_empty, replaceable_files
-from memqos.manifests.rendering import PIPE_TO_SAME_COMMAND, Cause, RenderError, build_command
+from memqos.manifests.rendering import PIPE_TO_SAME_COMMAND, RenderError, build_command
 from memqos.manifests.workload import pop_origin
 
 
@@ -69,13 +65,13 @@ def render_kustomization(kustomization: Kustomization, stop: Event) -> bytes:
 
 def _most_serious_error(kustomization: Kustomization) -> InputError:
     """Choose the problem to report. A remote base must not excuse an unsafe or invalid file."""
-    problems = list(kustomization.problems.items())
-    for problem, kind in problems:
-        if kind is ProblemKind.UNSAFE_OR_INVALID:
-            return InputError(_refusal_message(kustomization, problem))
-    problem, kind = problems[0]
-    cause = Cause.REMOTE if kind is ProblemKind.REMOTE else Cause.TEMPLATE
-    return RenderError(_refusal_message(kustomization, problem), cause)
+    render_errors = []
+    for problem, cause in kustomization.problems.items():
+        message = _refusal_message(kustomization, problem)
+        if cause is None:
+            return InputError(message)
+        render_errors.append(RenderError(message, cause))
+    return render_errors[0]
 
 
 def _refusal_message(kustomization: Kustomization, problem: str) -> str:
