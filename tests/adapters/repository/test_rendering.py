@@ -337,11 +337,17 @@ def test_hostile_kustomization_runs_and_fetches_nothing(url: str, work_tree: Pat
         "resource": {"resources": [url]},
         "patch": {"patches": [{"path": url}]},
         "inline": {"transformers": [json.dumps({**plugin, "path": url})]},
+        "computed": {"transformers": ["plugin"]},
         "exec": {"generators": [json.dumps(program)]},
         "helm": {"helmCharts": [{"name": "a", "repo": url}]},
         "outside": {"resources": ["../../base"]},
     }
     write_files({f"{name}/kustomization.yaml": json.dumps(item) for name, item in hostile.items()})
+    add_url = [{"op": "add", "path": "/path", "value": url}]
+    patch = {"target": {"name": "a"}, "patch": json.dumps(add_url)}
+    computed = {"resources": ["a.yaml"], "patches": [patch]}
+    write_files({"computed/plugin/kustomization.yaml": json.dumps(computed)})
+    write_files({"computed/plugin/a.yaml": json.dumps(plugin)})
     write_files({f"../{name}": text for name, text in BASE.items()})
     write_files({"exec/run.sh": f"#!/bin/sh\n: > {work_tree}/executed"})
     Path("exec/run.sh").chmod(0o755)
@@ -351,6 +357,7 @@ def test_hostile_kustomization_runs_and_fetches_nothing(url: str, work_tree: Pat
 
     assert (result.code, len(unchecked(result)), limits(result)) == (3, 1, {})
     assert unrendered(result).keys() == hostile.keys() - {"outside"}
+    assert unrendered(result)["computed"] == "computed-plugin"
     assert contents() == before
 
 
