@@ -89,6 +89,8 @@ SMALL = pod(resources("64Mi", "256Mi"))
 SLICE = {"cgroupRoot": "/edge.slice"}
 V1 = {"failCgroupV1": False}
 PLAIN = pod({})
+CRI_O = {"runtime": "cri-o://1.34.3"}
+CONTAINERD = {"runtime": "containerd://2.1.4"}
 
 
 def with_init(request: str, init: str, **extra: Any) -> dict[str, Any]:
@@ -263,6 +265,16 @@ CASES: list[Any] = [
             {"pods": [pod(GUARANTEED, overhead={"memory": "1Mi"})]},
         ),  # the overhead adds headroom
         ({}, {"pods": [pod(GUARANTEED)]}),
+    ),
+    (
+        "min-equals-max",
+        "warning",
+        # Only crun protects a child of the container's cgroup.
+        (ON, {"pods": [pod(GUARANTEED, resources("64Mi"))], "minor_version": 34, **CRI_O}),
+        (ON, {"pods": [pod(GUARANTEED, resources("64Mi"))], "minor_version": 34, **CONTAINERD}),
+        (ON, {"pods": [SMALL], "minor_version": 34, **CRI_O}),
+        # A Burstable pod gets memory.low instead.
+        (TIERED, {"pods": [pod(GUARANTEED, resources("64Mi"))], **CRI_O}),
     ),
     (
         "min-equals-max",

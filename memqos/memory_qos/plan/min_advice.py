@@ -6,13 +6,15 @@ Soft reservation policy, a request below the limit, or no protection for any pod
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from attrs import evolve
 
 from memqos.base.qos import ADVISED_RATIO, ReservationPolicy
 from memqos.base.versions import Feature, kubelet_has
 from memqos.kubelet.feature_gates import effective_gates
 from memqos.kubelet.validation.features import POLICY_GATE
-from memqos.manifests.pod import Pod
+from memqos.manifests.pod import Container, Pod
 from memqos.memory_qos.advice import configure, list_resets
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan
@@ -28,9 +30,9 @@ FILE_CACHE_KILL = (
 )
 
 
-def lower_min(plan: Plan, pod: Pod) -> Advice:
-    """Build the least disruptive fix for a pod whose memory.min reaches its limit."""
-    advice = scale_requests(pod, "Set the memory request below the limit.", ADVISED_RATIO)
+def lower_min(plan: Plan, pod: Pod, only: Sequence[Container] = ()) -> Advice:
+    """Build the least disruptive fix for a pod, or `only` some containers, at their limit."""
+    advice = scale_requests(pod, "Set the memory request below the limit.", ADVISED_RATIO, only)
     return use_soft_policy(plan) or evolve(advice, alternative=node_wide_fix(plan.config))
 
 

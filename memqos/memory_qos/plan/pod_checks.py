@@ -49,7 +49,8 @@ def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iter
     yield from _check_empty_resources(pod)
     yield from resize_findings(pod)
     if is_v2:
-        yield from _check_pod_cgroup(plan, pod, pod_cgroup)
+        yield from _check_min_equals_max(plan, pod, cgroups)
+        yield from _check_pod_cgroup(pod, pod_cgroup)
         yield from _check_init_peak(plan, pod)
     for container, cgroup in zip(pod.containers, container_cgroups):
         yield from unit_findings(plan, pod, container)
@@ -144,13 +145,14 @@ def _check_empty_resources(pod: Pod) -> Iterator[Finding]:
         )
 
 
-def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[Finding]:
-    """Report a surprising memory.min, memory.high or memory.low of the pod's own cgroup."""
-    limit = _planned_bytes(cgroup, "memory.max")
+def _check_min_equals_max(
+    plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]
+) -> Iterator[Finding]:
+    """Report a limit at which the kernel cannot reclaim, because child cgroups protect it all."""
+    pod_cgroup, *container_cgroups = cgroups
     # Init containers exit before the others start, so only the largest phase counts.
     protected = to_bytes(largest_phase(pod.containers, requests=True))
-    # A limit of less than a page is either not set or reported as a wrong unit.
-    if "memory.min" in cgroup.files and plan.node.page_size <= limit <= protected:
+    if "memory.min" in pod_cgroup.files and _reaches_limit(plan, pod_cgroup, protected):
         reason = "A container requests its whole memory limit"
         if pod.limits and pod.limits.memory:
             reason = "The containers request the whole pod-level memory limit"
@@ -161,6 +163,33 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
             pod=pod.path,
             advice=lower_min(plan, pod),
         )
+    elif (plan.node.runtime or "").startswith("cri-o"):
+        # crun runs a container in a child of its cgroup, and gives both the same memory.min. A
+        # Node names only CRI-O, which can also be configured to use runc.
+        at_limit = [
+            container
+            for container, cgroup in zip(pod.containers, container_cgroups)
+            if _reaches_limit(plan, cgroup, _planned_bytes(cgroup, "memory.min"))
+        ]
+        if at_limit:
+            yield Finding(
+                rule=rules.MIN_EQUALS_MAX,
+                severity=Severity.WARNING,
+                message="A container requests its whole memory limit. With crun, which is "
+                f"CRI-O's default runtime, {FILE_CACHE_KILL}.",
+                pod=pod.path,
+                evidence={"container": at_limit[0].name},
+                advice=lower_min(plan, pod, only=at_limit),
+            )
+
+
+def _reaches_limit(plan: Plan, cgroup: PlannedCgroup, protected_bytes: int) -> bool:
+    # A limit of less than a page is either not set or reported as a wrong unit.
+    return plan.node.page_size <= _planned_bytes(cgroup, "memory.max") <= protected_bytes
+
+
+def _check_pod_cgroup(pod: Pod, cgroup: PlannedCgroup) -> Iterator[Finding]:
+    """Report a surprising memory.high or memory.low of the pod's own cgroup."""
     if high := _planned_bytes(cgroup, "memory.high"):
         yield Finding(
             rule=rules.POD_LEVEL_HIGH,
