@@ -185,6 +185,13 @@ def selects(pattern: object, names: Collection[str]) -> bool:
         return False
 
 
+def is_usual_pattern(pattern: object) -> bool:
+    """Return whether `selects` understands a pattern. It cannot tell what ``db-.+`` matches."""
+    globs = _as_globs(str(pattern))
+    # Each glob must be a name with wildcards, such as "web-*" or "db.v2".
+    return bool(globs) and all(re.fullmatch(r"[\w*-]+(\.[\w*-]+)*", glob) for glob in globs)
+
+
 @lru_cache(maxsize=256)
 def _as_globs(pattern: str) -> frozenset[str]:
     """Convert a pattern such as ``(web|api)-.*`` to the globs ``web-*`` and ``api-*``.

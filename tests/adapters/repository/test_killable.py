@@ -220,9 +220,18 @@ def removal(name: str, field: str = "containers/0/resources") -> dict[str, objec
         ({"postRenderers": [{"kustomize": {"patches": [removal("web")]}}]}, 3),
         ({"patches": [removal("web-cache"), removal("web", "affinity")]}, 0),
         ({"patches": 1, "postRenderers": [None]}, 0),
+        ({"patches": [removal("db") | {"target": {"labelSelector": "tier=front"}}]}, 3),
+        ({"patches": [removal("db") | {"target": {}}]}, 3),
+        ({"patches": [removal("")]}, 3),
+        ({"patches": [removal("w.+")]}, 3),
+        ({"patches": [removal("we.")]}, 3),
+        ({"patches": [removal("(web|)" * 40)]}, 3),
+        ({"patches": [removal("(db|cache)-.*"), removal("", "affinity")]}, 0),
+        ({"patches": [{"patch": "{metadata: {name: db}, containers: []}"}]}, 0),
+        ({"postRenderers": [{"kustomize": {"patches": [removal("db") | {"target": {}}]}}]}, 0),
     ],
 )
-def test_exact_name_is_unknown_if_one_flux_patch_mentions_it_and_containers(
+def test_exact_name_is_unknown_if_a_flux_patch_of_containers_might_select_it(
     spec: dict[str, object], code: int
 ) -> None:
     write_files({"web.yaml": deployment(), "flux/sync.yaml": flux_object(spec)})
