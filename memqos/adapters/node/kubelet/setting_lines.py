@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from attrs import evolve
 
@@ -24,6 +24,13 @@ _REQUIRED_BY = {
     "reservedMemory": "memoryManagerPolicy",
     "topologyManagerPolicyOptions": "topologyManagerPolicy",
 }
+_OTHER_COMPONENT = r"(?:kube-?)?(?:api-?server|controller-?manager|scheduler|proxy)"
+#: A key such as "apiServer:" or "kube-proxy-arg:", and the entries and comments below it.
+_OTHER_SECTION = re.compile(
+    rf"""(?mi)^( *)"?{_OTHER_COMPONENT}(?:-arg\+?)?"?:.*(?:\n(?:\1(?: |- ).*|\r?$|#.*))*"""
+)
+#: The kind of a document such as Talos' KubeAPIServerConfig or kubeadm's KubeProxyConfiguration.
+_OTHER_KIND = re.compile(rf"(?mi)^kind: {_OTHER_COMPONENT}Config")
 
 
 def read_setting_sources(
@@ -96,7 +103,24 @@ def _find_last(pattern: str, texts: Mapping[str, str]) -> tuple[str, int] | None
     locations = [
         (name, number)
         for name, text in texts.items()
-        for number, line in enumerate(text.split("\n"), start=1)
+        for number, line in enumerate(_kubelet_lines(text), start=1)
         if search(line.partition("#")[0])
     ]
     return locations[-1] if locations else None
+
+
+def _kubelet_lines(text: str) -> Iterator[str]:
+    """Yield each line of a file, but an empty one for each that configures another component.
+
+    A file for a whole cluster often sets the same feature gate for the API server. If a finding
+    pointed there, the edit would leave kubelet unable to start.
+    """
+    for document in re.split(r"\n(?=---)", text):
+        if _OTHER_KIND.search(document):
+            yield from _blank(document).split("\n")
+        else:
+            yield from _OTHER_SECTION.sub(lambda match: _blank(match[0]), document).split("\n")
+
+
+def _blank(text: str) -> str:
+    return "\n" * text.count("\n")
