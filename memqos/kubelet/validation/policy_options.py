@@ -103,7 +103,7 @@ def _tolerance_error(text: str) -> ManagerError | None:
     if quantity.nanos < 0:
         return ManagerError("option-negative", f"{prefix}: the quantity {text} is negative")
     if quantity.nanos == 0:
-        message = f'{prefix}: the quantity {text} is zero. Use "off" instead'
+        message = f"{prefix}: the quantity {text} is zero, which kubelet does not allow"
         return ManagerError("option-bad-value", message)
     return None
 
