@@ -9,8 +9,7 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from memqos.base.quantity import parse_exact_quantity
-from memqos.errors import InputError
+from memqos.base.quantity import has_mistaken_m_suffix
 from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig
 from memqos.kubelet.sources.flags.conversion import flag_name
 from memqos.reporting.advice import ReservationChange, fix
@@ -18,16 +17,12 @@ from memqos.reporting.findings import Finding
 from memqos.reporting.rules.kubelet import RESERVATION_IN_MILLIBYTES
 
 
-#: Kubernetes itself writes a large size in millibytes if it has a fraction, as 1.1Gi does.
-_MIN_PLAUSIBLE_BYTES = 1 << 20
-
-
 def millibyte_warnings(config: KubeletConfig) -> Iterator[Finding]:
     """Yield a warning for each reservation or eviction threshold in ``m`` that is below 1Mi."""
     typos = sizes_in_millibytes(config)
     for entry in config.reserved_memory:
         text = str(entry.limits.get("memory", ""))
-        if _has_mistaken_unit(text):
+        if has_mistaken_m_suffix(text):
             typos.setdefault("reservedMemory", text)
     for setting, text in typos.items():
         name = f"--{flag_name(setting)}" if setting in config.source.flag_fields else setting
@@ -51,16 +46,11 @@ def sizes_in_millibytes(config: KubeletConfig) -> dict[str, str]:
         "evictionHard": config.memory_available,
         "evictionSoft": config.eviction_soft.get(MEMORY_AVAILABLE),
     }
-    return {name: text for name, text in quantities.items() if text and _has_mistaken_unit(text)}
+    return {
+        name: text for name, text in quantities.items() if text and has_mistaken_m_suffix(text)
+    }
 
 
 def ask_for_unit(settings: str) -> str:
     """Return the instruction for these settings. Only the operator knows the intended size."""
     return f"Write the memory in {settings} with the unit that you meant, such as Mi."
-
-
-def _has_mistaken_unit(text: str) -> bool:
-    try:
-        return text.endswith("m") and 0 < parse_exact_quantity(text).value < _MIN_PLAUSIBLE_BYTES
-    except InputError:  # A malformed quantity has its own finding.
-        return False
