@@ -22,7 +22,7 @@ OPTIONS_FIELD = "memoryManagerPolicyOptions"
 DRIFT_TOLERANCE = "memory-drift-tolerance"
 
 
-def option_error(policy: str, options: Mapping[str, str], *, gate: bool) -> ManagerError | None:
+def option_error(policy: str, options: Mapping[str, object], *, gate: bool) -> ManagerError | None:
     """Return the first error in ``memoryManagerPolicyOptions``, or None.
 
     `gate` is whether the MemoryManagerDriftTolerance feature gate is enabled.
@@ -91,28 +91,31 @@ def repair_options(config: KubeletConfig, minor_version: int) -> dict[str, objec
     return fields
 
 
-def _tolerance_error(text: str) -> ManagerError | None:
-    if text in ("off", "auto"):
+def _tolerance_error(value: object) -> ManagerError | None:
+    if value in ("off", "auto"):
         return None
     prefix = f'bad value for option "{DRIFT_TOLERANCE}"'
+    if not isinstance(value, str):
+        return ManagerError("option-bad-value", f"{prefix}: it must be a string in quotes")
     try:
-        quantity = parse_exact_quantity(text)
+        quantity = parse_exact_quantity(value)
     except QuantityError as error:
         message = f'{prefix}: {error.message}. Use "auto", "off" or a quantity'
         return ManagerError("option-bad-value", message)
     if quantity.nanos < 0:
-        return ManagerError("option-negative", f"{prefix}: the quantity {text} is negative")
+        return ManagerError("option-negative", f"{prefix}: the quantity {value} is negative")
     if quantity.nanos == 0:
-        message = f"{prefix}: the quantity {text} is zero, which kubelet does not allow"
+        message = f"{prefix}: the quantity {value} is zero, which kubelet does not allow"
         return ManagerError("option-bad-value", message)
     return None
 
 
-def _intended_tolerance(value: str) -> str | None:
+def _intended_tolerance(value: object) -> str | None:
     """Return a tolerance as it was evidently meant, or None. Zero means ``off``."""
-    if not _tolerance_error(value):
-        return value
-    text = value.strip().lower()
+    written = "off" if value is False else str(value)  # YAML reads an unquoted off as false.
+    if not _tolerance_error(written):
+        return written
+    text = written.strip().lower()
     size = re.fullmatch(r"(\d+)\s*([kmgt])i?b?", text)  # such as "64mb" or "128mib"
     if size and parse_int(size[1]):
         return f"{size[1]}{size[2].upper()}i"

@@ -77,7 +77,7 @@ class MemoryManagerConfig:
     """
 
     policy_name: str
-    policy_options: Mapping[str, str]
+    policy_options: Mapping[str, object]
     drift_tolerance_gate: bool
     pod_level_gate: bool
     system_reserved: SystemReserved | ConfigRejection
@@ -293,7 +293,7 @@ class Tolerance:
 
 
 def resolve_tolerance(
-    options: Mapping[str, str], *, gate: bool, image: KernelImage | None
+    options: Mapping[str, object], *, gate: bool, image: KernelImage | None
 ) -> Tolerance | ConfigRejection:
     """Resolve the drift tolerance, or return kubelet's error for invalid options.
 
@@ -314,5 +314,5 @@ def resolve_tolerance(
         if tolerance_bytes is None:
             return Tolerance(0, ToleranceSource.UNDERIVABLE)
         return Tolerance(tolerance_bytes, ToleranceSource.KERNEL_IMAGE)
-    quantity = parse_exact_quantity(text)
+    quantity = parse_exact_quantity(str(text))
     return Tolerance(quantity.value, ToleranceSource.EXPLICIT, quantity.saturated)

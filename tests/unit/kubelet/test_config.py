@@ -62,10 +62,7 @@ def test_null_fields_get_their_defaults() -> None:
         ([], "$"),
         ({"kind": "Pod"}, "$.kind"),
         ({"memoryManagerPolicy": True}, "$.memoryManagerPolicy"),
-        (
-            {"memoryManagerPolicyOptions": {"memory-drift-tolerance": False}},
-            "$.memoryManagerPolicyOptions['memory-drift-tolerance']",
-        ),
+        ({"memoryManagerPolicyOptions": []}, "$.memoryManagerPolicyOptions"),
         ({"reservedMemory": {}}, "$.reservedMemory"),
         ({"reservedMemory": [{"numaNode": -1}]}, "$.reservedMemory[0].numaNode"),
         ({"reservedMemory": [{"limits": {"memory": "1Zi"}}]}, "$.reservedMemory[0].limits.memory"),

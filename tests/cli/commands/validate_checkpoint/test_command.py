@@ -418,11 +418,6 @@ def test_missing_input_exits_3(option: str, root: Path, tmp_path: Path) -> None:
         ("--kubelet-config", "- 1", "neither an object"),
         (
             "--kubelet-config",
-            f"{KIND}memoryManagerPolicyOptions:\n  memory-drift-tolerance: off",
-            "quote it",
-        ),
-        (
-            "--kubelet-config",
             f"{KIND}reservedMemory:\n- numaNode: -1",
             "$.reservedMemory[0].numaNode",
         ),

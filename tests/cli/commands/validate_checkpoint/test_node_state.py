@@ -618,3 +618,34 @@ def test_small_tolerance_gets_the_edit_to_auto_despite_an_unknown_field(tmp_path
     assert risk["advice"]["fields"] == {
         "memoryManagerPolicyOptions": {"memory-drift-tolerance": "auto"}
     }
+
+
+def node_with_tolerance(value: object, tmp_path: Path, **fields: Any) -> Path:
+    """Copy a healthy node, and set its memory-drift-tolerance."""
+    options = {"memory-drift-tolerance": value}
+    return copy_node("admission", tmp_path, memoryManagerPolicyOptions=options, **fields)
+
+
+@pytest.mark.parametrize("value", [False, True, 134217728, 1.5, None])
+def test_released_kubelet_ignores_an_unquoted_option(value: object, tmp_path: Path) -> None:
+    root = node_with_tolerance(value, tmp_path)
+
+    result = memqos("validate-checkpoint", "--root", root, "--kubelet-version=1.34", "-ojson")
+
+    assert (result.code, result.json["verdict"]) == (0, "exact")
+
+
+@pytest.mark.parametrize(("value", "quoted"), [(False, "off"), (134217728, "134217728")])
+def test_kubelet_with_kep_6232_needs_an_option_in_quotes(
+    value: object, quoted: str, tmp_path: Path
+) -> None:
+    root = node_with_tolerance(value, tmp_path, featureGates={"MemoryManagerDriftTolerance": True})
+    command = ("validate-checkpoint", "--root", root, "--kubelet-version=1.99", "-ojson")
+
+    (error,) = memqos(*command).json["findings"]
+
+    assert (error["code"], error["severity"]) == ("manager-policy-invalid", "error")
+    options = error["advice"]["fields"]["memoryManagerPolicyOptions"]
+    assert options == {"memory-drift-tolerance": quoted}
+    follow(root, error["advice"])
+    assert memqos(*command).code == 0
