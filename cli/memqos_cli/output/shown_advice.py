@@ -65,11 +65,12 @@ class AdviceHistory:
         was_printed_for_other_code = first_finding.code != finding.code
         if was_printed_for_other_code and (reference := self._reference_to(fix, finding)):
             new_fields = _alternative_fields(finding) - _alternative_fields(first_finding)
+            is_new_alternative = new_fields or first_finding.advice.alternative is None
             advice = Advice(
                 advice.type,
                 reference,
                 annotation=advice.annotation,
-                alternative=advice.alternative if new_fields else None,
+                alternative=advice.alternative if is_new_alternative else None,
             )
         return without_repeats(advice, self._printed_parts)
 

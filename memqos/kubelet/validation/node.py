@@ -44,8 +44,12 @@ def active_swap_error(config: KubeletConfig) -> Finding | None:
         rules.SWAP_REFUSED,
         "the node has swap, but failSwapOn is true (the default)",
         {"failSwapOn": False},
-        explanation="Allow kubelet to start with swap, or turn swap off.",
+        explanation="Allow kubelet to start with swap.",
         side_effects=("Swap will stay on, so system daemons might be swapped out.",),
+        alternative=Step(
+            "Instead of changing failSwapOn, you can turn swap off, keep it off at boot, and "
+            "restart kubelet. Swapped pages will move to memory, so first check that they fit."
+        ),
     )
 
 

@@ -649,3 +649,26 @@ def test_kubelet_with_kep_6232_needs_an_option_in_quotes(
     assert options == {"memory-drift-tolerance": quoted}
     follow(root, error["advice"])
     assert memqos(*command).code == 0
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "doctor"])
+def test_fix_for_active_swap_also_offers_to_turn_it_off(command: str, tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    (root / "proc/swaps").write_text(ACTIVE_SWAP)
+
+    screen = " ".join(memqos(command, "--root", root).out.split())
+
+    assert "failSwapOn: false" in screen
+    assert screen.count("turn swap off") == 1
+    (root / "proc/swaps").write_text(SWAPS_HEADER)
+    assert validate(root).code == 0
+
+
+def test_turning_swap_off_is_still_offered_if_one_fix_also_repairs_a_drift(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    (root / "proc/swaps").write_text(ACTIVE_SWAP)
+    resize(root, -1)
+
+    screen = " ".join(memqos("validate-checkpoint", "--root", root).out.split())
+
+    assert "The steps above also correct this error. Instead of changing failSwapOn" in screen
