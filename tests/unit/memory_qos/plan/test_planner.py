@@ -231,6 +231,17 @@ def test_comparison_reports_dropped_delayed_and_stale_values(
     ) is fires
 
 
+def test_stale_protection_names_no_size_because_the_pods_may_not_share_a_node() -> None:
+    current = planned(ON | TIERED, pod(resources("10Gi")), minor_version=36)
+    proposed = planned({}, pod(resources("10Gi")), minor_version=36)
+
+    found = compare_plans(current, proposed).report.findings
+    messages = [item.message for item in found if item.code == "stale-protection"]
+
+    assert any("memory.min" in message for message in messages)
+    assert not any("Gi" in message for message in messages)
+
+
 @pytest.mark.parametrize(("settings", "codes"), REFUSED)
 def test_rejected_configuration_yields_errors_and_no_cgroups(
     settings: Any, codes: list[str]
