@@ -511,3 +511,14 @@ def test_job_and_cron_job_run_the_same_number_of_pods(counts: Any, expected: int
     for item in (job, cron_job):
         (admitted,) = admit(read(item), replicas=True).workloads
         assert admitted.replicas == expected
+
+
+@pytest.mark.parametrize(("overhead", "is_assumed"), [(None, True), ({"memory": "160Mi"}, False)])
+def test_no_overhead_is_assumed_only_if_the_pod_states_none(
+    overhead: object, *, is_assumed: bool
+) -> None:
+    spec = POD["spec"] | {"runtimeClassName": "kata", "overhead": overhead}
+
+    messages = notes(read(POD | {"spec": spec}))
+
+    assert any("assumes no overhead" in message for message in messages) is is_assumed
