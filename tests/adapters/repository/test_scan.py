@@ -67,6 +67,15 @@ def test_exclude_matches_a_name_or_a_path(pattern: str, is_excluded: bool) -> No
     assert plan("--exclude", pattern).code == (0 if is_excluded else 1)
 
 
+def test_summary_of_skipped_paths_counts_the_excluded_ones() -> None:
+    names = ("web.yaml", "old-a/db.yaml", "old-b/db.yaml", "vendor/db.yaml")
+    write_files(dict.fromkeys(names, deployment()))
+
+    result = memqos("plan-cgroups", ".", "--exclude", "old-*")
+
+    assert "skipped 2 excluded paths and 1 folder" in result.err
+
+
 def test_excluded_kustomization_file_also_excludes_its_inputs() -> None:
     write_files(
         {
