@@ -38,6 +38,7 @@ from memqos_cli.output.screen import labeled, paragraph, sections
 from memqos_cli.output.terminal import table
 
 
+_STALE_FOOTNOTE = "* kubelet is not expected to set this value, so it may be stale (left over)."
 _CLEARED_BY = {
     When.KUBELET_START: "kubelet restart",
     When.RESIZE: "container restart/resize",
@@ -164,6 +165,7 @@ def _container_table(audit: Audit, cgroups: CgroupNames, *, wide: bool) -> str:
     statuses = container_statuses(audit)
     containers = audit.containers if wide else without_sandboxes(audit.containers, cgroups)
     rows = []
+    footnote = ""
     for container in containers:
         name = names.get(container.path, DisplayName("-", short_name(container.path)))
         row = [name.pod, name.container or "-", size_cell(container.usage, exact=wide)]
@@ -173,17 +175,16 @@ def _container_table(audit: Audit, cgroups: CgroupNames, *, wide: bool) -> str:
             ("memory.high", container.high),
             ("memory.max", container.max),
         ):
-            marker = "*" if (container.path, file) in stale else ""
-            row.append(size_cell(size, exact=wide) + marker)
+            cell = size_cell(size, exact=wide)
+            if (container.path, file) in stale:
+                cell += "*"
+                footnote = _STALE_FOOTNOTE
+            row.append(cell)
         row.append(statuses[container.path].value)
         rows.append([*row, container.path] if wide else row)
     header = ["POD", "CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX", "STATUS"]
     text = table([*header, "PATH"] if wide else header, sorted(rows), align_right=range(2, 7))
-    return text + (
-        "* kubelet is not expected to set this value, so it may be stale (left over)."
-        if stale
-        else ""
-    )
+    return text + footnote
 
 
 def _stale_table(stale: Sequence[Finding], names: Mapping[str, DisplayName], *, wide: bool) -> str:

@@ -133,6 +133,25 @@ def test_stale_high_fails_an_audit_only_on_request(
     assert (result.code, result.out.partition(":")[0]) == (code, verdict)
 
 
+@pytest.mark.parametrize("is_in_container", [True, False])
+def test_audit_has_a_footnote_only_for_a_marked_row(
+    tmp_path: Path, *, is_in_container: bool
+) -> None:
+    container = f"/kubepods/burstable/poda/{'c0' * 32}"
+    stale = container if is_in_container else "/kubepods/burstable"
+    write_tree(tmp_path, {container: {"memory.current": MIB}, stale: {"memory.low": MIB}})
+
+    result = memqos(
+        *("audit-cgroups", "--cgroup-root", tmp_path, "--kubelet-config", "-", "-v"),
+        stdin=b"kind: KubeletConfiguration",
+    )
+
+    assert "stale-protection" in result.out
+    assert "CONTAINER" in result.out
+    assert ("1Mi*" in result.out) is is_in_container
+    assert ("* kubelet is not expected" in result.out) is is_in_container
+
+
 def test_rollback_without_kubepods_is_unknown(tmp_path: Path) -> None:
     write_tree(tmp_path, {"/system.slice": {"memory.current": MIB}})
 
