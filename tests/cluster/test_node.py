@@ -207,6 +207,14 @@ def test_validate_checkpoint_uses_the_node_version(control_plane: ControlPlane) 
     assert (result["kubeletVersion"], result["verdict"]) == ("1.34", "exact")
 
 
+def test_reader_pod_finds_the_flags_of_the_running_kubelet(control_plane: ControlPlane) -> None:
+    skipped = read_node(control_plane, VALIDATE).json["skippedChecks"]
+
+    # This node has no unit for kubelet, so only its process shows flags. memqos reports this
+    # check only if it has read them, and has no unit to compare them with.
+    assert {"check": "next-start-flags", "needs": "kubelet-command"} in skipped
+
+
 def test_rollback_check_lists_the_values_of_a_running_pod(control_plane: ControlPlane) -> None:
     result = read_node(control_plane, snippet("docs/memory-qos.md", "--image"))
 

@@ -420,6 +420,7 @@ def test_concurrent_reader_pods_have_a_deadline_and_requests(cluster: ControlPla
         (second,) = wait_for("two reader pods", lambda: live_readers(cluster)[1:])
 
     assert second["spec"]["activeDeadlineSeconds"] == 600
+    assert not second["spec"].get("hostPID")
     assert second["spec"]["containers"][0]["resources"]["requests"].keys() == {"cpu", "memory"}
 
 

@@ -177,6 +177,7 @@ def _manifest(name: str, node: str, image: str, snapshot_options: Sequence[str])
         },
         "securityContext": {"privileged": True, "runAsUser": 0, "readOnlyRootFilesystem": True},
         "volumeMounts": [
+            # /host/proc shows the node's processes, so finding kubelet needs no hostPID.
             {"name": "host", "mountPath": "/host", "readOnly": True},
             # Replaces the runtime's own cgroup2 mount. In a privileged container, that mount
             # would clear memory_recursiveprot for the whole node.
@@ -189,7 +190,6 @@ def _manifest(name: str, node: str, image: str, snapshot_options: Sequence[str])
         "metadata": {"name": name, "labels": {"app.kubernetes.io/name": "memqos-reader"}},
         "spec": {
             "nodeName": node,
-            "hostPID": True,
             "restartPolicy": "Never",
             "activeDeadlineSeconds": DEADLINE_SECONDS,
             "terminationGracePeriodSeconds": 1,
