@@ -48,7 +48,7 @@ def _check_limited_by_ancestor(cgroup: AuditedCgroup, node: AuditedNode) -> Iter
     for file in PROTECTION:
         is_unknown = cgroup.desired is None or file in cgroup.unchecked
         may_be_planned = is_unknown and cgroup.role != ""  # kubelet manages this cgroup.
-        is_planned = (cgroup.desired or {}).get(file, "0") not in ("0", "max")
+        is_planned = (cgroup.desired or {}).get(file, "0") != "0"
         if not (is_planned or may_be_planned):
             continue
         is_min = file == "memory.min"
