@@ -242,6 +242,15 @@ def test_stale_protection_names_no_size_because_the_pods_may_not_share_a_node() 
     assert not any("Gi" in message for message in messages)
 
 
+@pytest.mark.parametrize(("factor", "has_edit"), [(80, True), (0, True), (1.5, False)])
+def test_factor_out_of_range_gets_an_edit_only_if_it_is_a_percentage_or_zero(
+    factor: float, *, has_edit: bool
+) -> None:
+    (error,) = planned({"memoryThrottlingFactor": factor}).report.findings
+
+    assert (error.code, bool(error.advice.edits)) == ("factor-range", has_edit)
+
+
 @pytest.mark.parametrize(("settings", "codes"), REFUSED)
 def test_rejected_configuration_yields_errors_and_no_cgroups(
     settings: Any, codes: list[str]
