@@ -80,9 +80,10 @@ def command(
 
     This is a dry run unless you pass --write, which saves a backup and replaces CHECKPOINT
     atomically. The checkpoint keeps its assignments, format, owner and mode. The update is refused
-    if the drift exceeds the tolerance. The tolerance comes from --drift-tolerance or the kubelet
-    configuration, and defaults to the result of derive-tolerance. -o wide lists every changed
-    field.
+    if the drift exceeds the tolerance, or if the tolerance is off. The tolerance comes from
+    --drift-tolerance, or else from the configuration of a kubelet that may implement KEP-6232. No
+    release up to 1.38 does. The default is the result of derive-tolerance. -o wide lists every
+    changed field.
 
     Exits 0 if the checkpoint was updated, can be updated or already matches the node. Exits 1 if
     the update is refused.

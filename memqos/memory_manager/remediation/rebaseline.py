@@ -69,6 +69,7 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
 
     Args:
         inputs: The node. If it has no drift tolerance, the automatic one of KEP-6232 applies.
+            A tolerance in the configuration counts only if kubelet may implement KEP-6232.
             A tolerance of ``off`` prevents the update, and so does an automatic one if the kernel
             image is larger than 1Gi.
 
