@@ -12,7 +12,7 @@ from typing import Any
 import attrs
 import click
 
-from hack.public_api import exports, public_constructor, public_members
+from hack.public_api import exports, public_constructor, public_members, stable_signature
 from memqos import core
 from memqos.adapters.package_data import code_texts
 from memqos.reporting.rules.catalog import RULES
@@ -115,12 +115,7 @@ def _members(cls: type) -> Iterator[str]:
 
 def _signature(function: Any) -> str:
     """Format a signature in the same way on each Python version."""
-    signature = inspect.signature(function)
-    parameters = [  # The order of a set varies between runs.
-        item.replace(default=sorted(item.default)) if isinstance(item.default, frozenset) else item
-        for item in signature.parameters.values()
-    ]
-    signature = signature.replace(parameters=parameters)
+    signature = stable_signature(function)
     return re.sub(r"(?:(?<=: )|(?<=-> ))'([^']*)'", r"\1", str(signature))
 
 

@@ -121,3 +121,13 @@ def public_constructor(cls: type) -> inspect.Signature | None:
     parameters = inspect.signature(cls).parameters.values()
     public = [item for item in parameters if item.name in public_members(cls)]
     return inspect.Signature([item.replace(annotation=item.empty) for item in public])
+
+
+def stable_signature(function: Any) -> inspect.Signature:
+    """Return a signature whose default sets are sorted lists, because their order would vary."""
+    signature = inspect.signature(function)
+    parameters = [
+        item.replace(default=sorted(item.default)) if isinstance(item.default, frozenset) else item
+        for item in signature.parameters.values()
+    ]
+    return signature.replace(parameters=parameters)

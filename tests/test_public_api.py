@@ -111,12 +111,22 @@ def test_guide_mentions_what_its_examples_leave_out(name: str) -> None:
     assert f"`{name}`" in GUIDE.read_text()
 
 
-def test_api_page_shows_the_parameters_of_every_function() -> None:
-    shown = dict(re.findall(r"`(\w+)\((.*?)\)`", (ROOT / "docs/api.md").read_text()))
+def test_api_page_shows_the_parameters_and_defaults_of_every_function() -> None:
+    shown = dict(re.findall(r"(\w+)\(([^`]*)\)`", (ROOT / "docs/api.md").read_text()))
 
-    assert shown["compare_drift"] == "recorded, current, *, tolerance_bytes"
+    assert shown["compare_drift"] == "recorded, current, *, tolerance_bytes=None"
     assert shown["json_patch"] == "pod"
+    assert shown["validate_checkpoint"] == "inputs, *, first_start=False"
+    assert shown["OOMPolicy"] == "*, trigger=None, ranking=None, strict=True"
+    assert "feature_gates={}," in shown["ValidationInput"]
+    assert "names=['cgroup.events', 'cpuset.mems', 'memory.current'," in shown["read_cgroups"]
     assert {function.__name__ for function in FUNCTIONS} <= shown.keys()
+
+
+def test_api_page_shows_the_members_of_an_enum_in_their_order() -> None:
+    members = "Members: `INFO='info'`, `WARNING='warning'`, `ERROR='error'`"
+
+    assert members in (ROOT / "docs/api.md").read_text()
 
 
 def test_every_type_in_a_public_signature_is_public() -> None:
