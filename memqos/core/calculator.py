@@ -74,7 +74,8 @@ def container_memory(
         reservation_policy: ``None`` (the default), ``TieredReservation``, or from 1.38 ``Hard``
             or ``Soft``. Before 1.36, memory.min protects every request under any policy.
         node_allocatable_bytes: Node capacity minus ``systemReserved`` and ``kubeReserved``.
-            Required to throttle a container that has no limit.
+            Required to throttle a container that has no limit. The Node's ``status.allocatable``
+            is lower, because it also excludes the eviction threshold and hugepages.
         page_size: The node's page size in bytes. memory.high is rounded down to it.
         kubelet_version: A version such as ``"1.38"``, or its minor number. Defaults to 1.37.
         pod_limit_bytes: The pod-level limit, which a container without a limit inherits.
