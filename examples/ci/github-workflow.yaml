@@ -1,5 +1,7 @@
 # Copy this file to .github/workflows/. The runner's image has Python, Helm and Kustomize.
 # Rendering is not a sandbox: add no secrets to this job, and do not use pull_request_target.
+# A chart that does not render is only a warning. To fail on it, add `fail-on: not-rendered` to
+# .memqos.yaml.
 name: memory-qos
 on:
   pull_request:  # Do not filter by path: a required check that is skipped blocks the merge.
@@ -16,5 +18,5 @@ jobs:
         persist-credentials: false
     - uses: OWNER/memqos/.github/actions/plan-cgroups@COMMIT  # Your copy of the memqos repository.
       # with:
-      #   kubelet-config: node/kubelet.yaml
+      #   kubelet-config: node/kubelet.yaml  # This replaces the file or list in .memqos.yaml.
       #   download-dependencies: true  # Helm will contact URLs that a pull request chooses.

@@ -239,6 +239,15 @@ def test_action_script_passes_shellcheck(step: str) -> None:
     assert "${{" not in SCRIPTS[step]
 
 
+def test_action_input_replaces_the_list_in_the_settings(work_tree: Path) -> None:
+    settings = "kubelet-config: [kubelet.yaml, invalid.conf]"
+    write_files({".memqos.yaml": settings, "kubelet.yaml": PLAIN, "invalid.conf": INVALID})
+    shutil.copy(CI / "pods.yaml", work_tree)
+
+    assert "error[factor-range]" in run_shell(SCRIPTS["check"], work_tree, exit_code=1)
+    assert verdicts(run_shell(f"CONFIG=kubelet.yaml\n{SCRIPTS['check']}", work_tree)) == ["OK"]
+
+
 def test_example_workflow_keeps_its_precautions() -> None:
     (workflow,) = documents(CI / "github-workflow.yaml")
     job = workflow["jobs"]["plan-cgroups"]

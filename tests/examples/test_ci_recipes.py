@@ -1,4 +1,4 @@
-"""Pipe the output of flux-local, helmfile and Kustomize to memqos, as docs/ci.md describes."""
+"""Pipe the output of flux-local, helmfile, Jsonnet and Kustomize to memqos, as in docs/ci.md."""
 
 import os
 import shlex
@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.repositories import deployment, write_files
 from tests.support.snippets import run_shell, snippet, verdicts
-from tests.support.tools import conda_program
+from tests.support.tools import conda_program, tool_environment
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree")]
@@ -16,6 +16,7 @@ pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree")]
 RECIPES = {
     "flux-local": snippet("docs/ci.md", "flux-local build"),
     "helmfile": snippet("docs/ci.md", "helmfile template"),
+    "jsonnet": snippet("docs/ci.md", "jsonnet main.jsonnet"),
     "kustomize": snippet("docs/ci.md", "kustomize build"),
 }
 FLUX_KUSTOMIZATION = """\
@@ -46,6 +47,10 @@ spec:
 HELMFILE = """\
 repositories: [{name: charts, url: "URL"}]
 releases: [{name: cache, chart: charts/cache, version: 1.0.0, values: [{limit: LIMIT}]}]
+"""
+JSONNET = """\
+local container = {name: "cache", resources: {limits: {memory: "LIMIT"}}};
+{pod: {apiVersion: "v1", kind: "Pod", metadata: {name: "cache"}, spec: {containers: [container]}}}
 """
 KUSTOMIZATION = """\
 helmCharts: [{name: cache, repo: "URL", version: 1.0.0, valuesInline: {limit: LIMIT}}]
@@ -88,6 +93,13 @@ def test_helmfile_recipe_checks_the_pod_of_a_release(
     monkeypatch.setenv("PATH", str(helmfile.parent), prepend=os.pathsep)
 
     check_recipe("helmfile", "helmfile.yaml", HELMFILE.replace("URL", chart_repository))
+
+
+def test_jsonnet_recipe_checks_a_map_of_objects(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in tool_environment("jsonnet").items():
+        monkeypatch.setenv(name, value)
+
+    check_recipe("jsonnet", "main.jsonnet", JSONNET)
 
 
 def test_kustomize_recipe_checks_the_pod_of_a_chart(chart_repository: str) -> None:

@@ -22,6 +22,7 @@ CACHE = Path(__file__).parents[2] / ".cache" / "tools"
 PACKAGES = {
     "busybox": ("busybox-static",),
     "containerd": ("containerd", "runc", "libseccomp2"),
+    "jsonnet": ("jsonnet", "libjsonnet0"),
     "prometheus": ("prometheus",),
     "shellcheck": ("shellcheck", "libffi8", "libgmp10", "libnuma1"),
     "promtool": ("prometheus",),
