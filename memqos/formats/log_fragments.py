@@ -25,20 +25,20 @@ _RECORD_START = re.compile(
 )
 # The `": "` between a key and a string. In a nested record, it is escaped as `\": \"`.
 _STRING_MEMBER = re.compile(r'"\s*:\s*\\*"')
-# The content of a JSON string, up to its closing quote or the end of the line.
-_STRING_TEXT = r'[^"\\\n]*(?:\\.[^"\\\n]*)*'
+#: The content of a JSON string, up to its closing quote or the end of the line.
+STRING_TEXT = r'[^"\\\n]*(?:\\.[^"\\\n]*)*'
 #: A line with the rest of a record that was cut within a string, or right before it:
 #: `out", "pod": "a"}` or `: "timeout"}`.
 CUT_STRING = re.compile(
     r'(?:[ :]{0,3}")?'  # the opening quote, if the cut is before it
-    rf'{_STRING_TEXT}"'
+    rf'{STRING_TEXT}"'
     r'(?:[\]}]*,[\s{]*"[\w./-]+" ?:.*'  # Either another key follows,
     r"|\s*\}[\]},]*)\r?$",  # or the record ends.
     re.MULTILINE,
 )
 #: A string that does not end on its line, because a terminal, journald or a container runtime may
 #: have split it: `": "time<newline>`.
-OPEN_STRING = re.compile(rf'" ?:\s?"{_STRING_TEXT}(?=\\?\n)')
+OPEN_STRING = re.compile(rf'" ?:\s?"{STRING_TEXT}(?=\\?\n)')
 # The whole of such a string: `": "time<newline>out"`, if a comma or a brace follows.
 _SPLIT_STRING = re.compile(
     OPEN_STRING.pattern

@@ -191,6 +191,16 @@ def make_crash_loop(size: int) -> Iterator[str]:
             return
 
 
+def as_k0s(journal: Iterable[str]) -> Iterator[str]:
+    """Convert a journal of kubelet to that of k0s, with a line of containerd after each line."""
+    for piece in journal:
+        for line in piece.splitlines():
+            head, _, rest = line.partition(" kubelet[")
+            start = f'{head} k0s[236]: time="2026-03-02 08:00:00" level=info msg='
+            yield f"{start}{json.dumps(rest.partition(': ')[2])} component=kubelet stream=stderr\n"
+            yield f'{start}"StartContainer returns" component=containerd stream=stderr\n'
+
+
 def as_json(journal: Iterable[str]) -> Iterator[str]:
     """Convert a journal from text to the format of journalctl -o json."""
     lines = (line for piece in journal for line in piece.splitlines())

@@ -24,6 +24,7 @@ from tests.benchmarks._large_inputs import (
     KUBELET_NOISE,
     PROGRAM_NOISE,
     as_json,
+    as_k0s,
     make_crash_loop,
     make_kernel_journal,
     make_kubelet_journal,
@@ -214,6 +215,10 @@ def print_peaks_for_long_logs(selected: str) -> None:
         "10,000 programs": (make_node_journal(size, PROGRAM_NOISE), explain),
         "kubelet lines and a kill": (make_node_journal(size, kubelet_noise), explain),
         "kubelet lines and a failed start": (make_kubelet_journal(size), with_validate),
+        "k0s lines and a failed start": (
+            as_k0s(make_kubelet_journal(size * 48 // 100)),
+            with_validate,
+        ),
         "a crash loop": (make_crash_loop(size), with_validate),
         "a crash loop as JSON": (as_json(make_crash_loop(size * 44 // 100)), with_validate),
     }

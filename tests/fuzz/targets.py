@@ -27,6 +27,7 @@ from memqos.formats import documents, gojson, log_documents, log_envelope
 from memqos.formats.cpu_list import parse_cpu_list
 from memqos.formats.journal import indent_binary_fields
 from memqos.formats.json_stream import JSONStream
+from memqos.formats.k0s_logs import unwrap_k0s
 from memqos.kubelet.sources.files import loader as kubelet
 from memqos.kubelet.sources.files.node_file import parse_node_file
 from memqos.kubelet.sources.flags import conversion as kubelet_flags
@@ -150,6 +151,14 @@ def decode_json_log(source: str) -> None:
         for record in log_envelope.unwrap(part.data):
             record.as_klog()
     list(startup_lines(source))
+    explain_text(source)
+
+
+def decode_k0s_log(source: str) -> None:
+    """Remove the envelopes of k0s, which must keep the line numbers, and read the log."""
+    unwrapped = unwrap_k0s(source)
+    assert unwrapped.count("\n") == source.count("\n")
+    list(startup_lines(unwrapped))
     explain_text(source)
 
 
@@ -383,6 +392,14 @@ TARGETS = (
         files(
             "tests/data/inputs/memory-manager/journal.json",
             "tests/data/reports/*/probe-output-is-not-a-log-line/[ep]*.json",
+        ),
+    ),
+    Target(
+        "k0s-log",
+        text(decode_k0s_log),
+        files(
+            "tests/data/inputs/real-k0s/*.log",
+            "tests/data/reports/*/k0s-journal-hides-the-drift/journal.log",
         ),
     ),
     Target("journal-export", explain_export, journal_export),

@@ -15,6 +15,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from memqos.formats.k0s_logs import K0S_HEADER
 from memqos.formats.log_envelope import LAUNCHERS, PROBE_EVENT, RUNS_KUBELET
 from memqos.formats.terminal import strip_colors
 from memqos.memory_manager.log_parsing.patterns import (
@@ -48,6 +49,8 @@ def startup_lines(text: str) -> Iterator[tuple[int, str]]:
         header_start = header.start() if header else len(line)
         if PROBE_EVENT.search(line, 0, header_start):
             continue  # In an Event about a probe, even the header is part of the pod's output.
+        if header and K0S_HEADER.search(line, 0, header.end()):
+            continue  # kubelet's own messages have lost this header.
 
         if header is None:
             if _keeps_line_without_header(line, body, follows_other_message=follows_other_message):

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Hashable, Iterator, Sequence
 
+from memqos.formats.k0s_logs import K0S_HEADER
 from memqos.formats.log_entries import Entry
 from memqos.formats.log_envelope import LAUNCHERS, RUNS_KUBELET, USERSPACE
 from memqos.formats.log_fragments import split_record
@@ -57,8 +58,10 @@ def kubelet_programs(run: Sequence[Entry]) -> set[str]:
 
 
 def _is_free_text(entry: Entry) -> bool:
-    """Return whether a line lacks a klog header, so that any part of it can be an error."""
-    return not entry.klog_pid and not _DEPRECATED_FLAG.match(entry.message)
+    """Return whether a line lacks a header, so that any part of it can be an error."""
+    if entry.klog_pid or K0S_HEADER.match(entry.message):
+        return False
+    return not _DEPRECATED_FLAG.match(entry.message)
 
 
 def _lines_around_restarts(entries: Sequence[Entry]) -> Iterator[Entry]:

@@ -9,6 +9,7 @@ import re
 from collections.abc import Sequence
 from html import unescape
 
+from memqos.formats.k0s_logs import K0S_HEADER
 from memqos.formats.line_numbers import numbered_lines
 from memqos.formats.log_fragments import is_in_json_string
 from memqos.formats.quoted_objects import blank_quoted_objects
@@ -23,6 +24,7 @@ RECORD_HEADER = re.compile(
     r"|\b\w+\.go:\d+\] "  # klog's source line: run.go:72]
     r"|\bkubelet\[\d+\]: "  # the journal's prefix: kubelet[990]:
     r"|\"MESSAGE\"\s*:|\"msg\":"  # the JSON formats of the journal and of kubelet
+    rf"|{K0S_HEADER.pattern}"
 )
 # Messages that print the recorded and the expected memory table.
 TABLE_MESSAGES = (

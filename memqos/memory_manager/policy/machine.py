@@ -18,6 +18,7 @@ from memqos.base.arguments import (
 from memqos.base.quantity import bytes_quantity
 from memqos.errors import InputError
 from memqos.formats import fields
+from memqos.formats.k0s_logs import unwrap_k0s
 from memqos.memory_manager.state import MEMORY, UINT64, MachineState, MemoryTable, NUMANodeState
 from memqos.reporting.advice import MissingInput, MissingInputError
 
@@ -233,7 +234,7 @@ def find_logged_machine(text: str) -> Machine | None:
     """
     from memqos.memory_manager.log_parsing.startup_lines import startup_lines  # noqa: PLC0415 - slow to import
 
-    lines = [line for _, line in startup_lines(text) if " Topology:[{Id:" in line]
+    lines = [line for _, line in startup_lines(unwrap_k0s(text)) if " Topology:[{Id:" in line]
     if not lines:
         return None
     machines = {name for line in lines for name in re.findall(r" MachineID:(\w+) ", line)}

@@ -12,6 +12,7 @@ import re
 from attrs import frozen
 
 from memqos.base._util import parse_int
+from memqos.formats.k0s_logs import K0S_HEADER
 from memqos.formats.log_envelope import RUNS_KUBELET, USERSPACE
 
 
@@ -132,6 +133,8 @@ def parse_line(raw: str, number: int) -> LogLine:
 
     if header := KLOG_HEADER.match(rest):
         return LogLine(rest, node, when or header["when"], "kubelet", number, is_talos)
+    if K0S_HEADER.match(rest):  # Without a program, the line could pass for the kernel's.
+        return LogLine(rest, node, when, "k0s[]", number, is_talos)
     return LogLine(rest, node, when, "", number, is_talos)
 
 

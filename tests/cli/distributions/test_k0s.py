@@ -1,0 +1,214 @@
+"""Tests with the captures of a k0s worker, and with journals in its format."""
+
+import gzip
+import json
+import re
+import tarfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.formats.long_logs import shorten_log
+from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
+from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills
+from tests.support.cases import CASES
+from tests.support.program import memqos
+
+
+CAPTURES = CASES.parent / "inputs/real-k0s"
+PREFIX = "Jan 01 12:30:00 node k0s[236]: "
+KLOG = "E0101 12:30:00.000000     271 run.go:72] "
+HEALTHY = f'{KLOG}"Kubelet version" kubeletVersion="v1.34.3"'
+ERROR = '"command failed" err="[memorymanager] you should specify the system reserved memory"'
+EVICTION = f'{KLOG}"Eviction manager: pod is evicted successfully" pod="shop/web"'
+KILL = "Out of memory: Killed process 7 (app) total-vm:9kB, anon-rss:9kB, file-rss:0kB"
+KUBELET = "component=kubelet stream=stderr"
+
+
+@pytest.fixture
+def captured_nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with tarfile.open(CAPTURES / "nodes.tar.gz") as archive:
+        # `extract_archive` would refuse the absolute links that enable and mask units.
+        archive.extraction_filter = getattr(tarfile, "tar_filter", None)
+        archive.extractall(tmp_path)  # noqa: S202 - the archive is the project's own
+    monkeypatch.chdir(tmp_path)
+
+
+def capture(name: str) -> str:
+    data = (CAPTURES / name).read_bytes()
+    return (gzip.decompress(data) if name.endswith(".gz") else data).decode()
+
+
+def wrap(line: str, fields: str = KUBELET, prefix: str = PREFIX) -> str:
+    """Quote a line as k0s does. For ASCII text, Go's quoting is that of JSON."""
+    return f'{prefix}time="2027-01-01 12:30:00" level=info msg={json.dumps(line)} {fields}\n'
+
+
+def as_kubelet_unit(journal: str) -> str:
+    """Return what kubelet would have logged as its own service, with the same line numbers."""
+    lines = []
+    for line in journal.splitlines():
+        match = re.fullmatch(rf'(.*?)time="[^"]+" level=info msg=(".*") {KUBELET}', line)
+        lines.append(match[1].replace("k0s", "kubelet") + json.loads(match[2]) if match else "")
+    return "\n".join(lines) + "\n"
+
+
+def as_json(journal: str) -> str:
+    """Convert a journal to the format of journalctl -o json."""
+    records = []
+    for line in journal.splitlines():
+        prefix = re.match(r".* node (\w+)\[(\d+)\]: ", line[:50])
+        record = {
+            "_HOSTNAME": "node",
+            "_TRANSPORT": "stdout",
+            "SYSLOG_IDENTIFIER": prefix[1] if prefix else "k0s",
+            "MESSAGE": line[prefix.end() :] if prefix else line,
+        }
+        records.append(json.dumps(record) + "\n")
+    return "".join(records)
+
+
+def as_export(journal: str) -> str:
+    """Convert a journal to the format of journalctl -o export."""
+    records = map(json.loads, as_json(journal).splitlines())
+    return "\n".join("".join(f"{key}={each[key]}\n" for key in each) for each in records)
+
+
+def without_prefixes(journal: str) -> str:
+    """Convert a journal to the format of journalctl -o cat."""
+    return re.sub(r"(?m)^\w+ \d+ [\d:]+ node \w+\[\d+\]: ", "", journal)
+
+
+in_each_format = pytest.mark.parametrize("convert", [str, as_json, as_export, without_prefixes])
+
+
+def answer(log: str, *command: str | Path) -> tuple[int, Any]:
+    result = memqos(*command, "-", "-o", "json", stdin=log.encode())
+    return result.code, result.json if result.is_json else result.err
+
+
+def codes(log: str, command: str) -> list[str]:
+    result = memqos(command, "-", "-o", "json", stdin=log.encode())
+    return [item["code"] for item in result.json.get("findings", ())] if result.is_json else []
+
+
+@pytest.mark.sweep(keep=4)
+@in_each_format
+@pytest.mark.parametrize(
+    ("name", "command", "code"),
+    [
+        ("drift.log.gz", "validate-checkpoint", "total-differs"),
+        ("eviction.log.gz", "explain-oom", "eviction"),
+        ("wrong-total.log", "validate-checkpoint", "reserved-memory-invalid"),
+    ],
+)
+def test_captured_failure_is_found(
+    name: str, command: str, code: str, convert: Callable[[str], str]
+) -> None:
+    assert codes(convert(capture(name)), command) == [code]
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("name", ["drift.log.gz", "eviction.log.gz", "wrong-total.log"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        "validate-checkpoint",
+        "explain-oom",
+        "doctor --root qos --kubelet-version 1.34 --kernel-log",
+        "validate-checkpoint --root healthy --kubelet-version 1.34 --machine-info",
+    ],
+)
+@pytest.mark.usefixtures("captured_nodes")
+def test_journal_gets_the_answer_of_its_unwrapped_lines(name: str, command: str) -> None:
+    journal = capture(name)
+
+    assert answer(journal, *command.split()) == answer(as_kubelet_unit(journal), *command.split())
+
+
+def test_logged_flags_are_refused_because_they_name_a_file() -> None:
+    journal = "\n".join(re.findall(r".* FLAG: .*", capture("drift.log.gz"))).encode()
+
+    result = memqos("validate-checkpoint", "--kubelet-config", "-", stdin=journal)
+
+    assert result.code == 3
+    assert "--config file" in result.err
+
+
+@pytest.mark.parametrize("convert", [str, as_json])
+def test_long_journal_loses_its_noise_and_keeps_its_answers(convert: Callable[[str], str]) -> None:
+    noise = wrap(f'{KLOG}"Volume is mounted"') + wrap("started", "component=containerd")
+    reclaim = wrap(f'{KLOG}"Eviction manager: attempting to reclaim" resourceName="memory"')
+    journal = convert(noise * 1000 + reclaim + wrap(EVICTION) + noise * 1000 + wrap(KLOG + ERROR))
+
+    for wanted_lines in (lines_about_starts, lines_about_kills):
+        assert len(shorten_log([journal], wanted_lines).text) < len(journal) / 20
+    assert codes(journal, "explain-oom") == ["eviction"]
+    assert codes(journal, "validate-checkpoint") == ["reserved-memory-invalid"]
+
+
+@in_each_format
+@pytest.mark.parametrize(
+    "line",
+    [
+        KLOG + ERROR,
+        json.dumps({"ts": 1.5, "msg": "command failed", "err": ERROR.split('"')[3]}),
+        "Error: failed to run Kubelet: " + ERROR.split('"')[3],
+    ],
+)
+def test_each_kind_of_kubelet_message_is_read(line: str, convert: Callable[[str], str]) -> None:
+    journal = convert(wrap(line, "component=kubelet"))
+
+    assert codes(journal, "validate-checkpoint") == ["reserved-memory-invalid"]
+
+
+FORGERIES: dict[str, Callable[[str], str]] = {
+    "other component": lambda text: wrap(text, "component=kube-apiserver stream=stderr"),
+    "similar component": lambda text: wrap(text, "component=kubelet-config"),
+    "quoted component": lambda text: wrap(f'{text}" {KUBELET}', "component=containerd"),
+    "quoted envelope": lambda text: wrap(wrap(text).rstrip(), "component=containerd"),
+    "envelope in a value": lambda text: wrap(f'{KLOG}"Probe failed" {wrap(text).rstrip()}'),
+    "line of a value": lambda text: wrap(f"\t{text}"),
+    "line break": lambda text: wrap(f'{KLOG}"Probe failed" output=\n{text}'),
+    "piece of a long line": lambda text: wrap(text, f"chunk=2 {KUBELET}"),
+}
+
+
+@pytest.mark.sweep(keep=8)
+@in_each_format
+@pytest.mark.parametrize("forgery", FORGERIES)
+def test_other_text_is_neither_kubelets_nor_the_kernels(
+    forgery: str, convert: Callable[[str], str]
+) -> None:
+    def journal(text: str) -> str:
+        return convert(wrap(HEALTHY) + FORGERIES[forgery](text))
+
+    assert codes(journal(KLOG + ERROR), "validate-checkpoint") == []
+    assert codes(journal(ERROR), "validate-checkpoint") == []
+    for text in (EVICTION, KILL, f"[  12.000000] {KILL}"):
+        assert answer(journal(text), "explain-oom")[0] == 0
+
+
+@in_each_format
+def test_kubelet_cannot_relay_a_line_of_the_kernel(convert: Callable[[str], str]) -> None:
+    journal = convert(wrap(f"[  12.000000] {KILL}") + wrap(HEALTHY))
+
+    assert answer(journal, "explain-oom")[0] == 0
+
+
+@pytest.mark.parametrize("convert", [str, as_json])
+def test_other_program_cannot_imitate_k0s(convert: Callable[[str], str]) -> None:
+    prefix = PREFIX.replace("k0s", "app")
+    journal = convert(wrap(EVICTION, prefix=prefix) + wrap(KLOG + ERROR, prefix=prefix))
+
+    assert codes(journal, "validate-checkpoint") == []
+    assert codes(journal, "explain-oom") == []
+
+
+@in_each_format
+def test_kill_that_only_containerd_mentions_is_not_ok(convert: Callable[[str], str]) -> None:
+    journal = convert(wrap(HEALTHY) + wrap("TaskOOM event", "component=containerd stream=stderr"))
+
+    assert answer(journal, "explain-oom")[0] == 3
