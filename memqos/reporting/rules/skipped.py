@@ -65,6 +65,7 @@ PHRASES: Final = {
     "unknown-kinds": "the pods that custom resources might create",
     "unlisted-pod-values": "the cgroup values of pods that are not in the pod list",
     "version-dependent-values": "the values that depend on the kubelet version",
+    "worker-profile": "edits of the k0s worker profile",
     "would-stall": "whether containers would stall at their current memory usage",
 }
 

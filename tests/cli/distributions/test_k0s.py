@@ -18,12 +18,15 @@ from tests.support.program import memqos
 
 
 CAPTURES = CASES.parent / "inputs/real-k0s"
+# Its reservations total 600Mi, and its reservedMemory 500Mi, like that of the captured nodes.
+PROFILE = (CASES / "validate-checkpoint/k0s-profile-edit-passes/node/etc/k0s/k0s.yaml").read_text()
 PREFIX = "Jan 01 12:30:00 node k0s[236]: "
 KLOG = "E0101 12:30:00.000000     271 run.go:72] "
 HEALTHY = f'{KLOG}"Kubelet version" kubeletVersion="v1.34.3"'
 ERROR = '"command failed" err="[memorymanager] you should specify the system reserved memory"'
 EVICTION = f'{KLOG}"Eviction manager: pod is evicted successfully" pod="shop/web"'
 KILL = "Out of memory: Killed process 7 (app) total-vm:9kB, anon-rss:9kB, file-rss:0kB"
+VERSION = ("--kubelet-version", "1.34")
 KUBELET = "component=kubelet stream=stderr"
 
 
@@ -92,6 +95,63 @@ def answer(log: str, *command: str | Path) -> tuple[int, Any]:
 def codes(log: str, command: str) -> list[str]:
     result = memqos(command, "-", "-o", "json", stdin=log.encode())
     return [item["code"] for item in result.json.get("findings", ())] if result.is_json else []
+
+
+def skipped(*arguments: str | Path) -> list[str]:
+    report = memqos("validate-checkpoint", *arguments, *VERSION, "-o", "json").json
+    return [item["check"] for item in report["skippedChecks"]]
+
+
+@pytest.mark.usefixtures("captured_nodes")
+@pytest.mark.parametrize(
+    ("node", "expected"),
+    [("healthy", []), ("drift", ["total-differs"]), ("qos", []), ("rolled-back", [])],
+)
+def test_only_the_drifted_node_fails_to_start(node: str, expected: list[str]) -> None:
+    result = memqos("validate-checkpoint", "--root", node, *VERSION, "-o", "json")
+
+    assert result.code == (1 if expected else 0)
+    assert [item["code"] for item in result.json["findings"]] == expected
+    assert skipped("--root", node) == ["worker-profile"]
+
+
+@pytest.mark.usefixtures("captured_nodes")
+def test_cgroups_match_the_plan_while_memory_qos_is_on() -> None:
+    pods = ("-f", CAPTURES / "pods.json")
+
+    result = memqos("audit-cgroups", "--root", "qos", *pods, *VERSION, "-o", "json")
+
+    assert result.code == 0
+    # Neither of these is about a value that differs from the plan.
+    found = {item["code"] for item in result.json["findings"]}
+    assert found == {"min-equals-max", "reservation-exceeded"}
+
+
+@pytest.mark.usefixtures("captured_nodes")
+def test_rollback_leaves_eight_old_values() -> None:
+    result = memqos("audit-cgroups", "--root", "rolled-back", "--rollback", *VERSION)
+
+    assert result.code == 1
+    assert "left 8 old values" in result.out
+
+
+@pytest.mark.usefixtures("captured_nodes")
+def test_profile_is_unchecked_in_a_snapshot_and_beside_other_files() -> None:
+    memqos("snapshot", "--root", "qos", "node.tar.gz")
+    Path("copy.yaml").write_text(Path("qos/run/k0s/kubelet/config.yaml").read_text())
+
+    assert "worker-profile" in skipped("--root", "node.tar.gz")
+    assert "worker-profile" in skipped("--root", "qos", "--kubelet-config", "copy.yaml")
+    assert "worker-profile" not in skipped("--kubelet-config", "copy.yaml")
+
+
+@pytest.mark.usefixtures("captured_nodes")
+def test_passed_profile_of_a_healthy_node_passes() -> None:
+    Path("k0s.yaml").write_text(PROFILE.replace("300Mi", "200Mi"))
+    arguments = ("--root", "healthy", "--kubelet-config", "k0s.yaml")
+
+    assert memqos("validate-checkpoint", *arguments, *VERSION).code == 0
+    assert "worker-profile" not in skipped(*arguments)
 
 
 @pytest.mark.sweep(keep=4)
