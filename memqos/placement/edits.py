@@ -19,6 +19,7 @@ from memqos.placement.platforms import (
     RANCHER_PLACE,
     clear_k0s_presets,
     describe_unavailable,
+    edits_k0s_profile,
     is_k0s,
     place_of_removed_gates,
     sized_reservation,
@@ -26,7 +27,7 @@ from memqos.placement.platforms import (
 )
 from memqos.placement.site import Site
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step, edited_fields
-from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
+from memqos.reporting.rules.kubelet import INSTALLER_CAUTION, K0S_RESTART
 
 
 def place_edits(advice: Advice, site: Site) -> Advice:
@@ -46,6 +47,7 @@ def place_edits(advice: Advice, site: Site) -> Advice:
     steps: list[Step] = []
     for step in advice.steps:
         steps += _place_step(step, site, may_name_files=may_name_files)
+    steps = _with_k0s_restart(steps, site)
 
     sentences = (advice.explanation, *describe_unavailable(fields, site.distribution))
     effects = (*advice.side_effects, *_cautions(fields, steps, site))
@@ -85,11 +87,22 @@ def _adapt_to_platform(fields: Mapping[str, object], site: Site) -> Mapping[str,
     return fields
 
 
+def _with_k0s_restart(steps: list[Step], site: Site) -> list[Step]:
+    """Follow the last edit of a worker profile with the restart of the controllers."""
+    restart = Step(K0S_RESTART)
+    if restart in steps:  # It follows a later step, which brings a passed file to the controllers.
+        return steps
+    for index, step in reversed(list(enumerate(steps))):
+        if step.edit and edits_k0s_profile(step.edit, site):
+            return [*steps[: index + 1], restart, *steps[index + 1 :]]
+    return steps
+
+
 def _cautions(edited: Collection[str], steps: Sequence[Step], site: Site) -> Iterator[str]:
     """Yield what can overwrite the placed edits, and what their rollout will cause."""
     config, distribution = site.config, site.distribution
     places = {step.edit.target for step in steps if step.edit}
-    is_edited_by_hand = distribution == UPSTREAM and K0S_PLACE not in places
+    is_edited_by_hand = distribution == UPSTREAM and not is_k0s(site) and K0S_PLACE not in places
     edits_main_file = config is not None and not config.source.main_file_fields.isdisjoint(edited)
     if is_edited_by_hand and edits_main_file:
         yield INSTALLER_CAUTION  # An installer such as kubeadm can rewrite that file.

@@ -11,13 +11,19 @@ import re
 from attrs import evolve
 
 from memqos.kubelet.sources.flags.conversion import flag_name
-from memqos.placement.platforms import RANCHER_PLACE, is_rancher_file
+from memqos.placement.platforms import RANCHER_PLACE, is_k0s, is_rancher_file
 from memqos.placement.precedence import fields_to_set_as_flags
 from memqos.placement.site import Site
 from memqos.reporting.advice import Advice, Command, Step
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.kubelet import DECODING_ERRORS, FLAG_INVALID
 from memqos.reporting.rules.memory_qos import RESET_LEFTOVERS
+
+
+_ON_K0S = (
+    "On k0s, this change belongs in the node's worker profile, and needs a restart of the "
+    "controllers before the worker starts."
+)
 
 
 def place_setting(advice: Advice, setting: str, site: Site) -> Advice:
@@ -38,6 +44,8 @@ def where_to_set(setting: str, site: Site) -> str:
         return f"On {distribution.name}, change the --{flag} flag in {place}."
     if distribution.flags_file:  # k3s and RKE2 take a list of flags, in which a field is invalid.
         return f"On {distribution.name}, set {flag} in {distribution.place}." if flag else ""
+    if is_k0s(site) and setting not in fields_to_set_as_flags(site.config):
+        return _ON_K0S
 
     place = distribution.place_of(setting)
     if place is None:
@@ -58,7 +66,7 @@ def place_alternative(step: Step, site: Site) -> Step | None:
     distribution = site.distribution
     if not distribution.can_change(step.settings[0]):
         return None
-    places = (where_to_set(setting, site) for setting in step.settings)
+    places = dict.fromkeys(where_to_set(setting, site) for setting in step.settings)
     change = _join_sentences(step.description, *places)
     if distribution.rollout_resets_checkpoints:
         # No container survives such a rollout, so no cgroup is left with its old values.

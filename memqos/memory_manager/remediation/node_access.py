@@ -18,7 +18,7 @@ from memqos.kubelet.sources.flags.conversion import format_flag
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.remediation.talos import TalosNode
-from memqos.memory_manager.startup.inputs import ValidationInput, is_draft
+from memqos.memory_manager.startup.inputs import ValidationInput, is_draft, is_k0s_node
 from memqos.reporting.advice import Advice, AdviceType, Command, Step
 
 
@@ -92,6 +92,7 @@ class NodeAccess:
         edits_copy: Whether edits rely on supplied files or options that kubelet may not have.
             Even without `is_draft`, an edit of such a copy must still be brought to the node.
         distribution: The node's distribution.
+        is_k0s: Whether the node runs k0s, which has no `Distribution`.
         talos: What decides the steps if that is Talos.
         program: The command that starts memqos.
         arguments: The arguments with which memqos reads the same inputs again.
@@ -111,6 +112,7 @@ class NodeAccess:
     is_draft: bool = False
     edits_copy: bool = False
     distribution: Distribution = UPSTREAM
+    is_k0s: bool = False
     talos: TalosNode = Factory(TalosNode)
     program: tuple[str, ...] = ("memqos",)
     arguments: tuple[str, ...] = ()
@@ -131,6 +133,7 @@ def default_access(inputs: ValidationInput) -> NodeAccess:
         shows_flags=source.shows_flags,
         is_draft=is_draft(inputs),
         distribution=source.distribution,
+        is_k0s=is_k0s_node(inputs),
         talos=TalosNode(source.talos_version, inputs),
     )
 

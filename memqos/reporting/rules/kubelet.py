@@ -9,6 +9,12 @@ INSTALLER_CAUTION = CommonCaution(
     "An installer can rewrite kubelet's main configuration file, so make the change in the "
     "installer too. For kubeadm, use the kubelet-config ConfigMap or patches."
 )
+#: A controller of k0s 1.34 reads the worker profiles only when it starts. One that is stopped is
+#: left out, because an earlier step can have stopped it in order to stop its kubelet.
+K0S_RESTART = (
+    "Unless k0s uses dynamic configuration, restart its running controllers before the worker "
+    "starts. A controller that is also a worker will then restart its own kubelet."
+)
 STATIC_CAUTION = (
     "With the Memory Manager's Static policy, kubelet will not start unless reservedMemory and "
     "the checkpoint change too."

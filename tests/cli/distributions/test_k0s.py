@@ -154,6 +154,55 @@ def test_passed_profile_of_a_healthy_node_passes() -> None:
     assert "worker-profile" not in skipped(*arguments)
 
 
+@pytest.mark.usefixtures("captured_nodes")
+@pytest.mark.parametrize(
+    ("command", "numa_size"),
+    [
+        ("validate-checkpoint --root healthy", "250Mi"),  # The total is wrong.
+        ("validate-checkpoint --root healthy", "300Mi"),  # Only the checkpoint differs.
+        ("validate-checkpoint", "250Mi"),
+        ("reserve-memory --root healthy", "250Mi"),
+        ("reserve-memory --root healthy", "300Mi"),
+    ],
+)
+def test_controllers_restart_once_they_have_a_passed_profile(command: str, numa_size: str) -> None:
+    Path("k0s.yaml").write_text(PROFILE.replace("250Mi", numa_size))
+
+    screen = memqos(*command.split(), "--kubelet-config", "k0s.yaml").out
+
+    steps = " ".join(screen[screen.index(" 1. ") :].split())
+    before, after = steps.split("running controllers")
+    assert re.search("workerProfiles|worker profile", before)
+    assert "profile" not in after.lower()
+    assert "start kubelet on the node" in after.lower()
+    assert "kubeadm" not in screen
+
+
+@pytest.mark.usefixtures("captured_nodes")
+def test_undo_of_a_profile_restarts_the_controllers() -> None:
+    Path("k0s.yaml").write_text(PROFILE)
+
+    screen = memqos("validate-checkpoint", "--root", "healthy", "--kubelet-config", "k0s.yaml").out
+
+    undo, _ = screen.split("If you meant the change")
+    assert "controllers" in undo
+
+
+@pytest.mark.usefixtures("captured_nodes")
+def test_setting_without_an_edit_names_the_controllers() -> None:
+    screen = memqos("audit-cgroups", "--root", "qos", "-f", CAPTURES / "pods.json", *VERSION).out
+
+    assert re.search(r"(?s)MemoryQoS feature gate.*worker\s+profile.*controllers", screen)
+
+
+@pytest.mark.usefixtures("captured_nodes")
+def test_repair_of_a_drift_leaves_the_controllers_alone() -> None:
+    screen = memqos("validate-checkpoint", "--root", "drift", *VERSION).out
+
+    assert "rebaseline-checkpoint" in screen
+    assert "controller" not in screen
+
+
 @pytest.mark.sweep(keep=4)
 @in_each_format
 @pytest.mark.parametrize(
