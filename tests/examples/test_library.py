@@ -312,6 +312,6 @@ def test_copied_cgroups_with_new_inodes_are_not_treated_as_recreated(tmp_path: P
 def test_factor_in_configz_is_ambiguous_only_before_1_37(version: str, is_noted: bool) -> None:
     configz = {"kubeletconfig": {"memoryThrottlingFactor": 0.9}}
 
-    plan = plan_cgroups(configz, node_object("a", version))
+    plan = plan_cgroups(configz, node_object("a", version), proposed_version="1.38")
 
-    assert any("configz" in note.message for note in plan.report.notes) == is_noted
+    assert any(note.needs == "throttling-factor" for note in plan.report.notes) == is_noted
