@@ -123,10 +123,9 @@ def test_doctor_reads_the_version_and_each_configuration_once() -> None:
     [
         ("kubeadm", ['{"kubeletconfig": {"kubeReserved": {"memory": "1Mi"}}}'], "1Mi"),
         ("drop-ins", ['{"kubeletconfig": {"kubeReserved": {"memory": "1Mi"}}}'], "1Mi"),
-        ("kubeadm", [FILE, "--system-reserved=memory=3Gi"], "1Mi"),
+        ("kubeadm", [FILE, "KUBELET_EXTRA_ARGS=--system-reserved=memory=3Gi"], "1Mi"),
         ("drop-ins", [FILE, f"{HEAD}failSwapOn: false"], "1Mi"),
         ("kubeadm", [FILE, f"{HEAD}failSwapOn: false"], "512Mi"),
-        ("drop-ins", [FILE, "--system-reserved=memory=3Gi"], "512Mi"),
     ],
 )
 def test_configz_and_own_flags_or_drop_ins_replace_those_of_the_node(
@@ -134,7 +133,7 @@ def test_configz_and_own_flags_or_drop_ins_replace_those_of_the_node(
 ) -> None:
     host = Host(make_node(tmp_path, NODES[node]))
     # A file stands for the one of the same name on the node.
-    second_name = "kubelet" if given[-1].startswith("--") else "10.conf"
+    second_name = "kubelet" if "--" in given[-1] else "10.conf"
     files = dict(zip(["config.yaml", second_name], given, strict=False))
     write_files(tmp_path, files)
 

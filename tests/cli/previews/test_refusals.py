@@ -1,6 +1,7 @@
 """Passed files whose effect is uncertain are refused, and flags add up as in kubelet."""
 
 import json
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from tests.support.installations import (
     POLICY,
     SYSTEM,
     UNIT,
+    Node,
     config_text,
     gke,
     k3s,
@@ -29,6 +31,7 @@ from tests.support.nodes import write_files
 from tests.support.program import CommandResult, memqos
 
 
+K3S = "etc/rancher/k3s/config.yaml"
 BREAKING = {"kubeReserved": {"memory": "2Gi"}}
 NO_SUCH_GATE, OTHER_GATE = "--feature-gates=NoSuchGate=true", "--feature-gates=MemoryQoS=false"
 
@@ -148,6 +151,47 @@ def test_passed_file_cannot_make_memqos_read_another(
     assert "secret/a.conf" not in paths
 
 
+def k3s_without_main_file(flags: list[str], config: str, path: str = K3S) -> Node:
+    node = k3s(flags, config)._replace(generated={})
+    arguments = [*flags, "--kube-reserved=memory=512Mi"]
+    return node.plus({K3S: "disable: [traefik]"}).plus({path: kubelet_arg(arguments)})
+
+
+@pytest.mark.parametrize(
+    ("layout", "files"),
+    [
+        (kubeadm_deb, {"kubelet": extra_args()}),
+        (k3s_without_main_file, {"config.yaml": "write-kubeconfig-mode: 644"}),
+    ],
+)
+def test_file_without_flags_removes_those_of_the_node(layout: Any, files: dict[str, str]) -> None:
+    assert errors(on_node(files, layout=layout)) == ["policy-mismatch"]
+
+
+def test_renamed_list_of_k3s_replaces_the_one_file_that_has_a_list() -> None:
+    in_drop_in = partial(k3s_without_main_file, path=f"{K3S}.d/50-rancher.yaml")
+    files = {"next.yaml": kubelet_arg(["--max-pods=200"])}
+
+    assert errors(on_node(files, layout=in_drop_in)) == ["policy-mismatch"]
+    write_files(Path("node"), {K3S: kubelet_arg(["--v=2"])})
+    assert "one command" in refusal(pass_files("validate-checkpoint", files, "--root=node"))
+
+
+@pytest.mark.parametrize("name", ["kubelet", "10-pods.conf"])
+def test_mistake_in_a_file_of_the_node_is_located_and_corrected_there(name: str) -> None:
+    flags = [*FLAGS, "--config-dir=/etc/k.d"]
+    write_node(Path("node"), kubeadm_deb, HEALTHY._replace(flags=flags, running=flags))
+    wrong = "node/etc/k.d/90-factor.conf"
+    write_files(Path(), {wrong: config_text({"memoryThrottlingFactor": 90})})
+    text = extra_args(*flags) if name == "kubelet" else config_text({"maxPods": 9})
+
+    result = pass_files("validate-checkpoint", {name: text}, "--root=node")
+
+    finding = result.json["findings"][0]
+    targets = [step["place"] for step in finding["advice"]["steps"] if step["fields"]]
+    assert (finding["location"], targets) == ({"file": wrong, "line": 3}, [wrong])
+
+
 def test_snapshot_of_k3s_gets_a_hint_that_needs_neither_the_node_nor_kubelet() -> None:
     write_node(Path("node"), k3s, HEALTHY)
     memqos("snapshot", "--root=node", "--allow-incomplete", "node.tar")
@@ -215,6 +259,7 @@ MAIN, DROP_IN = {"main.yaml": config_text(FIELDS)}, {"20.conf": config_text({"ma
         (MAIN | DROP_IN, {"configz": json.dumps({"kubeletconfig": FIELDS})}, 0),
         (MAIN | DROP_IN, {"next.yaml": config_text(FIELDS)}, 3),
         (MAIN, DROP_IN, 3),
+        (DROP_IN, MAIN, 3),
         (MAIN, {"flags.env": extra_args(SYSTEM)}, 3),
     ],
 )

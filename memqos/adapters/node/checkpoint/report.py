@@ -94,7 +94,8 @@ def report_node(
         return report_log(diagnosis, inputs.image, node_context(inputs, program))
     result = result or predict_startup(inputs.validation, first_start=first_start)
     draft = report_validation(inputs.validation, result, node_context(inputs, program))
-    sources = read_setting_sources(inputs.names.config_files, inputs.host)
+    edited = inputs.site.files.content if inputs.site.files else None
+    sources = read_setting_sources(inputs.names.config_files, inputs.host, edited)
     findings = [locate_setting(finding, *sources) for finding in draft.report.findings]
     risk = draft.reboot_risk and locate_setting(draft.reboot_risk, *sources)
     draft = evolve(draft, report=evolve(draft.report, findings=findings), reboot_risk=risk)

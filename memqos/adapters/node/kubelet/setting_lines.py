@@ -34,12 +34,15 @@ _OTHER_KIND = re.compile(rf"(?mi)^kind: {_OTHER_COMPONENT}Config")
 
 
 def read_setting_sources(
-    names: Sequence[str], host: Host
+    names: Sequence[str], host: Host, edited: ConfigFragment | None
 ) -> tuple[dict[str, str], Collection[str]]:
-    """Return the text of each given file, or else of the node's, and the fields that flags set."""
+    """Return the text of each file in merge order, and the fields that flags set.
+
+    `edited` is the content of the files to edit, if the user passed `names`.
+    """
     try:
         if names:
-            return read_config_texts(names), ()
+            return _passed_sources(names, host, edited or ConfigFragment())
         source, config = find_node_config(host) or ("", ConfigFragment())
     except MemqosError:  # a file changed after it was validated
         return {}, ()
@@ -49,6 +52,18 @@ def read_setting_sources(
         position = 0 if config.distribution.flags_file else len(paths)
         paths.insert(position, source.removeprefix(root))
     return {host.display(path): host.find_text(path) for path in paths}, config.flags
+
+
+def _passed_sources(
+    names: Sequence[str], host: Host, edited: ConfigFragment
+) -> tuple[dict[str, str], Collection[str]]:
+    """Add the node's files that remain beside the passed ones, since they can have the mistake."""
+    paths = [path for path in edited.node_files if not path.endswith(_RANCHER_DEFAULTS)]
+    texts = read_config_texts(names) | {host.display(path): host.find_text(path) for path in paths}
+    merged_files = [
+        place.rpartition(" of ")[2] for place in edited.fields_by_file
+    ]  # .spec of FILE
+    return {name: texts[name] for name in merged_files if name in texts} | texts, edited.flags
 
 
 def locate_setting(finding: Finding, texts: Mapping[str, str], flags: Collection[str]) -> Finding:

@@ -23,13 +23,15 @@ from memqos.errors import InputError
 from memqos.kubelet.sources.flags.arguments import FileRole
 from memqos.kubelet.sources.flags.conversion import flag_name
 from memqos.kubelet.sources.node.sources import NodeSources
-from memqos.kubelet.sources.settings.fragment import ConfigFragment, includes_flags
+from memqos.kubelet.sources.settings.fragment import ConfigFragment
+from memqos.kubelet.sources.settings.overrides import walk_order
 from memqos.kubelet.sources.settings.passed_files import (
     OR_CONFIGZ,
     Part,
     PassedFile,
     ask_for_command_line,
     flag_entries,
+    has_command_line,
     merge_files,
     select_files,
 )
@@ -51,19 +53,19 @@ def place_files(node: NodeSources, files: Sequence[PassedFile]) -> NodeSources:
     """
     _require_distinct_names(select_files(files, Part.MAIN_FILE))
     _require_distinct_names(select_files(files, Part.FLAGS, Part.COMMAND_LINE))
-    has_flags = any(includes_flags(file.fragment) for file in files)
+    has_flags = any(file.has_flags for file in files)
     if has_flags:
         node = _place_flags(node, files)
 
     # A second main file is merged over the first. Among drop-ins, only its name could place it.
     main_files = select_files(files, Part.MAIN_FILE)
     has_unnamed_drop_in = len(main_files) > 1 and node.overrides.drop_ins
-    if has_unnamed_drop_in or select_files(files, Part.DROP_IN, Part.DIRECTORY):
+    if has_unnamed_drop_in or select_files(files, Part.DROP_IN, Part.IN_DIRECTORY):
         node = _place_drop_ins(node, files)
 
     if not main_files and node.file and not node.shows_main_file:
         hint = ask_for_command_line(node.is_rancher) if has_flags else _ASK_FOR_DIRECTORY
-        raise InputError(f"memqos cannot read kubelet's main file from this input. {hint}")
+        raise InputError(f"kubelet's main file is neither passed nor in the node's files. {hint}")
     return node._replace(is_merged=False)
 
 
@@ -81,11 +83,6 @@ def _place_flags(node: NodeSources, files: Sequence[PassedFile]) -> NodeSources:
     """Replace all of the node's flags, which also say which files kubelet reads."""
     given = merge_files(files)
     named = {item.role: item.path for file in files for item in file.fragment.referenced_files}
-    has_command_line = bool(select_files(files, Part.COMMAND_LINE))
-    if not has_command_line and _would_lose_flags(node, given, named):
-        problem = "memqos cannot tell which of the node's flags the passed ones replace"
-        raise InputError(f"{problem}. {ask_for_command_line(node.is_rancher)}")
-
     # The flags may come from a pull request, so they must not make memqos read any other file.
     own_files = (node.file if node.shows_main_file else None, node.directory)
     unread = {
@@ -95,12 +92,20 @@ def _place_flags(node: NodeSources, files: Sequence[PassedFile]) -> NodeSources:
         problem = f"kubelet would also read {format_names(unread)}, which you did not pass"
         raise InputError(f"{problem}. {ask_for_command_line(node.is_rancher)}")
 
+    if not has_command_line(files) and _would_lose_flags(node, given, named):
+        problem = "the passed flags do not have the name of one of the node's files"
+        if node.is_merged:
+            problem = "a snapshot does not show which of its flags the passed ones replace"
+        raise InputError(f"{problem}. {ask_for_command_line(node.is_rancher)}")
+
     node = node._replace(overrides=node.overrides.replace_flags(given))
-    if (has_command_line or given.is_pool) and FileRole.MAIN not in named:
+    if (has_command_line(files) or given.is_pool) and FileRole.MAIN not in named:
         node = node._replace(file=None)
     if FileRole.DROP_INS in named:
         return node._replace(directory=named[FileRole.DROP_INS].strip("/"))
-    if has_command_line and not given.flags_setting:  # k3s and RKE2 add --config-dir themselves.
+    if (
+        has_command_line(files) and not given.flags_setting
+    ):  # k3s and RKE2 add --config-dir themselves.
         return node._replace(overrides=node.overrides.replace_drop_ins(None), directory=None)
     return node
 
@@ -116,19 +121,18 @@ def _would_lose_flags(
     if has_config_dir and FileRole.DROP_INS not in named:
         return True
     own, passed = flag_entries(command.flags), flag_entries(given.flags)
-    if given.is_pool:  # The user has edited the whole list of k3s or RKE2, so values can differ.
+    if given.is_pool and node.is_merged:  # It is the edited list of k3s or RKE2, with new values.
         return not own.keys() <= passed.keys()
     return any(passed.get(entry) != value for entry, value in own.items())
 
 
 def _place_drop_ins(node: NodeSources, files: Sequence[PassedFile]) -> NodeSources:
     """Replace the node's directory, or put each lone drop-in among the node's."""
-    passed = select_files(files, Part.DROP_IN, Part.DIRECTORY)
-    has_command_line = bool(select_files(files, Part.COMMAND_LINE))
-    if node.is_rancher and not (has_command_line and node.directory):
+    passed = select_files(files, Part.DROP_IN, Part.IN_DIRECTORY)
+    if node.is_rancher and not (has_command_line(files) and node.directory):
         raise _rancher_refusal(node)
     reads_no_drop_ins = node.overrides.drop_ins is None and not node.directory
-    if reads_no_drop_ins and has_command_line:
+    if reads_no_drop_ins and has_command_line(files):
         note = (
             "this command line has no --config-dir, so kubelet will not read the passed drop-ins"
         )
@@ -141,12 +145,13 @@ def _place_drop_ins(node: NodeSources, files: Sequence[PassedFile]) -> NodeSourc
         )
 
     require_kubelet_order(files)
-    for file in select_files(files, Part.MAIN_FILE)[1:]:
-        raise InputError(f"{file.path} is not named like a drop-in (*.conf). {_ASK_FOR_DIRECTORY}")
-    by_name = {} if select_files(files, Part.DIRECTORY) else _own_drop_ins(node, passed)
+    if len(main_files := select_files(files, Part.MAIN_FILE)) > 1:
+        problem = f"{main_files[1].path} is not named like a drop-in (*.conf)"
+        raise InputError(f"{problem}. {_ASK_FOR_DIRECTORY}")
+    by_name = {} if select_files(files, Part.IN_DIRECTORY) else _own_drop_ins(node, passed)
     by_name |= {file.name: file.fragment for file in passed}
-    drop_ins = [by_name[name] for name in sorted(by_name, key=_walk_order)]
-    return node._replace(overrides=node.overrides.replace_drop_ins(drop_ins))
+    drop_ins = [by_name[name] for name in sorted(by_name, key=walk_order)]
+    return node._replace(name=passed[-1].path, overrides=node.overrides.replace_drop_ins(drop_ins))
 
 
 def _own_drop_ins(node: NodeSources, lone: Sequence[PassedFile]) -> dict[str, ConfigFragment]:
@@ -162,25 +167,21 @@ def _own_drop_ins(node: NodeSources, lone: Sequence[PassedFile]) -> dict[str, Co
     in_subdirectories = {posixpath.basename(name) for name in by_name if "/" in name}
     for file in lone:
         if not knows_names or file.name in in_subdirectories:
-            problem = f"memqos cannot tell where {file.path} belongs among the node's drop-ins"
+            problem = f"the place of {file.path} among the node's drop-ins is not certain"
             raise InputError(f"{problem}. {_ASK_FOR_DIRECTORY}")
     return by_name
 
 
 def require_kubelet_order(files: Sequence[PassedFile]) -> None:
     """Raise InputError unless the main file comes first, and then each drop-in once, by name."""
-    with_fields = select_files(files, Part.MAIN_FILE, Part.DROP_IN, Part.DIRECTORY)
+    with_fields = select_files(files, Part.MAIN_FILE, Part.DROP_IN, Part.IN_DIRECTORY)
     drop_ins = list(dropwhile(lambda file: file.part is Part.MAIN_FILE, with_fields))
     for earlier, later in zip(drop_ins, drop_ins[1:]):
-        if later.part is Part.MAIN_FILE or _walk_order(later.name) <= _walk_order(earlier.name):
+        if later.part is Part.MAIN_FILE or walk_order(later.name) <= walk_order(earlier.name):
             raise InputError(
                 f"kubelet would not read {later.path} after {earlier.path}, because it reads its "
                 f"main file first, and then each drop-in once, by name. {_ASK_FOR_DIRECTORY}"
             )
-
-
-def _walk_order(name: str) -> list[str]:
-    return name.split("/")  # depth-first and by name, as Go's filepath.WalkDir
 
 
 def require_effect(
@@ -195,10 +196,10 @@ def require_effect(
     for file in files:
         if file.part is Part.MAIN_FILE and old_main_file and not edited.file:
             raise InputError(f"without --config, kubelet would not read {file.path}. {hint}")
-        for field in sorted(file.fragment.flags.keys() - edited.overrides.command.flags.keys()):
+        if unused := file.fragment.flags.keys() - edited.overrides.command.flags.keys():
             raise InputError(
-                f"the node's files do not show that kubelet would get --{flag_name(field)} from "
-                f"{file.path}. {hint}"
+                f"the node's files do not show that kubelet would get --{flag_name(min(unused))} "
+                f"from {file.path}. {hint}"
             )
 
 

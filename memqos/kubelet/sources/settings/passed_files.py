@@ -37,7 +37,7 @@ class Part(Enum):
 
     MAIN_FILE = auto()  # This includes configz, most node pools, and Talos' patches.
     DROP_IN = auto()  # It was passed by itself.
-    DIRECTORY = auto()  # It is a drop-in in a passed directory.
+    IN_DIRECTORY = auto()  # It is a drop-in in a passed directory.
     FLAGS = auto()  # It has one file's share of the command line.
     COMMAND_LINE = auto()
 
@@ -51,23 +51,33 @@ class PassedFile(NamedTuple):
     data: bytes
     fragment: ConfigFragment
 
+    @property
+    def has_flags(self) -> bool:
+        """Whether it shows flags, even if none. kubeadm's file can have them beside the fields."""
+        return self.fragment.is_flags_only or includes_flags(self.fragment)
+
 
 def identify_part(
     path: str, fragment: ConfigFragment, main_files: Collection[str], *, is_in_directory: bool
 ) -> Part:
     """Return what a file stands for. `main_files` are paths that are known to be no drop-ins."""
-    if not fragment.describes_file:
+    if fragment.is_flags_only:
         # The command line of EKS' bootstrap.sh lacks the settings that this script adds.
         is_complete = fragment.is_whole_command and not fragment.added_reservations
         return Part.COMMAND_LINE if is_complete else Part.FLAGS
     if is_in_directory:
-        return Part.DIRECTORY
+        return Part.IN_DIRECTORY
     return Part.DROP_IN if is_drop_in(path, main_files) else Part.MAIN_FILE
 
 
 def select_files(files: Sequence[PassedFile], *parts: Part) -> list[PassedFile]:
     """Return the files that stand for any of `parts`, in the order in which they were passed."""
     return [file for file in files if file.part in parts]
+
+
+def has_command_line(files: Sequence[PassedFile]) -> bool:
+    """Return whether one of the files is kubelet's whole command line."""
+    return any(file.part is Part.COMMAND_LINE for file in files)
 
 
 def merge_files(files: Sequence[PassedFile]) -> ConfigFragment:
@@ -101,10 +111,9 @@ def _add_up_flags(files: Sequence[PassedFile]) -> dict[str, Any]:
         for earlier in earlier_files:
             _require_same_entries(earlier, file)
         earlier_files.append(file)
-        # A whole command line already has the flags of a file that is passed beside it.
-        may_repeat = bool(select_files(earlier_files, Part.COMMAND_LINE))
         for field, value in file.fragment.flags.items():
-            if may_repeat and isinstance(value, list):
+            # A whole command line already has the items of a file that is passed beside it.
+            if isinstance(value, list) and has_command_line(earlier_files):
                 totals[field] = value
             else:
                 totals[field] = add_flag_value(totals.get(field), value)
@@ -167,7 +176,7 @@ def _stands_for(file: PassedFile, reference: ReferencedFile) -> bool:
     if fragment.shows_defaults:  # configz has the result of all files.
         return True
     if reference.role is FileRole.DROP_INS:
-        return file.part is Part.DIRECTORY
+        return file.part is Part.IN_DIRECTORY
     # A node pool is only the input from which a platform generates the main file.
     is_whole_file = file.part is Part.MAIN_FILE and not (fragment.is_partial or fragment.is_pool)
     if reference.role is FileRole.MAIN and is_whole_file:
@@ -187,14 +196,14 @@ def require_replacement(current: Sequence[PassedFile], proposed: Sequence[Passed
     is_complete = fragment.shows_defaults or (has_all_flags and not fragment.referenced_files)
     if is_complete or fragment.is_talos:
         return
-    if all(file.part is Part.DIRECTORY for file in (*current, *proposed)):
+    if all(file.part is Part.IN_DIRECTORY for file in (*current, *proposed)):
         return
-    if len(current) > 1 or current[0].part is Part.DIRECTORY:
-        problem = "memqos cannot tell which of the current files this one replaces"
-    elif new.part is not current[0].part and new.part is not Part.MAIN_FILE:
-        problem = (
-            f"this file has only a part of the settings, so it cannot replace {current[0].path}"
-        )
+    old = current[0]
+    replaces_flags = new.part is Part.MAIN_FILE and old.fragment.is_flags_only
+    if len(current) > 1:
+        problem = "this file can replace only one of the current files"
+    elif new.part is not old.part and not replaces_flags:
+        problem = f"this file is for another part of kubelet's configuration than {old.path}"
     else:
         return
     raise InputError(

@@ -17,7 +17,7 @@ from memqos.adapters.node.kubelet.sources.selection import next_sources
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.sources.node.preview import require_effect
 from memqos.kubelet.sources.node.sources import NodeSources
-from memqos.kubelet.sources.settings.fragment import KIND, includes_flags
+from memqos.kubelet.sources.settings.fragment import KIND
 from memqos.kubelet.sources.settings.passed_files import Part, PassedFile, select_files
 
 
@@ -29,7 +29,7 @@ def sources_with_flag_files(host: Host, files: Sequence[PassedFile]) -> NodeSour
     Raises:
         MemqosError: The node cannot be read with these files, or kubelet would not use one.
     """
-    with_flags = [file for file in files if includes_flags(file.fragment)]
+    with_flags = [file for file in files if file.has_flags]
     if not with_flags or not all(map(_can_be_copied, with_flags)):
         return None
 
@@ -66,17 +66,15 @@ def _can_be_copied(file: PassedFile) -> bool:
 
 def _find_original(host: Host, file: PassedFile, known_paths: Collection[str]) -> list[str]:
     """Return the paths of the one file that `file` replaces, such as below /lib and /usr/lib."""
-    names = [file.name]
-    if file.fragment.is_pool:  # Under any name, this is the configuration of k3s or RKE2.
-        names.append("config.yaml")
-    for name in names:
-        named = [path for path in known_paths if posixpath.basename(path) == name]
-        texts = {path: host.find_text(path) for path in named if host.has_file(path)}
-        # kubeadm's main file is also called config.yaml.
-        paths = [path for path, text in texts.items() if KIND not in text]
-        if paths:
-            return paths if len({texts[path] for path in paths}) == 1 else []
-    return []
+    # A process can make a read of its own files block, and they are not for editing anyway.
+    candidates = (path for path in known_paths if not path.startswith("proc/"))
+    texts = {path: host.find_text(path) for path in candidates if host.has_file(path)}
+    named = [path for path in texts if posixpath.basename(path) == file.name]
+    paths = [path for path in named if KIND not in texts[path]]  # kubeadm has a config.yaml too.
+    if not paths and file.fragment.is_pool:  # Under any name, this is the list of k3s or RKE2.
+        documents = [path for path in texts if path.endswith((".yaml", ".yml"))]
+        paths = [path for path in documents if "kubelet-arg" in texts[path]]
+    return paths if len({texts[path] for path in paths}) == 1 else []
 
 
 class _EditedHost(Host):
