@@ -24,7 +24,7 @@ _REQUIRED_BY = {
     "reservedMemory": "memoryManagerPolicy",
     "topologyManagerPolicyOptions": "topologyManagerPolicy",
 }
-_OTHER_COMPONENT = r"(?:kube-?)?(?:api-?server|controller-?manager|scheduler|proxy)"
+_OTHER_COMPONENT = r"(?:kube-?)?(?:api-?server|(?:cloud-)?controller-?manager|scheduler|proxy)"
 #: A key such as "apiServer:" or "kube-proxy-arg:", and the entries and comments below it.
 _OTHER_SECTION = re.compile(
     rf"""(?mi)^( *)"?{_OTHER_COMPONENT}(?:-arg\+?)?"?:.*(?:\n(?:\1(?: |- ).*|\r?$|#.*))*"""

@@ -17,6 +17,7 @@ GATES = "feature-gates: MemoryQoS=true\n"
         f"kubeScheduler:\n  {GATES}",
         '  "proxy": {\n    "feature-gates": "MemoryQoS=true"\n  }\n',
         "kube-apiserver-arg:\n- feature-gates=MemoryQoS=true\n",
+        "kube-cloud-controller-manager-arg:\n- feature-gates=MemoryQoS=true\n",
         "kube-controller-manager-arg+: [feature-gates=MemoryQoS=true]\n",
         f"---\nkind: KubeAPIServerConfig\nextraArgs:\n  {GATES}---\n",
         "---\nfeatureGates: {MemoryQoS: true}\nkind: KubeProxyConfiguration\n---\n",
