@@ -47,8 +47,8 @@ def active_swap_error(config: KubeletConfig) -> Finding | None:
         explanation="Allow kubelet to start with swap.",
         side_effects=("Swap will stay on, so system daemons might be swapped out.",),
         alternative=Step(
-            "Instead of changing failSwapOn, you can turn swap off, keep it off at boot, and "
-            "restart kubelet. Swapped pages will move to memory, so first check that they fit."
+            "Instead of changing failSwapOn, you can turn swap off and keep it off at boot. "
+            "Swapped pages will move to memory, so first check that they fit."
         ),
     )
 

@@ -672,3 +672,5 @@ def test_turning_swap_off_is_still_offered_if_one_fix_also_repairs_a_drift(tmp_p
     screen = " ".join(memqos("validate-checkpoint", "--root", root).out.split())
 
     assert "The steps above also correct this error. Instead of changing failSwapOn" in screen
+    # A restart would fail until the checkpoint is repaired, so only the steps may ask for one.
+    assert "restart" not in screen.partition("Instead of changing failSwapOn")[2].lower()
