@@ -93,6 +93,9 @@ def before_upgrade(inputs: ValidationInput) -> ValidationInput:
 
     The node may not have that configuration yet. By the newer rules, the update could be in a
     format that the node's kubelet cannot read, or overwrite the copy of the state that it uses.
+
+    This is not part of `for_repair`, which also serves to predict kubelet's start with a corrected
+    configuration. That start runs the newer image.
     """
     if inputs.config is None or not upgraded_version(inputs.config, inputs.kubelet_version):
         return inputs
