@@ -185,7 +185,7 @@ def selects(pattern: object, names: Collection[str]) -> bool:
         return False
 
 
-def is_usual_pattern(pattern: object) -> bool:
+def is_supported_pattern(pattern: object) -> bool:
     """Return whether `selects` understands a pattern. It cannot tell what ``db-.+`` matches."""
     globs = _as_globs(str(pattern))
     # Each glob must be a name with wildcards, such as "web-*" or "db.v2".

@@ -97,12 +97,12 @@ def _namespace_doubts(pods: Sequence[KillablePod], protected: Collection[str]) -
 def _unknown_if_patched(
     pod: KillablePod, patches: Sequence[FluxPatch], protected: Collection[str]
 ) -> KillablePod:
-    """Withdraw the claim that Talos spares a protected pod if one of `patches` mentions it."""
+    """Withdraw the claim that Talos spares a protected pod if a patch may apply to it."""
     # `eligible` is True if Talos can kill the pod, False if it cannot, and None if that is
     # unknown.
     if pod.eligible is not False or not any(map(pod.matches, protected)):
         return pod
-    if files := {patch.file for patch in patches if patch.mentions(_object_name(pod))}:
+    if files := {patch.file for patch in patches if patch.may_apply_to(_object_name(pod))}:
         reason = f"a Flux patch in {min(files)} might change the containers of {pod.name}"
         return evolve(pod, eligible=None, reason=reason)
     return pod
