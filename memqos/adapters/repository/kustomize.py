@@ -65,13 +65,10 @@ def render_kustomization(kustomization: Kustomization, stop: Event) -> bytes:
 
 def _most_serious_error(kustomization: Kustomization) -> InputError:
     """Choose the problem to report. A remote base must not excuse an unsafe or invalid file."""
-    render_errors = []
-    for problem, cause in kustomization.problems.items():
-        message = _refusal_message(kustomization, problem)
-        if cause is None:
-            return InputError(message)
-        render_errors.append(RenderError(message, cause))
-    return render_errors[0]
+    # A problem without a cause is unsafe or invalid. Among equals, `min` takes the first.
+    problem, cause = min(kustomization.problems.items(), key=lambda item: item[1] is not None)
+    message = _refusal_message(kustomization, problem)
+    return InputError(message) if cause is None else RenderError(message, cause)
 
 
 def _refusal_message(kustomization: Kustomization, problem: str) -> str:
