@@ -152,18 +152,12 @@ def _check_min_equals_max(
     pod_cgroup, *container_cgroups = cgroups
     # Init containers exit before the others start, so only the largest phase counts.
     protected = to_bytes(largest_phase(pod.containers, requests=True))
+    at_limit: list[Container] = []
     if "memory.min" in pod_cgroup.files and _reaches_limit(plan, pod_cgroup, protected):
-        reason = "A container requests its whole memory limit"
+        reason = "A container requests its whole memory limit, so"
         if pod.limits and pod.limits.memory:
-            reason = "The containers request the whole pod-level memory limit"
-        yield Finding(
-            rule=rules.MIN_EQUALS_MAX,
-            severity=Severity.WARNING,
-            message=f"{reason}, so {FILE_CACHE_KILL}.",
-            pod=pod.path,
-            advice=lower_min(plan, pod),
-        )
-    elif (plan.node.runtime or "").startswith("cri-o"):
+            reason = "The containers request the whole pod-level memory limit, so"
+    else:
         # crun runs a container in a child of its cgroup, and gives both the same memory.min. A
         # Node names only CRI-O, which can also be configured to use runc.
         at_limit = [
@@ -171,16 +165,20 @@ def _check_min_equals_max(
             for container, cgroup in zip(pod.containers, container_cgroups)
             if _reaches_limit(plan, cgroup, _planned_bytes(cgroup, "memory.min"))
         ]
-        if at_limit:
-            yield Finding(
-                rule=rules.MIN_EQUALS_MAX,
-                severity=Severity.WARNING,
-                message="A container requests its whole memory limit. With crun, which is "
-                f"CRI-O's default runtime, {FILE_CACHE_KILL}.",
-                pod=pod.path,
-                evidence={"container": at_limit[0].name},
-                advice=lower_min(plan, pod, only=at_limit),
-            )
+        if not at_limit or not (plan.node.runtime or "").startswith("cri-o"):
+            return
+        reason = (
+            "A container requests its whole memory limit. With crun, which is CRI-O's default "
+            "runtime,"
+        )
+    yield Finding(
+        rule=rules.MIN_EQUALS_MAX,
+        severity=Severity.WARNING,
+        message=f"{reason} {FILE_CACHE_KILL}.",
+        pod=pod.path,
+        evidence={"container": at_limit[0].name} if at_limit else {},
+        advice=lower_min(plan, pod, only=at_limit),
+    )
 
 
 def _reaches_limit(plan: Plan, cgroup: PlannedCgroup, protected_bytes: int) -> bool:
