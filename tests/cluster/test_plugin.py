@@ -370,7 +370,7 @@ def test_plan_treats_the_old_default_factor_as_unset(cluster: ControlPlane) -> N
     result = plugin(cluster, "plan-cgroups --node node-3 --diff-version 1.37 -o json")
 
     assert result.json["memoryThrottlingFactor"] is None
-    assert "assumes that memoryThrottlingFactor 0.9" in result.err
+    assert "throttling-factor" in [note["needs"] for note in result.json["notes"]]
 
 
 def test_list_killable_shows_nodes_and_a_total(cluster: ControlPlane) -> None:
