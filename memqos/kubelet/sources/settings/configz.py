@@ -12,6 +12,12 @@ from memqos.kubelet.feature_gates import is_upstream_gate
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
 
 
+FACTOR_ASSUMED_UNSET = (
+    "this result assumes that memoryThrottlingFactor is not set, because before 1.37, configz "
+    f"shows {ALPHA_FACTOR} either way"
+)
+
+
 def parse_configz(
     response: object, minor_version: int | None, *, keeps_factor: bool = False
 ) -> ConfigFragment:
@@ -39,10 +45,7 @@ def parse_configz(
     notes = []
     if not keeps_factor and is_default_factor(config.get("memoryThrottlingFactor"), minor_version):
         del config["memoryThrottlingFactor"]
-        notes.append(
-            f"this result assumes that memoryThrottlingFactor {ALPHA_FACTOR} is kubelet's "
-            "default, and is not set explicitly"
-        )
+        notes.append(FACTOR_ASSUMED_UNSET)
     # kubelet has already merged its flags, drop-ins and defaults.
     return ConfigFragment(fields=config, notes=tuple(notes), is_merged=True)
 
