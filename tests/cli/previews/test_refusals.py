@@ -2,6 +2,7 @@
 
 import json
 from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ from tests.support.installations import (
     FIELDS,
     FLAGS,
     HEALTHY,
+    NUMA,
     PAUSE,
     POLICY,
     SYSTEM,
@@ -28,6 +30,7 @@ from tests.support.installations import (
     write_node,
 )
 from tests.support.nodes import write_files
+from tests.support.processes import add_process
 from tests.support.program import CommandResult, memqos
 
 
@@ -69,6 +72,20 @@ def test_file_of_flags_is_checked_for_removed_flags() -> None:
     files = {"kubelet": extra_args(*FLAGS, PAUSE)}
 
     assert errors(on_node(files, "--kubelet-version=1.35")) == ["flag-invalid"]
+
+
+def test_file_of_flags_is_placed_while_processes_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    pids, list_directory = count(2000), Host.list
+
+    def start_process(host: Host, path: str) -> list[str]:
+        if path == "proc":
+            add_process(Path("node"), next(pids), "sleep")
+        return list_directory(host, path)
+
+    monkeypatch.setattr(Host, "list", start_process)
+    flags = [POLICY, "--system-reserved=memory=2Gi", NUMA]
+
+    assert errors(on_node({"kubelet": extra_args(*flags)})) == ["reserved-memory-invalid"]
 
 
 @pytest.mark.parametrize("text", [NO_SUCH_GATE, variable("KUBELET_ARGS", [NO_SUCH_GATE])])

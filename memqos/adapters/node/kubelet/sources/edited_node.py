@@ -91,22 +91,30 @@ class _EditedHost(Host):
         self.copies: dict[str, PassedFile] = {}
         self.known_paths: set[str] = set()
         self.has_denied_read = False
+        self._listings: dict[str, list[str]] = {}
 
-    def read(self, path: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
-        if path in self.copies:
-            return self.copies[path].data
+    def _require_known(self, path: str) -> None:
         if not self.copies:
             self.known_paths.add(path)
         elif path not in self.known_paths and self._host.exists(path):
             self.has_denied_read = True
-            raise HostIOError(self.display(path), "only a passed file names this one")
+            raise HostIOError(self.display(path), "only a passed file names this path")
+
+    def read(self, path: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
+        if path in self.copies:
+            return self.copies[path].data
+        self._require_known(path)
         return self._host.read(path, limit=limit)
+
+    def list(self, path: str) -> list[str]:
+        self._require_known(path)
+        # A process that has started since the first listing of /proc would have unknown paths.
+        if path not in self._listings:
+            self._listings[path] = self._host.list(path)
+        return self._listings[path]
 
     def display(self, path: str) -> str:
         return self.copies[path].path if path in self.copies else self._host.display(path)
-
-    def list(self, path: str) -> list[str]:
-        return self._host.list(path)
 
     def exists(self, path: str) -> bool:
         return self._host.exists(path)
