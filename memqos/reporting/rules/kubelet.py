@@ -9,8 +9,9 @@ INSTALLER_CAUTION = CommonCaution(
     "An installer can rewrite kubelet's main configuration file, so make the change in the "
     "installer too. For kubeadm, use the kubelet-config ConfigMap or patches."
 )
-#: A controller of k0s 1.34 reads the worker profiles only when it starts. One that is stopped is
-#: left out, because an earlier step can have stopped it in order to stop its kubelet.
+#: A controller of k0s 1.34 reads the worker profiles only when it starts. The text says "running"
+#: because an earlier step may have stopped a controller that is also the worker. Restarting that
+#: one would start kubelet before its checkpoint is moved.
 K0S_RESTART = (
     "Unless k0s uses dynamic configuration, restart its running controllers before the worker "
     "starts. A controller that is also a worker will then restart its own kubelet."
