@@ -15,11 +15,9 @@ from attrs import evolve
 from memqos.base.distributions import TALOS, UPSTREAM
 from memqos.placement.places import PlacedEdit, choose_places, describe_place, places_without_files
 from memqos.placement.platforms import (
-    K0S_PLACE,
     RANCHER_PLACE,
     clear_k0s_presets,
     describe_unavailable,
-    edits_k0s_profile,
     is_k0s,
     place_of_removed_gates,
     sized_reservation,
@@ -47,7 +45,8 @@ def place_edits(advice: Advice, site: Site) -> Advice:
     steps: list[Step] = []
     for step in advice.steps:
         steps += _place_step(step, site, may_name_files=may_name_files)
-    steps = _with_k0s_restart(steps, site)
+    if is_k0s(site):
+        steps = _with_k0s_restart(steps)
 
     sentences = (advice.explanation, *describe_unavailable(fields, site.distribution))
     effects = (*advice.side_effects, *_cautions(fields, steps, site))
@@ -87,13 +86,13 @@ def _adapt_to_platform(fields: Mapping[str, object], site: Site) -> Mapping[str,
     return fields
 
 
-def _with_k0s_restart(steps: list[Step], site: Site) -> list[Step]:
+def _with_k0s_restart(steps: list[Step]) -> list[Step]:
     """Follow the last edit of a worker profile with the restart of the controllers."""
     restart = Step(K0S_RESTART)
     if restart in steps:  # It follows a later step, which brings a passed file to the controllers.
         return steps
     for index, step in reversed(list(enumerate(steps))):
-        if step.edit and edits_k0s_profile(step.edit, site):
+        if step.edit and not step.edit.as_flags:  # A worker profile has only fields.
             return [*steps[: index + 1], restart, *steps[index + 1 :]]
     return steps
 
@@ -102,7 +101,7 @@ def _cautions(edited: Collection[str], steps: Sequence[Step], site: Site) -> Ite
     """Yield what can overwrite the placed edits, and what their rollout will cause."""
     config, distribution = site.config, site.distribution
     places = {step.edit.target for step in steps if step.edit}
-    is_edited_by_hand = distribution == UPSTREAM and not is_k0s(site) and K0S_PLACE not in places
+    is_edited_by_hand = distribution == UPSTREAM and not is_k0s(site)
     edits_main_file = config is not None and not config.source.main_file_fields.isdisjoint(edited)
     if is_edited_by_hand and edits_main_file:
         yield INSTALLER_CAUTION  # An installer such as kubeadm can rewrite that file.

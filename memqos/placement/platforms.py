@@ -17,7 +17,6 @@ from memqos.base.distributions import K0S_PRESETS, Distribution
 from memqos.base.wording import join_words
 from memqos.kubelet.config import KubeletConfig
 from memqos.placement.site import Site
-from memqos.reporting.advice import Edit
 
 
 # Matches "/etc/rancher/rke2/config.yaml.d/50-rancher.yaml" and "kubelet-arg of 50-rancher.yaml".
@@ -45,12 +44,6 @@ def shows_k0s(main_file: str, root_dir: str | None = None) -> bool:
 def is_k0s(site: Site) -> bool:
     """Return whether k0s generates the configuration that was read."""
     return site.config is not None and site.config.source.is_k0s
-
-
-def edits_k0s_profile(edit: Edit, site: Site) -> bool:
-    """Return whether a placed edit is for the node's worker profile, or for a passed one."""
-    has_passed_profile = site.config is not None and is_k0s(site) and site.config.source.is_pool
-    return edit.target == K0S_PLACE or (has_passed_profile and not edit.as_flags)
 
 
 def clear_k0s_presets(fields: Mapping[str, object]) -> dict[str, object]:

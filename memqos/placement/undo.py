@@ -20,7 +20,7 @@ from memqos.base.wording import join_words
 from memqos.kubelet.config import with_source
 from memqos.kubelet.sources.flags.conversion import flag_name
 from memqos.placement.places import PlacedEdit, choose_places, describe_place
-from memqos.placement.platforms import edits_k0s_profile
+from memqos.placement.platforms import is_k0s
 from memqos.placement.precedence import KUBELET_FLAGS, flags_in
 from memqos.placement.site import Site
 from memqos.placement.syntax import edit_lines
@@ -42,7 +42,7 @@ def place_undo(advice: Advice, site: Site) -> Advice:
     steps = [step for edit in edits for step in _value_steps(edit, site)]
     named_target = edits[0].edit.target if len(edits) == 1 else None
     steps += [_place_sentence(step, site, named_target) for step in undo.steps]
-    if _restores_k0s_profile(undo, site):
+    if is_k0s(site) and not _restores_only_flags(undo, site):
         steps.append(UndoStep(K0S_RESTART))
     placed = evolve(undo, fields={}, steps=tuple(steps))
     # The explanation quotes the undo, followed by the advice for a change that was meant.
@@ -62,10 +62,9 @@ def _site_for_undo(site: Site) -> Site:
     return site
 
 
-def _restores_k0s_profile(undo: Undo, site: Site) -> bool:
+def _restores_only_flags(undo: Undo, site: Site) -> bool:
     names = [*undo.fields, *(name for step in undo.steps for name in step.settings)]
-    edits = _edits_by_place(dict.fromkeys(names, ""), site)
-    return any(edits_k0s_profile(placed.edit, site) for placed in edits)
+    return all(placed.edit.as_flags for placed in _edits_by_place(dict.fromkeys(names, ""), site))
 
 
 def _edits_by_place(fields: Mapping[str, object], site: Site) -> list[PlacedEdit]:

@@ -18,7 +18,7 @@ from memqos.kubelet.sources.flags.conversion import format_flag
 from memqos.kubelet.validation.rejections import MEMORY_CHECKPOINT
 from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.remediation.talos import TalosNode
-from memqos.memory_manager.startup.inputs import ValidationInput, is_draft, is_k0s_node
+from memqos.memory_manager.startup.inputs import ValidationInput, is_draft
 from memqos.reporting.advice import Advice, AdviceType, Command, Step
 
 
@@ -133,7 +133,7 @@ def default_access(inputs: ValidationInput) -> NodeAccess:
         shows_flags=source.shows_flags,
         is_draft=is_draft(inputs),
         distribution=source.distribution,
-        is_k0s=is_k0s_node(inputs),
+        is_k0s=source.is_k0s,
         talos=TalosNode(source.talos_version, inputs),
     )
 

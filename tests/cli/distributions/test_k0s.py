@@ -26,6 +26,7 @@ HEALTHY = f'{KLOG}"Kubelet version" kubeletVersion="v1.34.3"'
 ERROR = '"command failed" err="[memorymanager] you should specify the system reserved memory"'
 EVICTION = f'{KLOG}"Eviction manager: pod is evicted successfully" pod="shop/web"'
 KILL = "Out of memory: Killed process 7 (app) total-vm:9kB, anon-rss:9kB, file-rss:0kB"
+GENERATED = Path("healthy/run/k0s/kubelet/config.yaml")
 VERSION = ("--kubelet-version", "1.34")
 KUBELET = "component=kubelet stream=stderr"
 
@@ -179,10 +180,12 @@ def test_controllers_restart_once_they_have_a_passed_profile(command: str, numa_
 
 
 @pytest.mark.usefixtures("captured_nodes")
-def test_undo_of_a_profile_restarts_the_controllers() -> None:
+@pytest.mark.parametrize("files", [["k0s.yaml"], [GENERATED, "k0s.yaml"]])
+def test_undo_of_a_profile_restarts_the_controllers(files: list[str | Path]) -> None:
     Path("k0s.yaml").write_text(PROFILE)
+    options = [f"--kubelet-config={file}" for file in files]
 
-    screen = memqos("validate-checkpoint", "--root", "healthy", "--kubelet-config", "k0s.yaml").out
+    screen = memqos("validate-checkpoint", "--root", "healthy", *options).out
 
     undo, _ = screen.split("If you meant the change")
     assert "controllers" in undo
@@ -193,6 +196,17 @@ def test_setting_without_an_edit_names_the_controllers() -> None:
     screen = memqos("audit-cgroups", "--root", "qos", "-f", CAPTURES / "pods.json", *VERSION).out
 
     assert re.search(r"(?s)MemoryQoS feature gate.*worker\s+profile.*controllers", screen)
+
+
+@pytest.mark.usefixtures("captured_nodes")
+@pytest.mark.parametrize("command", ["validate-checkpoint", "reserve-memory"])
+def test_copy_of_the_generated_file_gets_the_advice_for_k0s(command: str) -> None:
+    Path("copy.yaml").write_text(GENERATED.read_text().replace("200Mi", "300Mi"))
+
+    screen = memqos(command, "--root", "healthy", "--kubelet-config", "copy.yaml").out
+
+    assert "controllers" in screen
+    assert "kubeadm" not in screen
 
 
 @pytest.mark.usefixtures("captured_nodes")

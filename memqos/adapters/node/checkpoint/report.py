@@ -27,7 +27,7 @@ from memqos.memory_manager.reports.validation import (
     report_log,
     report_validation,
 )
-from memqos.memory_manager.startup.inputs import is_draft, is_k0s_node, with_coverage
+from memqos.memory_manager.startup.inputs import is_draft, with_coverage
 from memqos.memory_manager.startup.prediction import predict_startup
 
 
@@ -43,7 +43,7 @@ def node_access(inputs: NodeInputs, program: Sequence[str] = ()) -> NodeAccess:
         checkpoint=inputs.node_checkpoint,
         unit=inputs.unit,
         distribution=inputs.site.distribution,
-        is_k0s=inputs.validation is not None and is_k0s_node(inputs.validation),
+        is_k0s=config is not None and config.source.is_k0s,
         shows_flags=config is not None and config.source.shows_flags,
         is_draft=inputs.validation is not None and is_draft(inputs.validation),
         edits_copy=includes_copy(names.config_files, inputs.host) or bool(names.flags),

@@ -25,7 +25,7 @@ from memqos.memory_manager.remediation.reservation_plan import (
     reservation_advice,
 )
 from memqos.memory_manager.remediation.talos import TalosNode
-from memqos.memory_manager.startup.inputs import ValidationInput, is_draft, is_k0s_node
+from memqos.memory_manager.startup.inputs import ValidationInput, is_draft
 from memqos.placement.site import site_of
 from memqos.placement.steps import place_advice
 from memqos.placement.undo import place_undo
@@ -83,7 +83,7 @@ def _place_advice(
         is_draft=is_draft(inputs),
         edits_copy=includes_copy(kubelet.files, host),
         distribution=site.distribution,
-        is_k0s=is_k0s_node(inputs),
+        is_k0s=config is not None and config.source.is_k0s,
         talos=TalosNode(read_talos_version(host, config), inputs),
         shows_flags=config is not None and config.source.shows_flags,
     )
