@@ -210,6 +210,20 @@ def test_copy_of_the_generated_file_gets_the_advice_for_k0s(command: str) -> Non
 
 
 @pytest.mark.usefixtures("captured_nodes")
+@pytest.mark.parametrize("node", [["--root", "healthy"], []])
+def test_generated_file_cannot_hide_an_edit_of_the_profile(node: list[str]) -> None:
+    Path("k0s.yaml").write_text(PROFILE)
+    profile, generated = "--kubelet-config=k0s.yaml", f"--kubelet-config={GENERATED}"
+    command = ("validate-checkpoint", *node, *VERSION)
+
+    refusal = memqos(*command, profile, generated)
+
+    assert refusal.code == 3
+    assert "pass the profile after" in refusal.err
+    assert memqos(*command, generated, profile).code == 1
+
+
+@pytest.mark.usefixtures("captured_nodes")
 def test_repair_of_a_drift_leaves_the_controllers_alone() -> None:
     screen = memqos("validate-checkpoint", "--root", "drift", *VERSION).out
 
