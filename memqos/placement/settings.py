@@ -11,19 +11,14 @@ import re
 from attrs import evolve
 
 from memqos.kubelet.sources.flags.conversion import flag_name
+from memqos.kubelet.validation.rejections import placeholder_fields
 from memqos.placement.platforms import RANCHER_PLACE, is_k0s, is_rancher_file
 from memqos.placement.precedence import fields_to_set_as_flags
 from memqos.placement.site import Site
 from memqos.reporting.advice import Advice, Command, Step
 from memqos.reporting.findings import Finding
-from memqos.reporting.rules.kubelet import DECODING_ERRORS, FLAG_INVALID
+from memqos.reporting.rules.kubelet import DECODING_ERRORS, FLAG_INVALID, K0S_RESTART
 from memqos.reporting.rules.memory_qos import RESET_LEFTOVERS
-
-
-_ON_K0S = (
-    "On k0s, this change belongs in the node's worker profile, and needs a restart of the "
-    "controllers before the worker starts."
-)
 
 
 def place_setting(advice: Advice, setting: str, site: Site) -> Advice:
@@ -45,7 +40,7 @@ def where_to_set(setting: str, site: Site) -> str:
     if distribution.flags_file:  # k3s and RKE2 take a list of flags, in which a field is invalid.
         return f"On {distribution.name}, set {flag} in {distribution.place}." if flag else ""
     if is_k0s(site) and setting not in fields_to_set_as_flags(site.config):
-        return _ON_K0S
+        return f"On k0s, this change belongs in the node's worker profile. {K0S_RESTART}"
 
     place = distribution.place_of(setting)
     if place is None:
@@ -77,7 +72,7 @@ def place_alternative(step: Step, site: Site) -> Step | None:
 
 
 def place_mistake(finding: Finding, site: Site) -> Advice:
-    """Return a finding's advice, with the origin of a setting that kubelet cannot decode.
+    """Return a finding's advice, with the origin of a rejected setting that gets no edit.
 
     The advice corrects a file on the node, which does not last if that file is generated.
     """
@@ -88,6 +83,9 @@ def place_mistake(finding: Finding, site: Site) -> Advice:
             return evolve(advice, explanation=explanation)
         if not distribution.accepts_flags:
             return advice  # The distribution's settings have no flags that the user could correct.
+    if is_k0s(site) and placeholder_fields(finding) and Step(K0S_RESTART) not in advice.steps:
+        place = where_to_set(next(iter(placeholder_fields(finding))), site)
+        return evolve(advice, explanation=_join_sentences(advice.explanation, place))
     if finding.rule not in DECODING_ERRORS or not site.is_generated:
         return advice
     caution = (

@@ -224,6 +224,21 @@ def test_generated_file_cannot_hide_an_edit_of_the_profile(node: list[str]) -> N
 
 
 @pytest.mark.usefixtures("captured_nodes")
+@pytest.mark.parametrize("options", [[], ["--kubelet-config=k0s.yaml"]])
+def test_fix_without_an_edit_names_the_profile_and_the_controllers(options: list[str]) -> None:
+    factor = "memoryThrottlingFactor: 1.5"
+    GENERATED.write_text(re.sub("memoryThrottlingFactor: .*", "", GENERATED.read_text()) + factor)
+    profile = PROFILE.replace("300Mi", "200Mi")
+    Path("k0s.yaml").write_text(re.sub("( +)memoryManagerPolicy", rf"\1{factor}\n\g<0>", profile))
+
+    result = memqos("validate-checkpoint", "--root", "healthy", *options, *VERSION)
+
+    assert result.code == 1
+    assert re.search(r"(?s)factor-range.*worker\s+profile.*controllers", result.out)
+    assert result.out.count("controllers") == 1
+
+
+@pytest.mark.usefixtures("captured_nodes")
 def test_repair_of_a_drift_leaves_the_controllers_alone() -> None:
     screen = memqos("validate-checkpoint", "--root", "drift", *VERSION).out
 
