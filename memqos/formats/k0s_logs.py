@@ -26,7 +26,7 @@ _MESSAGE_START = r'[IWEF]\d{4} |\{\\"ts\\":|Error: |panic: '
 # the text with which such a piece starts, so this does not match it.
 _KUBELET_MESSAGE = re.compile(
     rf'{K0S_HEADER.pattern}"(?P<quoted>(?={_MESSAGE_START}){STRING_TEXT})"'
-    r" component=kubelet(?: stream=\w+)?(?=\r?$)",
+    r" component=kubelet(?: stream=\w+)?(?=[ \t\r]*$)",
     re.MULTILINE,
 )
 # `\"` or `\\`. Other escapes stay, because a pod could start a line of its own with `\n`.

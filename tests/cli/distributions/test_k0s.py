@@ -316,6 +316,13 @@ def test_each_kind_of_kubelet_message_is_read(line: str, convert: Callable[[str]
     assert codes(journal, "validate-checkpoint") == ["reserved-memory-invalid"]
 
 
+@in_each_format
+def test_pasted_line_can_end_with_spaces(convert: Callable[[str], str]) -> None:
+    journal = convert(wrap(KLOG + ERROR, f"{KUBELET} \t "))
+
+    assert codes(journal, "validate-checkpoint") == ["reserved-memory-invalid"]
+
+
 FORGERIES: dict[str, Callable[[str], str]] = {
     "other component": lambda text: wrap(text, "component=kube-apiserver stream=stderr"),
     "similar component": lambda text: wrap(text, "component=kubelet-config"),
