@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from memqos import validate_checkpoint
+from memqos.adapters import read_validation_input
 from memqos.formats.long_logs import shorten_log
 from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
 from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills
@@ -236,6 +238,13 @@ def test_fix_without_an_edit_names_the_profile_and_the_controllers(options: list
     assert result.code == 1
     assert re.search(r"(?s)factor-range.*worker\s+profile.*controllers", result.out)
     assert result.out.count("controllers") == 1
+
+
+@pytest.mark.usefixtures("captured_nodes")
+def test_library_says_that_the_profile_is_unchecked() -> None:
+    report = validate_checkpoint(read_validation_input("healthy")).report
+
+    assert "worker-profile" in [item.check for item in report.skipped]
 
 
 @pytest.mark.usefixtures("captured_nodes")
