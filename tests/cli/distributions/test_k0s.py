@@ -182,12 +182,10 @@ def test_controllers_restart_once_they_have_a_passed_profile(command: str, numa_
 
 
 @pytest.mark.usefixtures("captured_nodes")
-@pytest.mark.parametrize("files", [["k0s.yaml"], [GENERATED, "k0s.yaml"]])
-def test_undo_of_a_profile_restarts_the_controllers(files: list[str | Path]) -> None:
+def test_undo_of_a_profile_restarts_the_controllers() -> None:
     Path("k0s.yaml").write_text(PROFILE)
-    options = [f"--kubelet-config={file}" for file in files]
 
-    screen = memqos("validate-checkpoint", "--root", "healthy", *options).out
+    screen = memqos("validate-checkpoint", "--root", "healthy", "--kubelet-config=k0s.yaml").out
 
     undo, _ = screen.split("If you meant the change")
     assert "controllers" in undo
@@ -218,11 +216,9 @@ def test_generated_file_cannot_hide_an_edit_of_the_profile(node: list[str]) -> N
     profile, generated = "--kubelet-config=k0s.yaml", f"--kubelet-config={GENERATED}"
     command = ("validate-checkpoint", *node, *VERSION)
 
-    refusal = memqos(*command, profile, generated)
-
-    assert refusal.code == 3
-    assert "pass the profile after" in refusal.err
-    assert memqos(*command, generated, profile).code == 1
+    assert memqos(*command, profile, generated).code == 3
+    assert memqos(*command, generated, profile).code == 3
+    assert memqos(*command, profile).code == 1
 
 
 @pytest.mark.usefixtures("captured_nodes")

@@ -85,13 +85,15 @@ def merge_files(files: Sequence[PassedFile]) -> ConfigFragment:
 
     Raises:
         InputError: Two files of flags disagree, the effect of a Talos patch is unknown, or a main
-            file follows a worker profile of k0s.
+            file is passed beside a worker profile of k0s.
     """
-    # What k0s generated at its last start would undo the edits of a profile.
-    main_files = select_files(files, Part.MAIN_FILE)
-    if any(file.fragment.is_k0s for file in main_files) and not main_files[-1].fragment.is_k0s:
-        problem = f"{main_files[-1].path} would override the worker profile of k0s"
-        raise InputError(f"{problem}. Instead, pass the profile after that file")
+    # What k0s generated at its last start would undo an edit or a removal in the profile.
+    others = [file for file in select_files(files, Part.MAIN_FILE) if not file.fragment.is_k0s]
+    if others and any(file.fragment.is_k0s for file in files):
+        problem = (
+            f"k0s generates kubelet's file from the worker profile, not from {others[0].path}"
+        )
+        raise InputError(f"{problem}. Instead, pass only the profile")
     fragments = [file.fragment for file in files]
     merged = reduce(apply_overlay, fragments)
     return evolve(
