@@ -145,12 +145,14 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
     complete = check(arguments)
     assert complete.code == 1
     if directory.name in (
+        "asked-for-directory-undoes-the-edit",
         "drafted-cpu-option-is-not-installed",
         "node-flags-dropped",
+        "preview-drops-the-passed-drop-ins",
         "preview-ignores-the-cpus-of-the-node",
         "talos-patch-appends-lists",
     ):
-        return  # Without the proposed file, the command checks the node's own configuration.
+        return  # Without one of the files, the command checks another, valid configuration.
     for index, option in enumerate(arguments[:-1]):
         # Without --root, a command reads this machine. --diff asks a different question.
         if (

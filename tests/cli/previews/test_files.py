@@ -189,7 +189,7 @@ def ways_to_pass(layout: Layout, edit: Edit) -> dict[str, list[str]]:
     ways = {}
     if not layout.rancher_flags:
         ways["command line"] = ["command", *main, *directory]
-    elif edit.path not in loose:  # The command of k3s does not name its own directory.
+    elif it[0] not in loose:  # The command of k3s does not name its own directory.
         ways["command line"] = ["command", *main]
     if edit.path in layout.flag_files:
         ways |= {"alone": it, "main, flags": main + flags, "flags, main": flags[::-1] + main}
