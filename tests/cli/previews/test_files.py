@@ -49,7 +49,7 @@ ALL = FIELDS | {
 HARMLESS, BREAKING = {"memoryThrottlingFactor": 0.7}, {"kubeReserved": {"memory": "2Gi"}}
 OWN, EXTRA = "var/lib/kubelet/kubeadm-flags.env", "etc/default/kubelet"
 DROP_INS = "etc/kubernetes/kubelet.conf.d"
-CONFIG_DIR = f"--config-dir=/{DROP_INS}"
+CONFIG_DIR = f"--config-dir=/{DROP_INS}/"
 K3S, K3S_DROP_INS = "etc/rancher/k3s/config.yaml", "var/lib/rancher/k3s/agent/etc/kubelet.conf.d"
 EKS = "etc/kubernetes/kubelet/config.json"
 SPARE = "--max-pods=110"  # Each file of flags has it, and an edit can replace it.
@@ -161,7 +161,7 @@ def edits_of(layout: Layout) -> Iterator[Edit]:
             yield Edit(name, path, yaml.safe_dump(yaml.safe_load(files[path]) | fields))
     for path in drop_ins:
         yield Edit("no-version", path, files[path].partition("\n")[2])
-        if len(drop_ins) > 1:  # An empty directory cannot be passed.
+        if not layout.rancher_flags and "10-site" not in path:
             yield Edit("deleted", path, None)
     if layout.directory:
         for name in ("05-new.conf", "90-new.conf"):
@@ -184,7 +184,7 @@ def ways_to_pass(layout: Layout, edit: Edit) -> dict[str, list[str]]:
     main = [f"copy/{layout.main}"] if layout.main else []
     flags = [f"copy/{path}" for path in layout.flag_files]
     loose = [f"copy/{path}" for path in drop_ins_of(layout, files) if files[path]]
-    directory = [f"copy/{layout.directory}"] if loose else []
+    directory = [f"copy/{layout.directory}"] if layout.directory else []
 
     ways = {}
     if not layout.rancher_flags:
@@ -198,7 +198,8 @@ def ways_to_pass(layout: Layout, edit: Edit) -> dict[str, list[str]]:
         ways |= {"main, directory": main + directory, "directory, main": directory + main}
     if edit.path == layout.main:
         return ways | {"alone": it, "renamed main": ["renamed"], "main, flags": main + flags}
-    ways |= {"directory": directory}
+    if loose:  # An empty directory cannot be passed by itself.
+        ways["directory"] = directory
     if edit.text is not None:  # Only a directory can show that a file was deleted.
         old_directory = [f"node/{layout.directory}"]
         ways |= {"alone": it, "main, it": main + it, "main, drop-ins": main + loose}

@@ -159,7 +159,7 @@ def _own_drop_ins(node: NodeSources, lone: Sequence[PassedFile]) -> dict[str, Co
     drop_ins = node.overrides.drop_ins or ()
     # A snapshot records no names, and a copy of a node can lack the directory.
     by_name = {
-        path.removeprefix(f"{node.directory}/"): drop_in
+        path.removeprefix(node.directory or "").lstrip("/"): drop_in
         for drop_in in drop_ins
         for path in drop_in.node_files
     }
