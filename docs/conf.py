@@ -153,10 +153,10 @@ def link_root_pages(_app: Any, name: str, source: list[str]) -> None:
 def link_details(_app: Any, name: str, source: list[str]) -> None:
     """Link each Python name, rule and command to its details. Sphinx checks the targets."""
     if name == "api":
-        # Capture the name, any parameters, and the module in the next column:
-        # [`parse_iomem(text)`](../memqos/core/iomem.py) | `memqos` |
-        row = r"\[`(\w+)([^`]*)`\]\(\S+\.py\)(?= \| `([\w.]+)` \|)"
-        source[0] = re.sub(row, r"[`\1\2`](#\3.\1)", source[0])
+        # Capture the qualified name and any parameters:
+        # [`memqos.parse_iomem(text)`](../memqos/core/iomem.py)
+        row = r"\[`([\w.]+)([^`]*)`\]\(\S+\.py\)"
+        source[0] = re.sub(row, r"[`\1\2`](#\1)", source[0])
     elif name == "codes":
         for group in RULE_GROUPS:
             for rule in group:
