@@ -87,6 +87,7 @@ class FlagFault:
         is_running: Whether kubelet runs with the flag, so that only an upgrade can reject it.
         needs_version: Whether the rejection depends on kubelet's version, which is unknown.
         needs_executable: Whether it is unknown if the running program is still the installed one.
+        needs_k3s: Whether only k3s passes the flag on to kubelet, and the input can be RKE2's.
     """
 
     problem: FlagProblem
@@ -98,6 +99,7 @@ class FlagFault:
     is_running: bool = False
     needs_version: bool = False
     needs_executable: bool = False
+    needs_k3s: bool = False
 
     def to_error(self) -> InputError:
         """Return the fault as an error, for a caller that cannot work without the setting."""

@@ -16,11 +16,26 @@ import pytest
 
 from tests.support.archives import extract_archive
 from tests.support.examples import EXAMPLES
+from tests.support.installations import (
+    FIELD,
+    HEALTHY,
+    UPGRADED,
+    Edit,
+    Layout,
+    aks,
+    eks,
+    gke,
+    kubeadm_deb,
+    kubeadm_rpm,
+    kubespray,
+    openshift,
+    write_node,
+)
 from tests.support.nodes import HEAD
 from tests.support.program import memqos
 from tests.support.prometheus import fill, prometheus
 from tests.support.screens import ROOT
-from tests.support.snippets import run_shell, snippet, verdicts
+from tests.support.snippets import copy_kubelet_files, run_shell, snippet, verdicts
 from tests.support.tools import tool
 
 
@@ -119,6 +134,25 @@ def test_audit_of_a_process_shows_only_its_container(tmp_path: Path) -> None:
 
     assert "243.2Mi" in output  # 128Mi + 0.9 * (256Mi - 128Mi)
     assert "shop/db" not in output
+
+
+@pytest.mark.sweep(keep=1)
+@pytest.mark.parametrize("layout", [kubeadm_deb, kubeadm_rpm, kubespray, eks, aks, gke, openshift])
+@pytest.mark.parametrize(
+    ("edit", "code"),
+    [(UPGRADED, "flag-invalid"), (FIELD, "reserved-memory-invalid"), (HEALTHY, "")],
+)
+def test_collected_copy_with_kubelets_files_has_the_answer_of_the_node(
+    layout: Layout, edit: Edit, code: str, tmp_path: Path
+) -> None:
+    write_node(tmp_path / "remote", layout, edit, is_running=False)
+    run_shell(f"ROOT=remote sh '{EXAMPLES}/collect.sh' --no-cgroups > node.tar", tmp_path)
+    copy_kubelet_files(tmp_path)
+    validate = snippet("docs/any-node.md", "validate-checkpoint --root node --kubelet-version")
+
+    output = run_shell(validate, tmp_path, exit_code=0 if edit.starts else 1)
+
+    assert "".join(re.findall(r"error\[(.*?)\]", output)) == code
 
 
 def test_files_read_with_talosctl_are_enough_to_explain_drift(tmp_path: Path) -> None:

@@ -9,9 +9,10 @@ import pytest
 
 from tests.guest.scripts.kubelet import CONFIG
 from tests.support.guest import Guest, GuestResult
+from tests.support.nodes import write_files
 from tests.support.program import memqos
 from tests.support.release_files import build_binary
-from tests.support.snippets import run_shell, snippet, verdicts
+from tests.support.snippets import copy_kubelet_files, run_shell, snippet, verdicts
 from tests.support.zipapp import build_here
 
 
@@ -87,12 +88,13 @@ def test_collected_archive_has_same_verdict_as_node(
 
 def test_collected_archive_is_repaired_as_documented(result: GuestResult, tmp_path: Path) -> None:
     (tmp_path / "node.tar").write_bytes(result.files["node.tar"])
-    (tmp_path / "kubelet.yaml").write_text(CONFIG)
-    validate = snippet("docs/any-node.md", "--root node.tar")
+    write_files(tmp_path / "remote", {"var/lib/kubelet/config.yaml": CONFIG})
+    copy_kubelet_files(tmp_path)
+    validate = snippet("docs/any-node.md", "validate-checkpoint --root node --kubelet-version")
 
     assert "total-differs" in run_shell(validate, tmp_path, exit_code=1)
-    run_shell(snippet("docs/any-node.md", "tar -C node"), tmp_path)
-    assert verdicts(run_shell(validate.replace("node.tar", "node"), tmp_path)) == ["OK"]
+    run_shell(snippet("docs/any-node.md", "--write --kubelet-version"), tmp_path)
+    assert verdicts(run_shell(validate, tmp_path)) == ["OK"]
 
 
 def test_binary_matches_zipapp_without_python(scenario_results: dict[str, Any]) -> None:

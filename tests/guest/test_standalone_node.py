@@ -145,6 +145,41 @@ def wait_for_restart(node: StandaloneNode, name: str, count: int) -> None:
     wait(f"the restart of {name}", has_restarted)
 
 
+@pytest.mark.parametrize("name", ["kubelet.conf.d/20-memory.conf", "kubelet.env"])
+def test_mounted_copy_is_checked_without_changing_the_node(
+    node: StandaloneNode, name: str
+) -> None:
+    """The copy raises kubeReserved, so that reservedMemory no longer adds up."""
+    unit_drop_in = "/run/systemd/system/kubelet.service.d/files.conf"
+    command = node.shell("systemctl cat kubelet | grep ^ExecStart=")
+    files = {
+        "kubelet.conf.d/20-memory.conf": kubelet_config(),
+        "kubelet.env": "ARGS=--kube-reserved=memory=200Mi",
+    }
+    if name != "kubelet.env":  # The flag would override the drop-in.
+        files["kubelet.env"] = "ARGS="
+    check = snippet("docs/kubelet-does-not-start.md", "unshare").removeprefix("sudo ").strip()
+    check = check.replace("COPY", "/run/copy").replace("ORIGINAL", f"/run/{name}")
+
+    node.shell(f"mkdir -p /run/kubelet.conf.d $(dirname {unit_drop_in})")
+    for file, text in files.items():
+        node.write(f"/run/{file}", text)
+    node.write("/run/copy", files[name].replace("200Mi", "300Mi", 1))
+    start = f"ExecStart=\n{command} --config-dir=/run/kubelet.conf.d $ARGS"
+    node.write(unit_drop_in, f"[Service]\nEnvironmentFile=/run/kubelet.env\n{start}\n")
+    try:
+        screen = node.shell(f"{check} 2>&1; echo exit=$?")
+        after = node.memqos("validate-checkpoint")
+        original = node.shell(f"cat /run/{name}")
+    finally:
+        node.shell(f"rm -r /run/kubelet.conf.d {unit_drop_in}")
+
+    assert screen.endswith("exit=1"), screen
+    assert "error[reserved-memory-invalid]" in screen
+    assert "while it runs" in screen, screen
+    assert (after["exitCode"], original) == (0, files[name])
+
+
 def test_doctor_passes_a_healthy_node(node: StandaloneNode) -> None:
     report = node.memqos("doctor")
 

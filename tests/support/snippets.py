@@ -38,6 +38,12 @@ def run_shell(
     return result.stdout
 
 
+def copy_kubelet_files(directory: Path) -> None:
+    """Unpack node.tar, and add kubelet's files as the guide does. The node is in remote/."""
+    ssh = "ssh() { sed 's|^cd / |cd remote |' | sh; }\n"
+    run_shell(ssh + snippet("docs/any-node.md", "tar -C node"), directory)
+
+
 def verdicts(output: str) -> list[str]:
     """Return the verdict of each command in a script's output."""
     return re.findall(r"^(OK|WARNING|FAIL|UNKNOWN):", output, re.MULTILINE)

@@ -100,7 +100,8 @@ def without_incomplete_config(inputs: ValidationInput) -> ValidationInput:
     if not (result.memory_failures or result.other_failures):
         return inputs
     gap = Note(
-        "a shell computes flags in kubelet's unit, so memqos needs a file with all of the flags",
+        "a shell computes flags in kubelet's unit, so memqos needs its whole command line and "
+        "the files that it names",
         MissingInput.KUBELET_CONFIG,
     )
     return with_coverage(evolve(inputs, config=None), config_gap=gap, own_config=None)

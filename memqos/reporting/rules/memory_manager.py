@@ -333,9 +333,9 @@ FLAG_EDITED = CHECKPOINT.add(
     "show the whole command, so memqos checks the running flags. The warning also reports a "
     "masked unit, a missing or second `ExecStart`, a syntax error in these files, and the loss of "
     "kubeadm's `--config`.",
-    fix="Before you restart kubelet, save all of its new flags in a file. Run "
-    "`memqos validate-checkpoint` with `--kubelet-config` for that file, and for kubelet's "
-    "configuration file if it has one.",
+    fix="Before you restart kubelet, save its whole new command line in a file. Run "
+    "`memqos validate-checkpoint` with `--kubelet-config` for that file, and for each file or "
+    "directory that it names.",
     example="a new `--system-reserved` for a script that starts kubelet",
     correction="a restart of kubelet, after the new value has passed the check",
     source="memqos",

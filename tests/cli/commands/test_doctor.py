@@ -20,6 +20,7 @@ from memqos.cgroup.tree import CgroupTree
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
+from tests.support.nodes import HEAD
 from tests.support.oom_logs import cgroup_report, killed_pod, log_text
 from tests.support.permissions import unreadable
 from tests.support.program import CommandResult, memqos
@@ -607,7 +608,7 @@ def test_cause_is_labeled_as_uncertain_unless_the_tree_confirms_it(has_pod: bool
 
 def test_soft_policy_is_offered_without_a_pod_list(tmp_path: Path) -> None:
     config = tmp_path / "kubelet.yaml"
-    config.write_text("kind: KubeletConfiguration\nmemoryReservationPolicy: TieredReservation")
+    config.write_text(HEAD + "memoryReservationPolicy: TieredReservation")
 
     result = run(STALLED, "--kubelet-config", config, "--kubelet-version", "1.38")
 

@@ -411,13 +411,13 @@ def test_pool_gets_no_edit_of_a_field_that_its_platform_lacks(
 
 
 @pytest.mark.parametrize(
-    ("main", "place"), [("write-kubeconfig-mode: '0644'", "flags"), (HEAD, "KubeletConfiguration")]
+    ("main", "place"), [({}, "flags"), ({"main.yaml": HEAD}, "KubeletConfiguration")]
 )
 def test_new_field_is_a_flag_if_k3s_has_no_kubelet_file(
-    main: str, place: str, tmp_path: Path
+    main: dict[str, str], place: str, tmp_path: Path
 ) -> None:
     files = {
-        "main.yaml": main,
+        **main,
         "extra.yaml": "kubelet-arg: [memory-manager-policy=Static, system-reserved=memory=1Gi]",
     }
     write_files(tmp_path, files)

@@ -175,7 +175,7 @@ def test_only_a_pool_without_a_policy_has_the_policy_none(name: str) -> None:
     [({}, UNKNOWN), (reserved("1Gi"), UNKNOWN), ({"memoryManagerPolicy": "None"}, FAIL)],
     ids=["no-policy", "only-reserved-memory", "stated-policy"],
 )
-@pytest.mark.parametrize("name", POOLS)
+@pytest.mark.parametrize("name", sorted(POOLS.keys() - {"k3s"}))  # It needs a node of k3s.
 def test_pool_fails_beside_a_static_checkpoint_only_if_it_states_another_policy(
     name: str, settings: Settings, code: int
 ) -> None:
@@ -330,7 +330,8 @@ def test_plan_trusts_a_node_whose_cpu_state_has_the_static_policy(
     state.unlink(missing_ok=True)
     if policy:
         state.write_text(json.dumps({"policyName": policy, "defaultCpuSet": "0", "checksum": 0}))
-    file = write("k3s", {"cpuManagerPolicy": "static"})
+    file = Path("command")
+    file.write_text("kubelet --cpu-manager-policy=static")
 
     def is_refused(option: str) -> bool:
         result = memqos("plan-cgroups", "--root", "node", option, file, "-o", "json")

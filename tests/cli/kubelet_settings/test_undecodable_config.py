@@ -237,7 +237,7 @@ def test_snapshot_marks_an_unreadable_file_at_any_path(root: Path) -> None:
     file.rename(root / "etc/kubelet.yaml")
     unit = root / "etc/systemd/system/kubelet.service"
     unit.write_text(unit.read_text().replace(MAIN, "etc/kubelet.yaml"))
-    saved, fixed = root.with_name("saved"), root.with_name("fixed.json")
+    saved, fixed = root.with_name("saved"), root.with_name("config.yaml.new")
     fixed.write_text(static_config())
 
     assert memqos("snapshot", "--allow-incomplete", "--root", root, saved).code == 0
@@ -271,7 +271,7 @@ def test_damaged_record_in_a_snapshot_is_unknown(record: str, root: Path) -> Non
 @pytest.mark.parametrize(("files", "code"), [([KIND, HEADER], 0), ([HEADER, KIND], 1)])
 def test_passed_file_replaces_only_the_main_file(files: list[str], code: int, root: Path) -> None:
     make_node(root, files)
-    fixed = root.with_name("fixed.yaml")
+    fixed = root.with_name("config.yaml.new")
     fixed.write_text(HEADER)
 
     assert validate(root, "--kubelet-config", fixed).code == code

@@ -37,8 +37,8 @@ K3S_DROP_INS = "var/lib/rancher/k3s/agent/etc/kubelet.conf.d"
 NODES = {
     "kubeadm": {CONFIG: FILE, "etc/default/kubelet": f"KUBELET_EXTRA_ARGS=--{FLAG}\n"},
     "k3s": {
-        "etc/rancher/k3s/config.yaml": f"kubelet-arg: [config=/etc/k.yaml, {FLAG}]\n",
-        "etc/k.yaml": FILE,
+        "etc/rancher/k3s/config.yaml": f"kubelet-arg: [config=/etc/config.yaml, {FLAG}]\n",
+        "etc/config.yaml": FILE,
         f"{K3S_DROP_INS}/00-k3s-defaults.conf": f"{HEAD}systemReserved: {{memory: 9Gi}}\n",
     },
     "flags only": {UNIT: f"{START} --{FLAG}\n"},
@@ -93,8 +93,8 @@ def test_commands_get_the_same_configuration_and_version(
     if is_snapshot:
         memqos("snapshot", "--root", root, "--allow-incomplete", tmp_path / "node.tar")
         root = tmp_path / "node.tar"
-    (tmp_path / "new.yaml").write_text(NEW_FILE)
-    options = ["--kubelet-config", str(tmp_path / "new.yaml")] if replaces_file else []
+    (tmp_path / "config.yaml.new").write_text(NEW_FILE)
+    options = ["--kubelet-config", str(tmp_path / "config.yaml.new")] if replaces_file else []
 
     found = readings("--root", root, *options)
 
@@ -118,29 +118,24 @@ def test_doctor_reads_the_version_and_each_configuration_once() -> None:
     assert (version.call_count, config.call_count) == (1, 2)  # the next start, and the audit
 
 
+@pytest.mark.parametrize("node", ["kubeadm", "drop-ins"])
 @pytest.mark.parametrize(
-    ("node", "given", "reserved"),
+    "files",
     [
-        ("kubeadm", ['{"kubeletconfig": {"kubeReserved": {"memory": "1Mi"}}}'], "1Mi"),
-        ("drop-ins", ['{"kubeletconfig": {"kubeReserved": {"memory": "1Mi"}}}'], "1Mi"),
-        ("kubeadm", [FILE, "KUBELET_EXTRA_ARGS=--system-reserved=memory=3Gi"], "1Mi"),
-        ("drop-ins", [FILE, f"{HEAD}failSwapOn: false"], "1Mi"),
-        ("kubeadm", [FILE, f"{HEAD}failSwapOn: false"], "512Mi"),
+        {"configz": '{"kubeletconfig": {"kubeReserved": {"memory": "1Mi"}}}'},
+        {"command": f"kubelet --config=/{CONFIG}", "main.yaml": FILE},
     ],
 )
-def test_configz_and_own_flags_or_drop_ins_replace_those_of_the_node(
-    node: str, given: list[str], reserved: str, tmp_path: Path
+def test_complete_configuration_replaces_the_flags_and_drop_ins_of_the_node(
+    node: str, files: dict[str, str], tmp_path: Path
 ) -> None:
     host = Host(make_node(tmp_path, NODES[node]))
-    # A file stands for the one of the same name on the node.
-    second_name = "kubelet" if "--" in given[-1] else "10.conf"
-    files = dict(zip(["config.yaml", second_name], given, strict=False))
     write_files(tmp_path, files)
 
     config = kubelet_config.KubeletReader(host, [tmp_path / name for name in files]).config
 
     assert config is not None
-    assert config.kube_reserved == {"memory": reserved}
+    assert config.kube_reserved == {"memory": "1Mi"}
 
 
 def drifted_node(directory: Path, *, is_repaired: bool) -> Path:

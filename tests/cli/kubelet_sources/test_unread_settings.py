@@ -215,7 +215,7 @@ def test_setting_that_is_read_overridden_or_in_another_source_is_accepted(
 def test_setting_that_another_named_file_has_is_accepted(tmp_path: Path) -> None:
     unit, config = tmp_path / "kubelet.service", tmp_path / "config.yaml"
     unit.write_text(
-        "Environment=CGROUP=--cgroup-driver=systemd\nExecStart=kubelet-wrapper --max-pods=9"
+        "Environment=CGROUP=--cgroup-driver=systemd\nExecStart=kubelet-wrapper --config=/k"
     )
     config.write_text(f"{CONFIG}cgroupDriver: systemd")
     options = ("plan-cgroups", "--kubelet-config", unit)

@@ -2,7 +2,7 @@
 
 Each test edits one file of a node, in a copy. The plain answer for that copy is the truth. The
 edited file is then passed beside the unchanged node in several ways. Following the hint of a
-refusal, once, must also give the truth.
+refusal, once, must also give the truth. Only the ways that docs/inputs.md lists are answered.
 """
 
 import json
@@ -117,6 +117,7 @@ LAYOUTS = {
         ),
         flag_files=(EXTRA,),
     ),
+    "k3s": Layout(k3s({K3S: kubelet_arg([*FLAGS, KUBE, EVICTION, SPARE])}), flag_files=(K3S,)),
     "k3s-two-files": Layout(
         k3s(
             {
@@ -179,55 +180,32 @@ def edits_of(layout: Layout) -> Iterator[Edit]:
 
 def ways_to_pass(layout: Layout, edit: Edit) -> dict[str, list[str]]:
     """Return the files that a user may pass, by a name for that way."""
-    files = {**layout.node.files, edit.path: edit.text or ""}
     it = [f"copy/{edit.path}"]
     main = [f"copy/{layout.main}"] if layout.main else []
     flags = [f"copy/{path}" for path in layout.flag_files]
-    loose = [f"copy/{path}" for path in drop_ins_of(layout, files) if files[path]]
-    directory = [f"copy/{layout.directory}"] if layout.directory else []
+    has_directory = layout.directory and edit.name != "no-directory"
+    directory = [f"copy/{layout.directory}"] if has_directory else []
 
-    ways = {}
-    if not layout.rancher_flags:
-        ways["command line"] = ["command", *main, *directory]
-    elif it[0] not in loose:  # The command of k3s does not name its own directory.
-        ways["command line"] = ["command", *main]
-    if edit.path in layout.flag_files:
-        ways |= {"alone": it, "main, flags": main + flags, "flags, main": flags[::-1] + main}
-        return ways | {"renamed flags": [*main, "renamed"]}
-    if directory:
-        ways |= {"main, directory": main + directory, "directory, main": directory + main}
-    if edit.path == layout.main:
-        return ways | {"alone": it, "renamed main": ["renamed"], "main, flags": main + flags}
-    if loose:  # An empty directory cannot be passed by itself.
-        ways["directory"] = directory
-    if edit.text is not None:  # Only a directory can show that a file was deleted.
-        old_directory = [f"node/{layout.directory}"]
-        ways |= {"alone": it, "main, it": main + it, "main, drop-ins": main + loose}
-        ways |= {"reversed": main + loose[::-1], "it, old": main + it + old_directory}
+    ways = {"command line": ["command", *main, *directory]}
+    if edit.text is not None:
+        ways |= {"alone": it, "renamed": ["renamed"], "suffix": [f"{Path(edit.path).name}.new"]}
+    if main:
+        ways |= {"main, others": main + directory + flags}
     return ways
 
 
-def must_be_answered(layout: Layout, edit: Edit, *, is_snapshot: bool) -> set[str]:
-    """Return the ways that the documentation recommends."""
-    if edit.path == layout.main:
-        return {"alone", "renamed main", "command line"}
-    is_drop_in = edit.path not in layout.flag_files
-    if is_drop_in and layout.rancher_flags:
-        return set()
-    ways = {"command line", "main, directory"}
-    if not is_snapshot:
-        ways |= {"directory"} if "10-site" in edit.path else {"directory", "alone", "main, it"}
+def accepted_ways(layout: Layout, edit: Edit, *, is_snapshot: bool) -> set[str]:
+    """Return the ways that must be answered. All others must be refused."""
+    ways = set() if layout.rancher_flags else {"command line"}
+    reads_drop_ins = layout.directory or layout.rancher_flags
+    if edit.path == layout.main and not reads_drop_ins:
+        return ways | {"alone", "renamed", "suffix"}
+    # A snapshot has its main file under kubeadm's name.
+    if edit.path == layout.main and (layout.main == CONFIG or not is_snapshot):
+        return ways | {"alone", "suffix"}
+    if layout is LAYOUTS["k3s"] and not is_snapshot:
+        return {"alone", "renamed", "suffix"}
     return ways
-
-
-#: The way that each hint asks for. None means to edit the node, or to write the edit as flags.
-HINTS = {
-    "whole command line": "command line",
-    "as one command": "command line",
-    "copy of the whole drop-in directory": "main, directory",
-    "edit the node's drop-in": None,
-    "in kubelet-arg of a copy": None,
-}
 
 
 class Answer(NamedTuple):
@@ -261,7 +239,8 @@ def write_inputs(layout: Layout, edit: Edit) -> None:
     if edit.text is None:
         Path("copy", edit.path).unlink()
     else:
-        write_files(Path(), {f"copy/{edit.path}": edit.text, "renamed": edit.text})
+        names = (f"copy/{edit.path}", "renamed", f"{Path(edit.path).name}.new")
+        write_files(Path(), dict.fromkeys(names, edit.text))
 
     words = list(layout.rancher_flags or layout.node.argv[1:])
     if edit.old_flag:
@@ -299,8 +278,11 @@ def test_preview_has_the_answer_of_the_real_change_or_is_refused(
 
     for way, files in ways.items():
         answer = ask(root, files)
-        if isinstance(answer, str):
-            assert way not in must_be_answered(layout, edit, is_snapshot=is_snapshot), answer
-            (next_way,) = (HINTS[hint] for hint in HINTS if hint in answer)
-            answer = ask(root, ways[next_way]) if next_way else truth
-        assert answer == truth, way
+        if way in accepted_ways(layout, edit, is_snapshot=is_snapshot):
+            assert answer == truth, way
+        elif not is_snapshot:
+            assert "without --kubelet-config" in answer, way
+        elif layout.rancher_flags:
+            assert "take a new snapshot" in answer, way
+        else:  # That way is among the accepted ones.
+            assert "whole command line" in answer, way

@@ -1,8 +1,6 @@
-"""Passed files whose effect is uncertain are refused, and flags add up as in kubelet."""
+"""Only the mixes of files that docs/inputs.md lists are accepted, and are checked strictly."""
 
 import json
-from functools import partial
-from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -14,29 +12,29 @@ from tests.support.installations import (
     FIELDS,
     FLAGS,
     HEALTHY,
-    NUMA,
+    KUBELET,
     PAUSE,
-    POLICY,
+    START,
     SYSTEM,
-    UNIT,
     Node,
     config_text,
-    gke,
+    eks,
     k3s,
     kubeadm_deb,
     kubelet_arg,
+    rke2,
     service,
     variable,
     write_node,
 )
 from tests.support.nodes import write_files
-from tests.support.processes import add_process
 from tests.support.program import CommandResult, memqos
 
 
 K3S = "etc/rancher/k3s/config.yaml"
-BREAKING = {"kubeReserved": {"memory": "2Gi"}}
-NO_SUCH_GATE, OTHER_GATE = "--feature-gates=NoSuchGate=true", "--feature-gates=MemoryQoS=false"
+COMMAND = " ".join([*KUBELET, *FLAGS])
+WITHOUT_VERSION = config_text(FIELDS).partition("\n")[2]
+CONFIGZ = json.dumps({"kubeletconfig": FIELDS})
 
 
 @pytest.fixture(autouse=True)
@@ -68,84 +66,218 @@ def extra_args(*flags: str) -> str:
     return variable("KUBELET_EXTRA_ARGS", list(flags))
 
 
-def test_file_of_flags_is_checked_for_removed_flags() -> None:
-    files = {"kubelet": extra_args(*FLAGS, PAUSE)}
-
-    assert errors(on_node(files, "--kubelet-version=1.35")) == ["flag-invalid"]
+def plan(files: dict[str, str], *options: str) -> CommandResult:
+    return pass_files("plan-cgroups", files, "--kubelet-version=1.37", *options)
 
 
-def test_file_of_flags_is_placed_while_processes_start(monkeypatch: pytest.MonkeyPatch) -> None:
-    pids, list_directory = count(2000), Host.list
-
-    def start_process(host: Host, path: str) -> list[str]:
-        if path == "proc":
-            add_process(Path("node"), next(pids), "sleep")
-        return list_directory(host, path)
-
-    monkeypatch.setattr(Host, "list", start_process)
-    flags = [POLICY, "--system-reserved=memory=2Gi", NUMA]
-
-    assert errors(on_node({"kubelet": extra_args(*flags)})) == ["reserved-memory-invalid"]
+def resource(api_version: str, kind: str, **content: Any) -> str:
+    return json.dumps({"apiVersion": api_version, "kind": kind, **content})
 
 
-@pytest.mark.parametrize("text", [NO_SUCH_GATE, variable("KUBELET_ARGS", [NO_SUCH_GATE])])
-def test_flag_that_the_unit_would_not_pass_on_is_refused(text: str) -> None:
-    assert "--feature-gates from kubelet" in refusal(on_node({"kubelet": text}))
+def node_config(**kubelet: Any) -> str:
+    return resource("node.eks.aws/v1alpha1", "NodeConfig", spec={"kubelet": kubelet})
 
 
-def test_variable_that_another_file_overrides_is_refused() -> None:
-    write_files(Path("node"), {f"{UNIT}.d/20-extra.conf": service("Environment=A=1")})
-    files = {"20-extra.conf": service(f"Environment=KUBELET_EXTRA_ARGS={NO_SUCH_GATE}")}
-
-    assert "--feature-gates from 20-extra.conf" in refusal(on_node(files))
+def kubeadm_init(**content: Any) -> str:
+    return resource("kubeadm.k8s.io/v1beta3", "InitConfiguration", **content)
 
 
-def test_main_file_is_refused_beside_flags_that_no_longer_name_it() -> None:
-    flags = variable("KUBELET_OPTS", ["--kubeconfig=/var/lib/kubelet/kubeconfig", *FLAGS])
-
-    result = on_node({"main.yaml": config_text(FIELDS), "kubelet": flags}, layout=gke)
-
-    assert "would not read main.yaml" in refusal(result)
+def talos_config(**kubelet: Any) -> str:
+    return json.dumps({"version": "v1alpha1", "machine": {"type": "worker", "kubelet": kubelet}})
 
 
-def test_drop_in_is_refused_for_a_kubelet_without_a_directory() -> None:
-    assert "no --config-dir" in refusal(on_node({"90-new.conf": config_text(BREAKING)}))
+def only_main_file(_flags: list[str], config: str) -> Node:
+    """The copy of this node has neither its unit nor its process."""
+    return Node({CONFIG: config}, ["sleep"])
+
+
+def with_only_list(layout: Any) -> Any:
+    """Return a layout of k3s or RKE2 that has all of kubelet's settings in config.yaml."""
+
+    def make(flags: list[str], config: str) -> Node:
+        node: Node = layout(flags, config)
+        (path,) = (path for path in node.files if path.endswith("/config.yaml"))
+        return node.plus({path: kubelet_arg(ONLY_LIST)})._replace(generated={})
+
+    return make
+
+
+ONLY_LIST = [*FLAGS, "--kube-reserved=memory=512Mi"]
+MAIN, DROP_IN = {"main.yaml": config_text(FIELDS)}, {"20.conf": config_text({"maxPods": 9})}
+FLAG_FILE = {"flags.env": extra_args("--topology-manager-policy=none")}
+NODE_CONFIG = {"node.yaml": node_config(config={"maxPods": 58})}
+NODE_CLASS = {
+    "class.yaml": resource("karpenter.k8s.aws/v1", "EC2NodeClass", spec={"kubelet": FIELDS})
+}
+TALOS = {"talos.yaml": talos_config(extraArgs={"kube-reserved": "memory=1Gi"})}
+TALOS_PATCH = {"patch.yaml": "machine: {kubelet: {extraArgs: {kube-reserved: memory=2Gi}}}"}
+
+
+@pytest.mark.sweep(keep=4)
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"configz": CONFIGZ} | MAIN | {"10.conf": config_text({})} | DROP_IN | FLAG_FILE,
+        FLAG_FILE | MAIN | DROP_IN,
+        MAIN | FLAG_FILE | DROP_IN,
+        {"configz": CONFIGZ} | NODE_CONFIG | {"more.yaml": node_config(flags=[SYSTEM])},
+        NODE_CONFIG | NODE_CLASS,
+        TALOS | TALOS_PATCH,
+    ],
+    ids=" ".join,
+)
+def test_listed_sequence_is_accepted_without_a_node(files: dict[str, str]) -> None:
+    assert plan(files).code == 0
+
+
+@pytest.mark.sweep(keep=4)
+@pytest.mark.parametrize(
+    "files",
+    [
+        MAIN | {"configz": CONFIGZ},
+        FLAG_FILE | {"configz": CONFIGZ},
+        MAIN | {"second.yaml": config_text({})},
+        DROP_IN | MAIN,
+        DROP_IN | {"10.conf": config_text({})},
+        DROP_IN | {"new/20.conf": config_text({})},
+        MAIN | NODE_CONFIG,
+        NODE_CLASS | NODE_CONFIG,
+        TALOS_PATCH | TALOS,
+        TALOS | FLAG_FILE,
+        FLAG_FILE | {"more.env": extra_args()},
+        {"command": f"kubelet {SYSTEM}"} | MAIN,
+        {"command": COMMAND} | DROP_IN,
+        {"kubelet.service": service(START)} | DROP_IN,
+    ],
+    ids=" ".join,
+)
+def test_other_sequence_is_refused_without_a_node(files: dict[str, str]) -> None:
+    *_, last = files
+
+    assert last in refusal(plan(files))
+
+
+def test_unit_asks_for_all_flags_instead_of_a_second_file_of_flags() -> None:
+    unit = {"kubelet.service": service("EnvironmentFile=/etc/k.env", f"{START} $ARGS")}
+
+    assert "flags in one file" in json.dumps(plan(unit | MAIN).json["notes"])
+    assert plan({"command": COMMAND} | MAIN).code == 0
+
+
+@pytest.mark.sweep(keep=3)
+@pytest.mark.parametrize(
+    ("layout", "files"),
+    [
+        (kubeadm_deb, MAIN | FLAG_FILE),
+        (kubeadm_deb, {"kubelet.service": service(f"ExecStart={COMMAND}")} | MAIN),
+        (kubeadm_deb, {"command": COMMAND}),
+        (kubeadm_deb, {"command": f"{COMMAND} --config-dir=/d"} | MAIN | DROP_IN),
+        (kubeadm_deb, {"command": f"k0s worker --kubelet-extra-args={SYSTEM}"} | MAIN),
+        (eks, NODE_CONFIG | DROP_IN),
+        (eks, {"config.json.conf": config_text(FIELDS)}),
+        (k3s, {"config.yaml": kubelet_arg(ONLY_LIST)}),
+        (with_only_list(k3s), {"command": "k3s server --kubelet-arg=max-pods=9"}),
+        (with_only_list(k3s), {"config.yaml": kubelet_arg(ONLY_LIST)} | DROP_IN),
+        (with_only_list(k3s), MAIN),
+        (only_main_file, MAIN | DROP_IN),
+    ],
+)
+def test_other_mix_is_refused_beside_a_node(layout: Any, files: dict[str, str]) -> None:
+    assert "without --kubelet-config" in refusal(on_node(files, layout=layout))
+
+
+def test_config_yaml_of_k3s_is_refused_if_its_unit_has_arguments_too() -> None:
+    unit = service("ExecStart=/usr/local/bin/k3s server --kubelet-arg=max-pods=9")
+
+    def layout(flags: list[str], config: str) -> Any:
+        return with_only_list(k3s)(flags, config).plus({"etc/systemd/system/k3s.service": unit})
+
+    assert "config.yaml" in refusal(on_node({K3S: kubelet_arg(ONLY_LIST)}, layout=layout))
+
+
+def test_refusal_of_a_proposed_file_names_its_option() -> None:
+    write_node(Path("node"), kubeadm_deb, HEALTHY)
+    cgroups = {"cgroup.controllers": "memory", "kubepods.slice/memory.current": "0"}
+    write_files(Path("node/sys/fs/cgroup"), cgroups)
+    write_files(Path(), DROP_IN)
+
+    assert refusal(plan({}, "--root=node", "--diff=20.conf")).endswith("without --diff")
 
 
 @pytest.mark.parametrize(
-    ("name", "edited", "old"),
+    ("layout", "files"),
     [
-        ("config.yaml", config_text(FIELDS | BREAKING), config_text(FIELDS)),
-        ("kubelet", extra_args("--memory-manager-policy=None"), extra_args(*FLAGS)),
+        (only_main_file, MAIN | {"flags.env": extra_args(*FLAGS)}),
+        (kubeadm_deb, {"command": f"# ExecStart=\n{COMMAND}"} | MAIN),
+        (eks, {"map.json": resource("v1", "ConfigMap", data={"kubelet": config_text(FIELDS)})}),
+        (eks, {"kubeadm.yaml": f"---\n{kubeadm_init()}\n---\n{config_text(FIELDS)}"}),
     ],
 )
-def test_old_file_cannot_undo_an_edit_of_the_same_name(name: str, edited: str, old: str) -> None:
-    result = on_node({f"new/{name}": edited, f"old/{name}": old})
-
-    assert f"new/{name} and old/{name}" in refusal(result)
+def test_listed_mix_is_accepted_beside_a_node(layout: Any, files: dict[str, str]) -> None:
+    assert on_node(files, layout=layout).code == 0
 
 
-def test_flags_of_another_name_can_only_add_to_those_of_the_node() -> None:
-    assert errors(on_node({"more.env": extra_args(*FLAGS, NO_SUCH_GATE)})) == ["gate-invalid"]
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"main.yaml": f"# apiVersion: kubeadm.k8s.io/v1beta4\n{WITHOUT_VERSION}"},
+        {"command": COMMAND, "main.yaml": WITHOUT_VERSION},
+        {"configz": CONFIGZ, "20.conf": WITHOUT_VERSION},
+    ],
+    ids=" ".join,
+)
+def test_file_without_api_version_fails_beside_a_node(files: dict[str, str]) -> None:
+    assert errors(on_node(files)) == ["config-undecodable"]
 
-    fewer = {"fewer.env": extra_args(POLICY, SYSTEM)}
-    assert "whole command line" in refusal(pass_files("validate-checkpoint", fewer, "--root=node"))
+
+@pytest.mark.parametrize(("layout", "code"), [(kubeadm_deb, 0), (k3s, 1)])
+def test_repeated_key_fails_if_the_main_file_becomes_a_drop_in(layout: Any, code: int) -> None:
+    files = {"kubelet.yaml": config_text(FIELDS) + "maxPods: 9\nmaxPods: 9\n"}
+
+    assert on_node(files, layout=layout).code == code
 
 
-def test_file_of_flags_does_not_hide_a_misspelled_flag_in_another() -> None:
-    write_node(Path("node"), kubeadm_deb, HEALTHY._replace(flags=[*FLAGS, "--kube-reserverd=a"]))
-    files = {"main.yaml": config_text(FIELDS), "more.env": extra_args(*FLAGS)}
+PAUSE_NAME, _, PAUSE_IMAGE = PAUSE[2:].partition("=")
 
-    assert "--kube-reserverd" in refusal(pass_files("validate-checkpoint", files, "--root=node"))
-    files["kubelet"] = files.pop("more.env")  # Under this name, it corrects the node's file.
-    assert pass_files("validate-checkpoint", files, "--root=node").code == 0
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize(
+    "text",
+    [
+        extra_args(PAUSE),
+        f"kubelet {PAUSE}",
+        service(f"ExecStart=/usr/bin/kubelet {PAUSE}"),
+        kubeadm_init(nodeRegistration={"kubeletExtraArgs": {PAUSE_NAME: PAUSE_IMAGE}}),
+        node_config(flags=[PAUSE]),
+        talos_config(extraArgs={PAUSE_NAME: PAUSE_IMAGE}),
+        kubelet_arg([PAUSE]),
+    ],
+)
+def test_passed_flag_fails_only_for_a_known_version_that_has_removed_it(text: str) -> None:
+    def check(*options: str) -> CommandResult:
+        return pass_files("plan-cgroups", {"flags": text}, *options)
+
+    unknown = check()
+
+    assert errors(check("--kubelet-version=1.35")) == ["flag-invalid"]
+    assert errors(check("--kubelet-version=1.34")) == errors(unknown) == []
+    assert {"check": "flag-invalid", "needs": "kubelet-version"} in unknown.json["skippedChecks"]
+
+
+@pytest.mark.parametrize(("layout", "expected"), [(k3s, ["flag-invalid"]), (rke2, [])])
+def test_only_rke2_keeps_log_dir_from_kubelet(layout: Any, expected: list[str]) -> None:
+    files = {"config.yaml": kubelet_arg([*ONLY_LIST, "--log-dir=/var/log"])}
+    command = {"command": f"{layout.__name__} agent --kubelet-arg=log-dir=/var/log"}
+
+    assert errors(on_node(files, layout=with_only_list(layout))) == expected
+    assert errors(plan(command)) == expected
+    assert {"check": "flag-invalid", "needs": "node-root"} in plan(files).json["skippedChecks"]
 
 
 @pytest.mark.parametrize(
     ("layout", "files"),
     [
         (kubeadm_deb, {"kubelet": extra_args(*FLAGS, "--config=/secret/a.conf")}),
-        (kubeadm_deb, {"kubelet": extra_args(*FLAGS, "--config-dir=/secret")}),
         (kubeadm_deb, {"command": "kubelet --config=/secret/a.conf --config-dir=/secret"}),
         (kubeadm_deb, {"10-kubeadm.conf": service("EnvironmentFile=/secret/a.conf")}),
         (k3s, {"config.yaml": kubelet_arg(["--config=/secret/a.conf", "--config-dir=/secret"])}),
@@ -168,104 +300,24 @@ def test_passed_file_cannot_make_memqos_read_another(
     assert "secret/a.conf" not in paths
 
 
-def k3s_without_main_file(flags: list[str], config: str, path: str = K3S) -> Node:
-    node = k3s(flags, config)._replace(generated={})
-    arguments = [*flags, "--kube-reserved=memory=512Mi"]
-    return node.plus({K3S: "disable: [traefik]"}).plus({path: kubelet_arg(arguments)})
+def test_config_yaml_without_a_list_removes_the_flags_of_k3s() -> None:
+    files = {"config.yaml": "write-kubeconfig-mode: 644"}
+
+    assert errors(on_node(files, layout=with_only_list(k3s))) == ["policy-mismatch"]
 
 
-@pytest.mark.parametrize(
-    ("layout", "files"),
-    [
-        (kubeadm_deb, {"kubelet": extra_args()}),
-        (k3s_without_main_file, {"config.yaml": "write-kubeconfig-mode: 644"}),
-    ],
-)
-def test_file_without_flags_removes_those_of_the_node(layout: Any, files: dict[str, str]) -> None:
-    assert errors(on_node(files, layout=layout)) == ["policy-mismatch"]
-
-
-def test_renamed_list_of_k3s_replaces_the_one_file_that_has_a_list() -> None:
-    in_drop_in = partial(k3s_without_main_file, path=f"{K3S}.d/50-rancher.yaml")
-    files = {"next.yaml": kubelet_arg(["--max-pods=200"])}
-
-    assert errors(on_node(files, layout=in_drop_in)) == ["policy-mismatch"]
-    write_files(Path("node"), {K3S: kubelet_arg(["--v=2"])})
-    assert "one command" in refusal(pass_files("validate-checkpoint", files, "--root=node"))
-
-
-@pytest.mark.parametrize("name", ["kubelet", "10-pods.conf"])
-def test_mistake_in_a_file_of_the_node_is_located_and_corrected_there(name: str) -> None:
+def test_mistake_in_a_drop_in_of_the_node_is_located_and_corrected_there() -> None:
     flags = [*FLAGS, "--config-dir=/etc/k.d"]
     write_node(Path("node"), kubeadm_deb, HEALTHY._replace(flags=flags, running=flags))
     wrong = "node/etc/k.d/90-factor.conf"
     write_files(Path(), {wrong: config_text({"memoryThrottlingFactor": 90})})
-    text = extra_args(*flags) if name == "kubelet" else config_text({"maxPods": 9})
+    files = {"config.yaml.new": config_text(FIELDS | {"memoryThrottlingFactor": 0.9})}
 
-    result = pass_files("validate-checkpoint", {name: text}, "--root=node")
+    result = pass_files("validate-checkpoint", files, "--root=node")
 
     finding = result.json["findings"][0]
     targets = [step["place"] for step in finding["advice"]["steps"] if step["fields"]]
     assert (finding["location"], targets) == ({"file": wrong, "line": 3}, [wrong])
-
-
-def test_snapshot_of_k3s_gets_a_hint_that_needs_neither_the_node_nor_kubelet() -> None:
-    write_node(Path("node"), k3s, HEALTHY)
-    memqos("snapshot", "--root=node", "--allow-incomplete", "node.tar")
-    drop_in = {"50-memory.conf": config_text(BREAKING)}
-    arguments = ["--config=/etc/rancher/k3s/kubelet.yaml", *FLAGS, "--kube-reserved=memory=2Gi"]
-    as_flags = {"config.yaml": kubelet_arg(arguments), "kubelet.yaml": config_text(FIELDS)}
-
-    assert "a copy" in refusal(pass_files("validate-checkpoint", drop_in, "--root=node.tar"))
-    assert pass_files("validate-checkpoint", as_flags, "--root=node.tar").code == 1
-
-
-@pytest.mark.parametrize("has_node", [True, False])
-def test_gates_add_up_across_files_of_flags(*, has_node: bool) -> None:
-    files = {
-        "kubeadm-flags.env": variable("KUBELET_KUBEADM_ARGS", [NO_SUCH_GATE]),
-        "kubelet": extra_args(*FLAGS, OTHER_GATE),
-    }
-
-    result = on_node(files) if has_node else plan({CONFIG: config_text(FIELDS), **files})
-
-    assert errors(result) == ["gate-invalid"]
-
-
-@pytest.mark.parametrize("has_node", [True, False])
-def test_files_that_disagree_about_an_entry_are_named(*, has_node: bool) -> None:
-    files = {
-        "kubeadm-flags.env": variable("KUBELET_KUBEADM_ARGS", ["--system-reserved=memory=1Gi"]),
-        "kubelet": extra_args(*FLAGS),
-    }
-
-    message = refusal(on_node(files) if has_node else plan(files))
-
-    assert "kubeadm-flags.env and kubelet" in message
-    assert "--system-reserved" in message
-
-
-def plan(files: dict[str, str], *options: str) -> CommandResult:
-    return pass_files("plan-cgroups", files, "--kubelet-version=1.37", *options)
-
-
-def test_last_file_wins_for_a_single_value() -> None:
-    files = {CONFIG: config_text(FIELDS), "a.env": extra_args("--topology-manager-policy=wrong")}
-
-    assert plan(files).code == 1
-    assert plan(files | {"b.env": extra_args("--topology-manager-policy=none")}).code == 0
-
-
-def test_reserved_memory_adds_up_unless_a_command_line_already_has_it() -> None:
-    first, second = (f"--reserved-memory={node}:memory=512Mi" for node in (0, 1))
-    main = {CONFIG: config_text(FIELDS)}
-    command = " ".join(["kubelet", f"--config=/{CONFIG}", *FLAGS])
-
-    assert plan(main | {"a": extra_args(POLICY, SYSTEM, first), "b": extra_args(second)}).code == 0
-    assert plan(main | {"command": command, "b": extra_args(*FLAGS)}).code == 0
-
-
-MAIN, DROP_IN = {"main.yaml": config_text(FIELDS)}, {"20.conf": config_text({"maxPods": 9})}
 
 
 @pytest.mark.parametrize(
@@ -273,10 +325,10 @@ MAIN, DROP_IN = {"main.yaml": config_text(FIELDS)}, {"20.conf": config_text({"ma
     [
         (MAIN, {"next.yaml": config_text(FIELDS)}, 0),
         (DROP_IN, {"next/20.conf": config_text({})}, 0),
-        (MAIN | DROP_IN, {"configz": json.dumps({"kubeletconfig": FIELDS})}, 0),
+        ({"20.conf.old": config_text({})}, DROP_IN, 0),
+        (MAIN | DROP_IN, {"configz": CONFIGZ}, 0),
         (MAIN | DROP_IN, {"next.yaml": config_text(FIELDS)}, 3),
         (MAIN, DROP_IN, 3),
-        (DROP_IN, MAIN, 3),
         (MAIN, {"flags.env": extra_args(SYSTEM)}, 3),
     ],
 )

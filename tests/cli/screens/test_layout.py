@@ -16,6 +16,7 @@ from memqos_cli.plugin.main import run_plugin
 from tests.support.cluster import TIERED, node_object, pod_object
 from tests.support.examples import EXAMPLES, STATIC_CONFIG
 from tests.support.frame import check_frame
+from tests.support.nodes import HEAD, write_files
 from tests.support.oom_commands import DATA
 from tests.support.program import CommandResult, memqos
 
@@ -180,19 +181,20 @@ def test_rejected_setting_points_to_its_line(
 
 
 @pytest.mark.parametrize(
-    "override",
-    [
-        "kind: KubeletConfiguration\nmemoryManagerPolicy: static\n",
-        "--v=2\n--memory-manager-policy=static\n",
-    ],
+    ("flag", "place"),
+    [("--v=2", "d/override.conf:3"), ("--memory-manager-policy=static", "command:2")],
 )
-def test_overridden_setting_points_to_the_override(override: str, tmp_path: Path) -> None:
-    (tmp_path / "base").write_text(STATIC_CONFIG)
-    (tmp_path / "override").write_text(override)
-    options = [f"--kubelet-config={tmp_path / name}" for name in ("base", "override")]
+def test_overridden_setting_points_to_the_override(flag: str, place: str, tmp_path: Path) -> None:
+    files = {
+        "command": f"--config=/base --config-dir=/d\n{flag}\n",
+        "base": STATIC_CONFIG,
+        "d/override.conf": f"{HEAD}memoryManagerPolicy: static\n",
+    }
+    write_files(tmp_path, files)
+    options = [f"--kubelet-config={tmp_path / name}" for name in ("base", "d", "command")]
 
     assert locations("validate-checkpoint", "--root=nodes/drifted", *options) == [
-        f"{tmp_path}/override:2",
+        f"{tmp_path}/{place}",
         # The drift is an independent error.
         "nodes/drifted/var/lib/kubelet/memory_manager_state:1",
     ]

@@ -40,10 +40,8 @@ def given_files_to_edit(
         main, content = _NODE_CONFIG, evolve(given, fields_by_file={})
     else:
         main = next(iter(given.fields_by_file), files[-1])  # the first file with fields, if any
-        has_only_flags = given.fields is None
         # A field that one of the node's drop-ins overrides must be edited there.
-        fields_by_file = {} if has_only_flags else merged.fields_by_file
-        content = evolve(given, fields_by_file=fields_by_file, node_files=merged.node_files)
+        content = evolve(given, fields_by_file=merged.fields_by_file, node_files=merged.node_files)
     return ConfigFiles(main, content, is_given=True, copy_root=_copy_root(host))
 
 

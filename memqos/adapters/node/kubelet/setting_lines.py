@@ -59,11 +59,8 @@ def _passed_sources(
 ) -> tuple[dict[str, str], Collection[str]]:
     """Add the node's files that remain beside the passed ones, since they can have the mistake."""
     paths = [path for path in edited.node_files if not path.endswith(_RANCHER_DEFAULTS)]
-    texts = read_config_texts(names) | {host.display(path): host.find_text(path) for path in paths}
-    merged_files = [
-        place.rpartition(" of ")[2] for place in edited.fields_by_file
-    ]  # .spec of FILE
-    return {name: texts[name] for name in merged_files if name in texts} | texts, edited.flags
+    node_texts = {host.display(path): host.find_text(path) for path in paths}
+    return read_config_texts(names) | node_texts, edited.flags
 
 
 def locate_setting(finding: Finding, texts: Mapping[str, str], flags: Collection[str]) -> Finding:

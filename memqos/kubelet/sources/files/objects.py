@@ -22,7 +22,7 @@ from memqos.kubelet.sources.files.clusters import stated_version, tool_defaults
 from memqos.kubelet.sources.files.distribution_formats import extract, require_one_pool
 from memqos.kubelet.sources.files.document_fields import Field
 from memqos.kubelet.sources.files.talos_formats import unrelated_talos_patch
-from memqos.kubelet.sources.settings.fragment import ConfigFragment
+from memqos.kubelet.sources.settings.fragment import KUBEADM_KINDS, ConfigFragment
 from memqos.kubelet.sources.settings.merging import apply_overlay, reserialize
 
 
@@ -70,7 +70,8 @@ def extract_settings(
             raise error.locate(line=document.locate(error.path or "$")) from None
 
     configs = _extract_typed_objects(objects)
-    if any(map(_is_kubeadm_input, documents)):  # kubeadm decodes it, and writes a new file.
+    kinds = frozenset(str(item.value["kind"]) for item in objects if "kind" in item.value)
+    if kinds & KUBEADM_KINDS:  # kubeadm decodes it, and writes a new file.
         configs = [reserialize(config) for config in configs]
     configs = _with_config_maps(configs, objects)
     configs = _without_empty_pools(configs)
@@ -84,7 +85,7 @@ def extract_settings(
     lacks_kubelet_section = config.is_talos and not config.describes_file
     if lacks_kubelet_section and (empty_patch := unrelated_talos_patch(objects)):
         config = apply_overlay(empty_patch, config)
-    return _with_versions(config, objects)
+    return _with_versions(evolve(config, kinds=kinds), objects)
 
 
 def _objects_in(document: Document) -> list[Field]:
@@ -99,11 +100,6 @@ def _objects_in(document: Document) -> list[Field]:
     if str(kind).endswith("List") and isinstance(document.data.get("items"), list):
         return [item for item in root.get("items").elements() if isinstance(item.value, dict)]
     return [root]
-
-
-def _is_kubeadm_input(document: Document) -> bool:
-    data = document.data
-    return isinstance(data, dict) and str(data.get("apiVersion")).startswith("kubeadm.k8s.io/")
 
 
 def _extract_typed_objects(objects: Sequence[Field]) -> list[ConfigFragment]:
@@ -163,8 +159,9 @@ def _without_empty_pools(configs: list[ConfigFragment]) -> list[ConfigFragment]:
     Otherwise an empty pool stays, because it differs from the others. So does one that brings its
     distribution's defaults, as a Talos patch does.
     """
-    if any(config.fields or config.flags or not config.is_partial for config in configs):
-        return configs
+    for config in configs:
+        if config.fields or config.flags or config.flag_faults or not config.is_partial:
+            return configs
     # All of them are partial and empty here. Those that describe a file count as node pools.
     return [config for config in configs if not config.describes_file or config.defaults]
 

@@ -16,7 +16,7 @@ from memqos.formats.api_fields import UnknownFieldError, has_known_field, unknow
 from memqos.formats.documents import Document
 from memqos.kubelet.sources.files.hidden_settings import RefusedSettingError
 from memqos.kubelet.sources.flags.conversion import FlagError
-from memqos.kubelet.sources.settings.fragment import CONFIGZ_HINT, KIND, SETTINGS_HINT
+from memqos.kubelet.sources.settings.fragment import API_VERSION, CONFIGZ_HINT, KIND, SETTINGS_HINT
 from memqos.kubelet.sources.settings.talos_patch import TalosPatchError
 from memqos.kubelet.sources.settings.unread import first_setting
 
@@ -61,8 +61,8 @@ def _describe_object_without_kind(data: Mapping[str, object]) -> str:
         # With a kind, another tool's settings would pass for kubelet's complete configuration.
         return problem
     return (
-        f"{problem}. If it configures kubelet, add 'kind: {KIND}'. If it is a patch, also "
-        "name the file *.conf"
+        f"{problem}. If it is kubelet's whole file, add 'apiVersion: {API_VERSION}' and "
+        f"'kind: {KIND}'. If it is a patch, pass the patched file"
     )
 
 

@@ -9,16 +9,20 @@ Names lose their leading dashes, and ``_`` becomes ``-``, as in kubelet.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from memqos.base._util import StrEnum
+from memqos.base.versions import REMOVED_FLAGS
 from memqos.errors import InputError
 from memqos.formats.fields import is_template, require_literal
+from memqos.kubelet.faults import FlagFault, FlagProblem
 from memqos.kubelet.sources.flags.conversion import is_kubelet_flag
 from memqos.kubelet.sources.flags.shell_words import split_words
 
 
+#: RKE2 implements these removed flags itself. Source: ``ExtractFromArgs`` in its pkg/logging.
+RKE2_LOG_FLAGS: Final = ("alsologtostderr", "log-dir", "logtostderr")
 #: kubelet's switches, such as fail-swap-on and rotate-certificates.
 _SWITCH: Final = (
     r"(?:enable|fail|rotate)-.*|anonymous-auth|authentication-token-webhook|cgroups-per-qos"
@@ -149,7 +153,6 @@ class ReferencedFile(NamedTuple):
 
     path: str
     role: FileRole
-    may_be_passed: bool = False  # The input has a file with its name, but probably another one.
 
 
 def config_paths(flags: Mapping[str, Sequence[str]]) -> tuple[ReferencedFile, ...]:
@@ -162,6 +165,16 @@ def config_paths(flags: Mapping[str, Sequence[str]]) -> tuple[ReferencedFile, ..
 def root_dir_flag(flags: Mapping[str, Sequence[str]]) -> str | None:
     """Return the value of ``--root-dir``, or None if it is not set."""
     return flags["root-dir"][-1] if "root-dir" in flags else None
+
+
+def removed_flags(names: Iterable[str], *, may_be_rke2: bool = False) -> tuple[FlagFault, ...]:
+    """Return a fault for each flag that some release has removed. The version decides later."""
+    kept_by_rke2 = RKE2_LOG_FLAGS if may_be_rke2 else ()
+    return tuple(
+        FlagFault(problem=FlagProblem.REMOVED, flag=name, needs_k3s=name in kept_by_rke2)
+        for name in names
+        if name in REMOVED_FLAGS
+    )
 
 
 def node_name(flags: Mapping[str, list[str]], hostname: str) -> str | None:

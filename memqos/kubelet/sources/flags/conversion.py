@@ -146,17 +146,13 @@ def parse_flag(name: str, values: Iterable[str]) -> dict[str, Any]:
         require_literal(text)
         if has_joined_flags(text):  # They can hold a token, which no snapshot may record.
             raise InputError("the value contains another flag. Pass each as a separate argument")
-        fields[field] = add_flag_value(fields.get(field), parse(text))
+        value, previous = parse(text), fields.get(field)
+        if isinstance(value, dict) and previous:
+            value = {**previous, **value}
+        elif isinstance(value, list) and previous:
+            value = [*previous, *value]
+        fields[field] = value
     return fields
-
-
-def add_flag_value(previous: Any, value: Any) -> Any:
-    """Return the parsed value of a repeated flag. `previous` is None for its first use."""
-    if isinstance(value, dict) and previous:
-        return {**previous, **value}
-    if isinstance(value, list) and previous:
-        return [*previous, *value]
-    return value
 
 
 def has_joined_flags(text: str) -> bool:

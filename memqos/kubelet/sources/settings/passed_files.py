@@ -1,35 +1,36 @@
-"""Decide what each file that the user passes stands for, and merge these files.
+"""Accept a short list of passed files where no node shows how they combine, and merge them.
 
-kubelet's configuration has three parts: a main file, a directory of drop-ins, and flags. Nothing
-says which of them a passed file is, so its content and its name decide. This module needs no
-node. `memqos.kubelet.sources.node.preview` places the files among those of one.
+kubelet's configuration has three parts: a main file, a directory of drop-ins, and flags. A file's
+content and name decide which part it is. Merging in order gives what kubelet would get only for
+the sequences that `require_sequence` lists. Beside a node, the list is in `node.beside_node`.
 """
 
 from __future__ import annotations
 
-import posixpath
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from enum import Enum, auto
 from functools import reduce
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.kubelet.sources.flags.arguments import FileRole, ReferencedFile
-from memqos.kubelet.sources.flags.conversion import add_flag_value, flag_name
 from memqos.kubelet.sources.settings.fragment import (
     CONFIGZ_COMMAND,
+    KUBEADM_KINDS,
     ConfigFragment,
     find_unread,
     includes_flags,
 )
 from memqos.kubelet.sources.settings.merging import apply_overlay
-from memqos.kubelet.sources.settings.overrides import is_drop_in
+from memqos.kubelet.sources.settings.overrides import is_drop_in, walk_order
 
 
-#: configz needs a running kubelet, so a hint offers it only as a second choice.
-OR_CONFIGZ: Final = f"If kubelet runs, you can also pass the edited output of {CONFIGZ_COMMAND}"
+_ASK_FOR_SEQUENCE: Final = (
+    "Instead, pass any configz first, then one main file or node pool, and then its drop-ins "
+    "(*.conf) in the order of their names"
+)
 
 
 class Part(Enum):
@@ -38,8 +39,8 @@ class Part(Enum):
     MAIN_FILE = auto()  # This includes configz, most node pools, and Talos' patches.
     DROP_IN = auto()  # It was passed by itself.
     IN_DIRECTORY = auto()  # It is a drop-in in a passed directory.
-    FLAGS = auto()  # It has one file's share of the command line.
-    COMMAND_LINE = auto()
+    FLAGS = auto()  # It has one file's share of the command line, or a launcher's list of flags.
+    COMMAND_LINE = auto()  # It has all of kubelet's flags.
 
 
 class PassedFile(NamedTuple):
@@ -50,11 +51,32 @@ class PassedFile(NamedTuple):
     part: Part
     data: bytes
     fragment: ConfigFragment
+    is_proposed: bool = False  # It is the new side of a comparison.
 
     @property
     def has_flags(self) -> bool:
         """Whether it shows flags, even if none. kubeadm's file can have them beside the fields."""
         return self.fragment.is_flags_only or includes_flags(self.fragment)
+
+    @property
+    def is_kubelet_file(self) -> bool:
+        """Whether kubelet reads it as it is, instead of a file that a tool generates from it."""
+        fragment = self.fragment
+        is_for_tool = fragment.is_pool or fragment.kinds & KUBEADM_KINDS
+        is_nested = fragment.fields_setting or fragment.is_talos
+        return not (self.has_flags or is_for_tool or is_nested)
+
+
+class GivenConfig(NamedTuple):
+    """The user's files, and their merged content."""
+
+    name: str  # for messages
+    fragment: ConfigFragment
+    files: Sequence[PassedFile]
+
+    def select(self, *parts: Part) -> list[PassedFile]:
+        """Return the files that stand for any of `parts`, in the order that they were passed."""
+        return [file for file in self.files if file.part in parts]
 
 
 def identify_part(
@@ -62,124 +84,111 @@ def identify_part(
 ) -> Part:
     """Return what a file stands for. `main_files` are paths that are known to be no drop-ins."""
     if fragment.is_flags_only:
-        # The command line of EKS' bootstrap.sh lacks the settings that this script adds.
-        is_complete = fragment.is_whole_command and not fragment.added_reservations
-        return Part.COMMAND_LINE if is_complete else Part.FLAGS
+        return Part.COMMAND_LINE if fragment.is_whole_command else Part.FLAGS
     if is_in_directory:
         return Part.IN_DIRECTORY
     return Part.DROP_IN if is_drop_in(path, main_files) else Part.MAIN_FILE
 
 
-def select_files(files: Sequence[PassedFile], *parts: Part) -> list[PassedFile]:
-    """Return the files that stand for any of `parts`, in the order in which they were passed."""
-    return [file for file in files if file.part in parts]
+def require_sequence(given: GivenConfig) -> None:
+    """Raise InputError unless the files are any of these, in this order.
+
+    1. configz, of which the other files are a draft.
+    2. One main file or pool, Talos' configuration and its patches, or NodeConfigs and then an
+       EC2NodeClass.
+    3. Drop-ins, in the order of their names.
+
+    One of the files can set flags. A file that has only flags can come anywhere after configz.
+    """
+    first, *others = given.files
+    for file in others:
+        if file.fragment.shows_defaults:
+            problem = f"{file.path} is configz, which would undo the files before it"
+            raise InputError(f"{problem}. {_ASK_FOR_SEQUENCE}")
+    draft = given._replace(files=others) if first.fragment.shows_defaults else given
+
+    with_fields = draft.select(Part.MAIN_FILE, Part.DROP_IN, Part.IN_DIRECTORY)
+    for earlier, later in zip(with_fields, with_fields[1:]):
+        if not _can_follow(earlier, later):
+            problem = f"kubelet would not merge {later.path} after {earlier.path}"
+            raise InputError(f"{problem}. {_ASK_FOR_SEQUENCE}")
+    _require_one_source_of_flags(draft.files)
+    for command in draft.select(Part.COMMAND_LINE):
+        _require_named_by(command, with_fields)
 
 
-def has_command_line(files: Sequence[PassedFile]) -> bool:
-    """Return whether one of the files is kubelet's whole command line."""
-    return any(file.part is Part.COMMAND_LINE for file in files)
+def _can_follow(earlier: PassedFile, later: PassedFile) -> bool:
+    """Return whether kubelet, or the tool that writes its file, merges two files in this order."""
+    if _is_talos_input(earlier) and _is_talos_input(later):
+        is_patch_before_machine_config = later.fragment.is_pool and not earlier.fragment.is_pool
+        return not is_patch_before_machine_config
+    if later.part is not Part.MAIN_FILE:
+        return earlier.part is Part.MAIN_FILE or walk_order(earlier.name) < walk_order(later.name)
+    # nodeadm merges NodeConfigs in order, and Karpenter adds the settings of its class last.
+    follows_node_config = "NodeConfig" in earlier.fragment.kinds
+    is_for_nodeadm = not later.fragment.kinds.isdisjoint(("NodeConfig", "EC2NodeClass"))
+    return follows_node_config and is_for_nodeadm
 
 
-def merge_files(files: Sequence[PassedFile]) -> ConfigFragment:
-    """Merge one or more files in order.
+def _is_talos_input(file: PassedFile) -> bool:
+    """Return whether a file is a machine configuration of Talos, or a patch for one."""
+    return file.fragment.talos_settings is not None
+
+
+def _require_one_source_of_flags(files: Sequence[PassedFile]) -> None:
+    """Raise InputError for two files with flags, unless Talos merges them.
+
+    Two variables of a unit add up, but a second assignment of one variable replaces the first,
+    and so does a second ``kubelet-arg``. Only the node shows which of these applies.
+    """
+    with_flags = [file for file in files if file.has_flags]
+    if len(with_flags) > 1 and not all(map(_is_talos_input, with_flags)):
+        first, second, *_ = with_flags
+        raise InputError(
+            f"both {first.path} and {second.path} set kubelet's flags. Instead, pass only one "
+            "file with flags, and write each flag in it with the value that kubelet gets"
+        )
+
+
+def _require_named_by(command: PassedFile, files: Sequence[PassedFile]) -> None:
+    """Raise InputError for a file that kubelet would not read, and that could hide a mistake."""
+    named_roles = {named.role for named in command.fragment.referenced_files}
+    for file in files:
+        role = FileRole.MAIN if file.part is Part.MAIN_FILE else FileRole.DROP_INS
+        if role not in named_roles:
+            raise InputError(
+                f"{command.path} has no --{role}, so kubelet would not read {file.path}. "
+                "Instead, pass kubelet's whole command line and only the files that it names"
+            )
+
+
+def merge_files(files: Sequence[PassedFile]) -> GivenConfig:
+    """Merge one or more files in order. The result counts only if they are on one of the lists.
 
     Raises:
-        InputError: Two files of flags disagree, the effect of a Talos patch is unknown, or a main
-            file is passed beside a worker profile of k0s.
+        TalosPatchError: The effect of a Talos patch is unknown.
     """
-    # What k0s generated at its last start would undo an edit or a removal in the profile.
-    others = [file for file in select_files(files, Part.MAIN_FILE) if not file.fragment.is_k0s]
-    if others and any(file.fragment.is_k0s for file in files):
-        problem = (
-            f"k0s generates kubelet's file from the worker profile, not from {others[0].path}"
-        )
-        raise InputError(f"{problem}. Instead, pass only the profile")
     fragments = [file.fragment for file in files]
     merged = reduce(apply_overlay, fragments)
-    return evolve(
+    # One input can refer to another, as a command line does with --config.
+    not_passed = (
+        reference
+        for reference in merged.referenced_files
+        if not any(_stands_for(file, reference) for file in files)
+    )
+    merged = evolve(
         merged,
-        flags={**merged.flags, **_add_up_flags(files)},
-        # One input can refer to another, as a command line does with --config.
-        referenced_files=_unread_references(merged.referenced_files, files),
+        referenced_files=tuple(not_passed),
         # A setting that memqos could not read in one file is known if another file states it.
         unread=find_unread(merged.unread, *fragments),
         fields_by_file=dict(item for part in fragments for item in part.fields_by_file.items()),
         shows_flags=any(map(includes_flags, [merged, *fragments])),
     )
-
-
-def _add_up_flags(files: Sequence[PassedFile]) -> dict[str, Any]:
-    """Return the flags as kubelet would get them from all files on one command line."""
-    totals: dict[str, Any] = {}
-    earlier_files: list[PassedFile] = []
-    for file in files:
-        # A platform's own settings replace a flag of its earlier files, instead of repeating it.
-        if file.fragment.is_pool or file.fragment.is_talos:
-            totals, earlier_files = {}, []
-        for earlier in earlier_files:
-            _require_same_entries(earlier, file)
-        earlier_files.append(file)
-        for field, value in file.fragment.flags.items():
-            # A whole command line already has the items of a file that is passed beside it.
-            if isinstance(value, list) and has_command_line(earlier_files):
-                totals[field] = value
-            else:
-                totals[field] = add_flag_value(totals.get(field), value)
-    return totals
-
-
-def _require_same_entries(first: PassedFile, second: PassedFile) -> None:
-    """Raise InputError if two files give one entry of a map different values.
-
-    kubelet's unit decides which of them wins, and the order of the passed files need not match it.
-    """
-    in_first = flag_entries(first.fragment.flags)
-    for (field, key), value in flag_entries(second.fragment.flags).items():
-        if key and in_first.get((field, key), value) != value:
-            is_rancher = second.fragment.flags_setting == "kubelet-arg"
-            raise InputError(
-                f"{first.path} and {second.path} set different values for {key} in "
-                f"--{flag_name(field)}. {ask_for_command_line(is_rancher)}"
-            )
-
-
-def flag_entries(flags: Mapping[str, Any]) -> dict[tuple[str, str], object]:
-    """Return each value by its field and its key in a map. Any other flag has an empty key.
-
-    >>> flag_entries({"kubeReserved": {"cpu": "1"}, "failSwapOn": False})
-    {('kubeReserved', 'cpu'): '1', ('failSwapOn', ''): False}
-    """
-    entries: dict[tuple[str, str], object] = {}
-    for field, value in flags.items():
-        is_map = value and isinstance(value, dict)
-        for key, item in value.items() if is_map else [("", value)]:
-            entries[field, key] = item
-    return entries
-
-
-def ask_for_command_line(is_rancher: bool) -> str:
-    """Return the hint to pass all flags at once. k3s and RKE2 take them in ``--kubelet-arg``."""
-    if is_rancher:
-        return (
-            "Instead, pass all of kubelet's arguments as one command, such as 'k3s server "
-            f"--kubelet-arg=max-pods=200', and the files that they name. {OR_CONFIGZ}"
-        )
-    return "Instead, pass kubelet's whole command line and the files that it names"
-
-
-def _unread_references(
-    references: Sequence[ReferencedFile], files: Sequence[PassedFile]
-) -> tuple[ReferencedFile, ...]:
-    """Return the files that flags or a unit name, unless something was passed in their place."""
-    names = {posixpath.basename(file.path) for file in files}
-    return tuple(
-        reference._replace(may_be_passed=posixpath.basename(reference.path) in names)
-        for reference in references
-        if not any(_stands_for(file, reference) for file in files)
-    )
+    return GivenConfig(" and ".join(file.path for file in files), merged, files)
 
 
 def _stands_for(file: PassedFile, reference: ReferencedFile) -> bool:
+    """Return whether a file was passed in place of one that flags or a unit name."""
     fragment = file.fragment
     if fragment.shows_defaults:  # configz has the result of all files.
         return True
@@ -187,11 +196,7 @@ def _stands_for(file: PassedFile, reference: ReferencedFile) -> bool:
         return file.part is Part.IN_DIRECTORY
     # A node pool is only the input from which a platform generates the main file.
     is_whole_file = file.part is Part.MAIN_FILE and not (fragment.is_partial or fragment.is_pool)
-    if reference.role is FileRole.MAIN and is_whole_file:
-        return True
-    # No file stands for one that it names: k3s' config.yaml can name another config.yaml.
-    names_it = any(named.path == reference.path for named in fragment.referenced_files)
-    return posixpath.basename(file.path) == posixpath.basename(reference.path) and not names_it
+    return reference.role is FileRole.MAIN and is_whole_file
 
 
 def require_replacement(current: Sequence[PassedFile], proposed: Sequence[PassedFile]) -> None:
@@ -207,15 +212,22 @@ def require_replacement(current: Sequence[PassedFile], proposed: Sequence[Passed
     if all(file.part is Part.IN_DIRECTORY for file in (*current, *proposed)):
         return
     old = current[0]
-    replaces_flags = new.part is Part.MAIN_FILE and old.fragment.is_flags_only
     if len(current) > 1:
         problem = "this file can replace only one of the current files"
-    elif new.part is not old.part and not replaces_flags:
+    elif new.part not in (old.part, Part.MAIN_FILE) and not _is_old_revision(old, new):
         problem = f"this file is for another part of kubelet's configuration than {old.path}"
     else:
         return
     raise InputError(
         f"{problem}. Instead of a preview, pass the files that kubelet will read after the change "
-        f"as its current configuration. {OR_CONFIGZ}",
+        "as its current configuration. If kubelet runs, you can also pass the edited output "
+        f"of {CONFIGZ_COMMAND}",
         source=new.path,
     )
+
+
+def _is_old_revision(old: PassedFile, new: PassedFile) -> bool:
+    """Return whether `old` can be the drop-in `new`, but as 20-memory.conf.old or from a pipe."""
+    is_pipe = old.path == "-" or old.path.startswith("/dev/")
+    is_same_format = old.is_kubelet_file and new.is_kubelet_file
+    return is_same_format and (is_pipe or old.name.startswith(new.name))

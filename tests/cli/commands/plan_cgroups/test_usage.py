@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.archives import extract_archive
+from tests.support.installations import config_text
+from tests.support.nodes import HEAD
 from tests.support.program import CommandResult, memqos
 from tests.support.screens import ROOT
 
@@ -19,8 +21,8 @@ def preview(
 ) -> CommandResult:
     """Preview a factor on the node."""
     config = {"featureGates": {"MemoryQoS": True}, "memoryThrottlingFactor": factor}
-    file = directory / "next.json"
-    file.write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
+    file = directory / "next.yaml"
+    file.write_text(config_text(config))
     return memqos("plan-cgroups", pods, "--root", NODE, "--diff", file, *options)
 
 
@@ -95,9 +97,7 @@ def test_drain_is_not_advised_while_a_container_would_stall(
 
 def test_audit_does_not_restart_a_container_into_a_stall(tmp_path: Path) -> None:
     config = tmp_path / "kubelet.yaml"
-    config.write_text(
-        "kind: KubeletConfiguration\nfeatureGates: {MemoryQoS: true}\nmemoryThrottlingFactor: 0.1"
-    )
+    config.write_text(HEAD + "featureGates: {MemoryQoS: true}\nmemoryThrottlingFactor: 0.1")
 
     result = memqos("audit-cgroups", NODE, "-f", PODS, "--kubelet-config", config, "-o", "json")
 

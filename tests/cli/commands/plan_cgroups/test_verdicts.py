@@ -27,6 +27,7 @@ from tests.support.workloads import (
 )
 
 
+API_VERSION = "kubelet.config.k8s.io/v1beta1"
 SWAP: dict[str, Any] = {"memorySwap": {"swapBehavior": "LimitedSwap"}, "failSwapOn": False}
 STATIC: dict[str, Any] = {
     "memoryManagerPolicy": "Static",
@@ -291,7 +292,7 @@ def test_validate_checkpoint_rejects_the_same_configurations(
     Path("machine.json").write_text(json.dumps(machine))
     inputs = ("--root=.", "--machine-info=machine.json", "--kubelet-config=kubelet.json")
 
-    planned = plan(config, None, "--capacity=memory=16Gi")
+    planned = plan({"apiVersion": API_VERSION, **config}, None, "--capacity=memory=16Gi")
     validated = memqos("validate-checkpoint", "--first-start", *inputs)
 
     assert planned.code == validated.code == (1 if codes else 0)
@@ -536,7 +537,7 @@ def test_pending_pod_is_checked_if_the_others_share_one_of_several_nodes() -> No
     assert finding["pod"] == "Pod/default/pending"
 
 
-UNSET = {"kind": "KubeletConfiguration"}
+UNSET = {"apiVersion": API_VERSION, "kind": "KubeletConfiguration"}
 CONFIGZ_1_34 = {"kubeletconfig": {"failCgroupV1": False}}
 
 

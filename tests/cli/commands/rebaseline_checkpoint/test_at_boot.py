@@ -123,7 +123,10 @@ def test_root_dir_is_honored_beside_a_hostile_pod(uid: int, root: Path, tmp_path
 
 @pytest.mark.parametrize(
     "flags",
-    ["KUBELET_EXTRA_ARGS=--root-dir=/data", "[Service]\nExecStart=/bin/kubelet --root-dir /data"],
+    [
+        "KUBELET_EXTRA_ARGS=--root-dir=/data",
+        "[Service]\nExecStart=/bin/kubelet --config /k --root-dir /data",
+    ],
 )
 def test_root_dir_in_a_supplied_file_is_honored(flags: str, root: Path) -> None:
     (root / "data").mkdir()

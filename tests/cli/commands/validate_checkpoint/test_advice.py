@@ -451,7 +451,7 @@ def test_command_for_an_archive_targets_the_node(tmp_path: Path) -> None:
     [
         (b"kubelet --memory-manager-policy=Static --reserved-memory=0:memory=1Gi", "flags"),
         (b"kubelet --memory-manager-policy=Static --kube-reserved=memory=1Gi", "flags"),
-        (b"kind: KubeletConfiguration\nmemoryManagerPolicy: Static", "configuration file"),
+        (f"{HEAD}memoryManagerPolicy: Static".encode(), "configuration file"),
     ],
 )
 def test_fix_for_piped_configuration_uses_its_syntax(

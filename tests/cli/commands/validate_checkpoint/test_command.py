@@ -49,7 +49,7 @@ def samples(text: str) -> dict[str, dict[tuple[str, ...], float]]:
     }
 
 
-KIND = "kind: KubeletConfiguration\n"
+KIND = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
 
 
 QuotingDumper.add_representer(str, QuotingDumper.represent_str)

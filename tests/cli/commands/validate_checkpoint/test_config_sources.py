@@ -283,14 +283,15 @@ def test_check_that_an_overlay_cannot_settle_asks_for_the_complete_configuration
     assert needs["cpu-manager-state"] == "complete-kubelet-config"
 
 
-def test_patch_without_a_kind_passes_after_following_the_hint(tmp_path: Path) -> None:
-    patch = "cpuManagerPolicy: static\nmemoryManagerPolicy: None\n"
-    write_files(tmp_path, {"patch.yaml": patch, "patch.conf": HEAD + patch})
+def test_file_without_a_kind_passes_after_following_the_hint(tmp_path: Path) -> None:
+    fields = "memoryManagerPolicy: None\n"
+    write_files(tmp_path, {"bare.yaml": fields, "whole.yaml": HEAD + fields})
 
-    refused = memqos("validate-checkpoint", "--kubelet-config", tmp_path / "patch.yaml")
+    refused = memqos("validate-checkpoint", "--kubelet-config", tmp_path / "bare.yaml")
 
-    assert (refused.code, "*.conf" in refused.err) == (3, True)
-    assert memqos("validate-checkpoint", "--kubelet-config", tmp_path / "patch.conf").code == 0
+    assert refused.code == 3
+    assert all(line in refused.err for line in HEAD.splitlines())
+    assert memqos("validate-checkpoint", "--kubelet-config", tmp_path / "whole.yaml").code == 0
 
 
 def test_stated_version_does_not_outlive_its_configuration() -> None:

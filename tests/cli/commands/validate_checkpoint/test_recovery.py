@@ -242,8 +242,8 @@ def test_file_is_not_named_for_a_flag_that_an_option_replaces(tmp_path: Path) ->
 
 def test_supplied_file_of_flags_is_named_instead_of_that_of_the_node(tmp_path: Path) -> None:
     unpack("reservation-flag-is-named", tmp_path)
-    flags = tmp_path / "kubelet"  # It stands for the node's /etc/default/kubelet.
-    flags.write_text("KUBELET_EXTRA_ARGS=--system-reserved=memory=3Gi\n")
+    flags = tmp_path / "command"
+    flags.write_text(f"kubelet --config=/{CONFIG} --system-reserved=memory=3Gi\n")
 
     result = validate(
         tmp_path, *(f"--kubelet-config={file}" for file in (tmp_path / CONFIG, flags))

@@ -16,9 +16,7 @@ from tests.support.installations import (
     FIELDS,
     FLAGS,
     HEALTHY,
-    UNIT,
     config_text,
-    eks,
     kubeadm_deb,
     kubelet_arg,
     variable,
@@ -30,7 +28,6 @@ from tests.support.program import memqos
 
 ROOT = CASES.parents[2]
 MAIN = f"--config=/{CONFIG}"
-KUBEADM_DROP_IN = "node/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf"
 
 
 @pytest.fixture
@@ -40,8 +37,8 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     files = {
         "draft.yaml": config_text(FIELDS),
         "configz.json": json.dumps({"kubeletconfig": FIELDS}),
-        "main.env": variable("KUBELET_ARGS", [MAIN, *FLAGS]),
-        "drop-ins.env": variable("KUBELET_ARGS", [MAIN, "--config-dir=/etc/k.d", *FLAGS]),
+        "main.flags": " ".join([MAIN, *FLAGS]),
+        "drop-ins.flags": " ".join([MAIN, "--config-dir=/etc/k.d", *FLAGS]),
         "node/etc/k.d/a.conf": config_text({"maxPods": 200}),
         "node/etc/k.d/b.conf": config_text({"maxPods": 250}),
         "copy.d/a.conf": config_text({"maxPods": 200}),
@@ -64,10 +61,9 @@ def asks_for(report: Any, path: str) -> bool:
 @pytest.mark.parametrize(
     "files",
     [
-        ["main.env", "draft.yaml"],
-        ["drop-ins.env", "configz.json"],
-        ["drop-ins.env", "draft.yaml", "copy.d"],
-        [KUBEADM_DROP_IN, "node/etc/default/kubelet", "draft.yaml"],
+        ["main.flags", "draft.yaml"],
+        ["configz.json", "drop-ins.flags"],
+        ["drop-ins.flags", "draft.yaml", "copy.d"],
     ],
 )
 def test_node_is_ok_once_each_named_file_is_accounted_for(node: Path, files: list[str]) -> None:
@@ -79,7 +75,7 @@ def test_node_is_ok_once_each_named_file_is_accounted_for(node: Path, files: lis
 def test_main_file_does_not_stand_for_the_drop_ins(
     node: Path, command: str, drop_ins: list[str]
 ) -> None:
-    report = check(node, "drop-ins.env", "draft.yaml", *drop_ins, command=command)
+    report = check(node, "drop-ins.flags", "draft.yaml", *drop_ins, command=command)
 
     assert report["status"] == "UNKNOWN"
     assert asks_for(report, "/etc/k.d")
@@ -90,43 +86,14 @@ def test_check_of_cgroups_asks_for_an_unread_file(node: Path, command: str) -> N
     files = {"cgroup.controllers": "memory", "kubepods.slice/memory.current": "0"}
     write_files(node / "sys/fs/cgroup", files)
 
-    assert asks_for(check(node, "drop-ins.env", "draft.yaml", command=command), "/etc/k.d")
-
-
-def test_unit_of_another_name_needs_its_environment_files(node: Path) -> None:
-    Path("unit").write_bytes(Path(KUBEADM_DROP_IN).read_bytes())
-
-    assert asks_for(check(node, "unit", "draft.yaml"), "/etc/default/kubelet")
-
-
-def test_passed_unit_needs_no_optional_file_that_the_node_lacks(node: Path) -> None:
-    (node / "var/lib/kubelet/kubeadm-flags.env").unlink()
-
-    assert check(node, KUBEADM_DROP_IN, "node/etc/default/kubelet", "draft.yaml")["status"] == "OK"
-
-
-def test_unit_without_its_environment_file_does_not_fail_a_healthy_node(tmp_path: Path) -> None:
-    root = write_node(tmp_path, eks, HEALTHY)
-
-    assert check(root, root / UNIT)["status"] == "OK"
-
-
-def test_file_does_not_stand_for_another_of_its_name(tmp_path: Path) -> None:
-    write_files(tmp_path, {"config.yaml": kubelet_arg(["--config=/etc/kubelet/config.yaml"])})
-
-    report = check(
-        CASES / "validate-checkpoint/named-file-is-not-read/node", tmp_path / "config.yaml"
-    )
-
-    assert report["status"] == "UNKNOWN"
-    assert asks_for(report, "/etc/kubelet/config.yaml")
+    assert asks_for(check(node, "drop-ins.flags", "draft.yaml", command=command), "/etc/k.d")
 
 
 @pytest.mark.usefixtures("workstation")
-def test_file_of_the_same_name_is_not_required_without_a_node(tmp_path: Path) -> None:
+def test_file_does_not_stand_for_another_of_its_name(tmp_path: Path) -> None:
     write_files(tmp_path, {"config.yaml": kubelet_arg(["--config=/etc/kubelet/config.yaml"])})
 
-    assert memqos("validate-checkpoint", "--kubelet-config", tmp_path / "config.yaml").code == 0
+    assert memqos("validate-checkpoint", "--kubelet-config", tmp_path / "config.yaml").code == 3
 
 
 def test_unreadable_environment_file_is_unknown_in_a_snapshot_too(node: Path) -> None:
@@ -145,7 +112,7 @@ def test_repair_writes_nothing_while_a_named_directory_is_unread(node: Path) -> 
     resize(node, -8)
     checkpoint = node / "var/lib/kubelet/memory_manager_state"
     before = checkpoint.read_bytes()
-    files = ["--kubelet-config=drop-ins.env", "--kubelet-config=draft.yaml"]
+    files = ["--kubelet-config=drop-ins.flags", "--kubelet-config=draft.yaml"]
     repair = ["rebaseline-checkpoint", f"--root={node}", "--write", *files]
 
     refused = memqos(*repair, "-q")
@@ -158,7 +125,7 @@ def test_repair_writes_nothing_while_a_named_directory_is_unread(node: Path) -> 
 
 @pytest.mark.usefixtures("node", "workstation")
 def test_configuration_without_a_node_passes_despite_an_unread_file() -> None:
-    files = ["--kubelet-config=drop-ins.env", "--kubelet-config=draft.yaml"]
+    files = ["--kubelet-config=drop-ins.flags", "--kubelet-config=draft.yaml"]
 
     assert memqos("validate-checkpoint", *files).code == 0
 
@@ -218,23 +185,14 @@ def static_node(node: Path) -> Path:
     return node
 
 
-@pytest.mark.parametrize(
-    "command", ["validate-checkpoint", "rebaseline-checkpoint", "reserve-memory"]
-)
-def test_new_drop_in_does_not_fail_a_healthy_node(static_node: Path, command: str) -> None:
-    assert check(static_node, "draft.yaml", "pods.conf", command=command)["status"] == "OK"
-
-
 @pytest.mark.parametrize("command", ["doctor", "audit-cgroups", "plan-cgroups"])
-def test_cgroups_are_not_judged_with_files_that_cannot_be_placed(
-    static_node: Path, command: str
-) -> None:
+def test_cgroups_are_not_judged_with_refused_files(static_node: Path, command: str) -> None:
     files = {"cgroup.controllers": "memory", "kubepods.slice/memory.min": "1073741824"}
     write_files(static_node / "sys/fs/cgroup", files)
 
     report = check(static_node, "pods.conf", "draft.yaml", command=command)
 
-    assert asks_for(report, "whole drop-in directory")
+    assert asks_for(report, "without --kubelet-config")
     assert not any(finding["code"].startswith("stale-") for finding in report["findings"])
 
 

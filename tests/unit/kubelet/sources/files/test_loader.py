@@ -246,7 +246,7 @@ def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
     [
         ("", "f: the file is empty. Pass a valid KubeletConfiguration"),
         ("# nothing\n", "f: the file is empty"),
-        ("memoryThrottlingFactor: 0.9\n", "add 'kind: KubeletConfiguration'"),
+        ("memoryThrottlingFactor: 0.9\n", "and 'kind: KubeletConfiguration'"),
         (
             "kubelet-arg: {max-pods: 5}\n",
             "f: line 1: $['kubelet-arg']: the value must be a list of NAME=VAL",
