@@ -16,6 +16,7 @@ from memqos.core.expression import CompiledExpression, OOMClass, compile_ranking
 from memqos.errors import InputError
 
 
+# This repeats the newest trigger in `memqos.oom.talos_versions`, which has those of all releases.
 DEFAULT_TRIGGER = """\
 multiply_qos_vectors(d_qos_memory_full_total, {System: 8.0, Podruntime: 4.0}) > 3000.0 &&
 multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 5.0 &&

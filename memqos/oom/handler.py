@@ -14,11 +14,11 @@ from memqos.base._util import StrEnum
 from memqos.cgroup.tree import TreeFiles
 from memqos.cgroup.values import has_mglru
 from memqos.core.expression import NEVER_NS, CompiledExpression
-from memqos.core.policy import DEFAULT_TRIGGER
 from memqos.core.trigger import ClauseValue, clause_values, trigger_fires
 from memqos.core.victim import Selection
 from memqos.oom.config import OOMConfig
 from memqos.oom.layout import Layout, Members, children, detect_layout, expand_selectors
+from memqos.oom.talos_versions import is_default_without_root_pressure
 from memqos.oom.variables import CollectError, Variables, derivative_baseline, is_psi_missing
 from memqos.reporting.findings import Note, Status
 
@@ -225,7 +225,7 @@ def next_tick(tick_ns: int, interval_ns: int, now_ns: int) -> tuple[int, int]:
 
 def mglru_warnings(config: OOMConfig, lru_gen: str) -> Iterator[Note]:
     """Warn if the multi-generational LRU could keep the trigger from firing."""
-    if config.trigger.text == DEFAULT_TRIGGER and has_mglru(lru_gen):
+    if is_default_without_root_pressure(config.trigger.text) and has_mglru(lru_gen):
         yield Note(
             "the multi-generational LRU is on and can hide stalls in system services, "
             "so the default trigger may never fire"

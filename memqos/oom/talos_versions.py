@@ -15,23 +15,39 @@ from memqos.base.versions import (
     talos_warning,
 )
 from memqos.core.expression import OOMClass
-from memqos.core.policy import DEFAULT_TRIGGER, TalosRules
+from memqos.core.policy import TalosRules
 from memqos.reporting.findings import Note
 
 
-_GROWTH, _AVERAGE, _WAIT = DEFAULT_TRIGGER.split(" &&\n")
-_ROOT = 'memory_full_avg10 > 75.0 && time_since_trigger > duration("10s")'
-_WITHOUT_WAIT = f"({_GROWTH} &&\n{_AVERAGE}) ||\n({_ROOT})"
-_WITH_WAIT = f"({_GROWTH} &&\n{_AVERAGE} &&\n{_WAIT}) ||\n({_ROOT})"
-# The default trigger, by the version that introduced it.
+# The default trigger, by the version that introduced it. Each is written out in full, even if it
+# repeats another, so that a change for one release cannot reach the others.
+# Source: DefaultOOMTriggerExpression in pkg/machinery/constants/constants.go.
 _TRIGGERS = {
-    (1, 12, 0): "memory_full_avg10 > 12.0 && d_memory_full_avg10 > 0.0 &&\n"
-    'time_since_trigger > duration("500ms")',
-    (1, 12, 2): _WITHOUT_WAIT,
-    (1, 12, 10): _WITH_WAIT,
-    (1, 13, 0): _WITHOUT_WAIT,
-    (1, 13, 6): _WITH_WAIT,
-    (1, 14, 0): DEFAULT_TRIGGER,
+    (1, 12, 0): """\
+memory_full_avg10 > 12.0 && d_memory_full_avg10 > 0.0 &&
+time_since_trigger > duration("500ms")""",
+    (1, 12, 2): """\
+(multiply_qos_vectors(d_qos_memory_full_total, {System: 8.0, Podruntime: 4.0}) > 3000.0 &&
+multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 5.0) ||
+(memory_full_avg10 > 75.0 && time_since_trigger > duration("10s"))""",
+    (1, 12, 10): """\
+(multiply_qos_vectors(d_qos_memory_full_total, {System: 8.0, Podruntime: 4.0}) > 3000.0 &&
+multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 5.0 &&
+time_since_trigger > duration("5s")) ||
+(memory_full_avg10 > 75.0 && time_since_trigger > duration("10s"))""",
+    (1, 13, 0): """\
+(multiply_qos_vectors(d_qos_memory_full_total, {System: 8.0, Podruntime: 4.0}) > 3000.0 &&
+multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 5.0) ||
+(memory_full_avg10 > 75.0 && time_since_trigger > duration("10s"))""",
+    (1, 13, 6): """\
+(multiply_qos_vectors(d_qos_memory_full_total, {System: 8.0, Podruntime: 4.0}) > 3000.0 &&
+multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 5.0 &&
+time_since_trigger > duration("5s")) ||
+(memory_full_avg10 > 75.0 && time_since_trigger > duration("10s"))""",
+    (1, 14, 0): """\
+multiply_qos_vectors(d_qos_memory_full_total, {System: 8.0, Podruntime: 4.0}) > 3000.0 &&
+multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 5.0 &&
+time_since_trigger > duration("5s")""",
 }
 #: The first releases with all fixes to the handler. The last fix protects the memory of the
 #: podruntime cgroup (siderolabs/talos#13782). 1.13.0 to 1.13.6 are newer, but lack it.
@@ -59,6 +75,11 @@ def talos_rules(text: str) -> TalosRules:
         legacy_cel=not talos_has(version, TalosFeature.ORDERS_NAN),
         warning=talos_warning(version),
     )
+
+
+def is_default_without_root_pressure(trigger: str) -> bool:
+    """Return whether a trigger is a default of 1.14 or later, which watch only system services."""
+    return any(trigger == text for since, text in _TRIGGERS.items() if since >= (1, 14, 0))
 
 
 def version_notes(rules: TalosRules) -> Iterator[Note]:

@@ -6,6 +6,7 @@ import pytest
 from attrs import asdict, evolve
 
 from memqos import Candidate, OOMPolicy, evaluate_trigger, select_victim
+from memqos.base.versions import DEFAULT_TALOS
 from memqos.errors import InputError
 from memqos.oom.config import parse_oom_config
 
@@ -51,7 +52,7 @@ def test_changed_copy_of_a_policy_keeps_its_compiled_expressions() -> None:
 
 
 def test_default_policy_follows_the_newest_talos() -> None:
-    policy, release = OOMPolicy(), parse_oom_config(talos="1.14.0")
+    policy, release = OOMPolicy(), parse_oom_config(talos=DEFAULT_TALOS)
 
     assert (policy.trigger, policy.ranking) == (release.trigger, release.ranking)
     assert (policy.strict, policy.has_default_ranking) == (True, True)

@@ -1,0 +1,35 @@
+"""Compare the default trigger of each Talos release with the text in its source code."""
+
+import re
+
+import pytest
+
+from memqos.base.versions import parse_talos_version
+from memqos.oom.config import parse_oom_config
+from memqos.oom.handler import mglru_warnings
+from memqos.oom.talos_versions import _TRIGGERS, talos_rules
+from tests.support.vectors import talos_triggers
+
+
+@pytest.mark.parametrize("tag", talos_triggers())
+def test_default_trigger_is_the_one_in_the_release(tag: str) -> None:
+    in_memqos = " ".join(talos_rules(tag).default_trigger.split())
+    in_talos = " ".join(talos_triggers()[tag].split())
+
+    # Talos 1.14 puts its whole trigger in parentheses, which memqos omits.
+    assert in_talos in (in_memqos, f"({in_memqos})")
+
+
+def test_every_trigger_is_compared_with_the_release_that_introduced_it() -> None:
+    compared = {parse_talos_version(tag) for tag in talos_triggers()}
+
+    assert _TRIGGERS.keys() <= compared
+
+
+@pytest.mark.parametrize("tag", talos_triggers())
+def test_mglru_warns_only_if_the_default_trigger_ignores_the_root_cgroup(tag: str) -> None:
+    watches_root = re.search(r"\bmemory_full_avg10", talos_triggers()[tag])
+
+    warnings = list(mglru_warnings(parse_oom_config(talos=tag), "0x0007\n"))
+
+    assert len(warnings) == (0 if watches_root else 1)
