@@ -1,5 +1,6 @@
 """Tests for the tables of kubelet and Talos versions."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -7,6 +8,8 @@ import pytest
 from memqos.base.versions import (
     DEFAULT_TALOS,
     NEWEST_KUBELET,
+    NEWEST_TALOS,
+    OLDEST_TALOS,
     VERIFIED_KUBELETS,
     Feature,
     kubelet_has,
@@ -15,6 +18,10 @@ from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import check_config
 from tests.support.releases import NEXT_TALOS
+from tests.support.vectors import talos_triggers
+
+
+PAGE = Path(__file__).parents[3] / "docs" / "versions.md"
 
 
 def test_every_released_feature_is_introduced_by_a_version() -> None:
@@ -24,10 +31,19 @@ def test_every_released_feature_is_introduced_by_a_version() -> None:
 
 
 def test_every_verified_version_has_gates_and_documentation() -> None:
-    page = (Path(__file__).parents[3] / "docs" / "versions.md").read_text(encoding="utf-8")
+    page = PAGE.read_text(encoding="utf-8")
 
     assert KNOWN_GATES.keys() == VERIFIED_KUBELETS.keys()
     assert all(f"| {release} |" in page for release in VERIFIED_KUBELETS.values())
+
+
+def test_every_supported_talos_is_documented_with_a_compared_release() -> None:
+    # | Talos 1.12 | `talosctl` 1.12.6 | |
+    row = r"(?m)^\| Talos 1\.(\d+) \| (?:`talosctl` )?(1\.\1\.\S+) \|"
+    release_by_minor = dict(re.findall(row, PAGE.read_text(encoding="utf-8")))
+
+    assert set(map(int, release_by_minor)) == set(range(OLDEST_TALOS, NEWEST_TALOS + 1))
+    assert {f"v{release}" for release in release_by_minor.values()} <= talos_triggers().keys()
 
 
 def test_newer_talos_gets_the_newest_rules_and_a_warning() -> None:
