@@ -44,7 +44,7 @@ def test_tolerance_applies_without_an_assumption(command: str) -> None:
 @COMMANDS
 def test_option_without_its_gate_is_fixed_by_the_gate(command: str, tmp_path: Path) -> None:
     root = copytree(NODE, tmp_path / "node")
-    configure(root / CONFIG, featureGates={})
+    configure(root / CONFIG, featureGates={DRIFT_GATE: False})
 
     fields = first_fix(check(command, root))["fields"]
     configure(root / CONFIG, **fields)
@@ -54,7 +54,8 @@ def test_option_without_its_gate_is_fixed_by_the_gate(command: str, tmp_path: Pa
 
 
 @pytest.mark.parametrize(
-    ("gates", "codes"), [({}, ["manager-policy-invalid"]), ({DRIFT_GATE: True}, [])]
+    ("gates", "codes"),
+    [({DRIFT_GATE: False}, ["manager-policy-invalid"]), ({DRIFT_GATE: True}, [])],
 )
 def test_reserve_memory_accepts_the_option_only_with_its_gate(
     gates: dict[str, bool], codes: list[str], tmp_path: Path
