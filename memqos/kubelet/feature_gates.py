@@ -141,7 +141,8 @@ def _unknown_gate_hint(name: str, minor_version: int) -> str:
         last = LAST_WITHOUT_KEP_6232
         return f". KEP-6232 proposes this gate, but it is not in any release up to 1.{last}"
     if versions := versions_with_gate(name):
-        return f". This feature gate exists in 1.{versions[-1]}, but not in 1.{minor_version}"
+        nearest = versions[0] if minor_version < versions[0] else versions[-1]
+        return f". This feature gate exists in 1.{nearest}, but not in 1.{minor_version}"
     similar = intended_gate(name)
     return f". Did you mean {similar}?" if similar else ""
 

@@ -18,6 +18,12 @@ def test_unknown_gate_error_suggests_a_version_or_spelling(name: str, hint: str)
     assert error == f"unrecognized feature gate: {name}{hint}"
 
 
+def test_gate_of_later_versions_is_reported_with_the_first_of_them() -> None:
+    """This gate was added in 1.36, and later versions have it too."""
+    (error,) = resolve_gates({"PodLevelResourceManagers": True}, 34).errors
+    assert error.endswith("exists in 1.36, but not in 1.34")
+
+
 @pytest.mark.parametrize(
     "gates",
     [{"SidecarContainers": False}, {"NodeSwap": False}, {"DynamicResourceAllocation": False}],
