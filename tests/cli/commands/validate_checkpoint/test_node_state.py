@@ -620,6 +620,25 @@ def test_small_tolerance_gets_the_edit_to_auto_despite_an_unknown_field(tmp_path
     }
 
 
+@pytest.mark.parametrize(
+    ("options", "problem"),
+    [({}, "no drift tolerance"), ({"memory-drift-tolerance": "4Ki"}, "too small")],
+)
+def test_tolerance_is_called_too_small_only_if_one_is_configured(
+    options: dict[str, str], problem: str, tmp_path: Path
+) -> None:
+    root = shutil.copytree(EXAMPLES / "kep-6232", tmp_path / "node")
+    configure(root, {"memoryManagerPolicyOptions": options})
+    # An unknown field rules out updating the checkpoint, which would be the first choice.
+    state = root / KUBELET / "memory_manager_state"
+    state.write_text(json.dumps(json.loads(state.read_text()) | {"newField": 1}))
+
+    result = memqos("validate-checkpoint", root, "-o", "json")
+
+    assert (result.code, result.json["findings"][0]["evidence"]["action"]) == (1, "configure")
+    assert set(re.findall("no drift tolerance|too small", result.out.lower())) == {problem}
+
+
 def node_with_tolerance(value: object, tmp_path: Path, **fields: Any) -> Path:
     """Copy a healthy node, and set its memory-drift-tolerance."""
     options = {"memory-drift-tolerance": value}
