@@ -10,6 +10,7 @@ import pytest
 from memqos.kubelet.sources.flags.conversion import format_flag
 from tests.support.archives import extract_archive
 from tests.support.nodes import HEAD
+from tests.support.plan_command import deployment, memory, plan, stream
 from tests.support.program import CommandResult, memqos
 
 
@@ -339,3 +340,19 @@ def test_plan_trusts_a_node_whose_cpu_state_has_the_static_policy(
 
     assert is_refused("--kubelet-config") == fails
     assert is_refused("--diff")
+
+
+@pytest.mark.parametrize(("replicas", "code"), [(3, OK), (5, FAIL)])
+def test_capacity_bounds_the_protected_total_of_a_pool_with_unknown_reservations(
+    replicas: int, code: int, tmp_path: Path
+) -> None:
+    pool = tmp_path / "pool.json"
+    pool.write_text(json.dumps(POOLS["nodeconfig"]({"maxPods": 58})))
+    manifests = stream(deployment(replicas=replicas, **memory("4Gi", "8Gi")))
+    options = "--capacity=16Gi --replicas --memory-reservation-policy=TieredReservation"
+
+    result = plan(manifests, "--kubelet-config", pool, *options.split())
+
+    codes = {item["code"] for item in result.json["findings"]}
+    assert (result.code, "protection-exceeds-allocatable" in codes) == (code, code == FAIL)
+    assert result.json["nodeAllocatableBytes"] is None
