@@ -713,3 +713,58 @@ def test_template_that_its_chart_never_loads_is_named_and_fails_to_protect(
     assert (planned.code, protected.code) == (plan_code, 3)
     assert f"{folder}/web.yaml" in planned.out + planned.err
     assert f"{folder}/web.yaml" in protected.out + protected.err
+
+
+def unapplied_values() -> list[str]:
+    """Return the values files that the plan of the working directory names as not applied."""
+    notes = (item["message"] for item in plan().json["notes"])
+    return [note.rpartition(": ")[2] for note in notes if "not applied" in note]
+
+
+CHART_WITH_VALUES = {
+    "shop/Chart.yaml": CHART,
+    "shop/values.yaml": "resources: {limits: {memory: 1Gi}}",
+    "shop/templates/web.yaml": deployment(None).replace("{}", "{{ toJson .Values.resources }}"),
+}
+LARGE_REQUEST = "resources: {requests: {memory: 4Gi}}"
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "is_named"),
+    [
+        ("shop/production.yaml", LARGE_REQUEST, True),
+        ("shop/envs/production/values.yaml", LARGE_REQUEST, True),
+        ("shop/production.yaml", "replicas: 3", False),
+        ("shop/ci/large-values.yaml", LARGE_REQUEST, False),
+        ("values/production.yaml", LARGE_REQUEST, False),
+        ("shop/web.yaml", deployment(name="plain"), False),
+        (
+            "shop/envs/kustomization.yaml",
+            f"helmCharts: [valuesInline: {{{LARGE_REQUEST}}}]",
+            False,
+        ),
+    ],
+    ids=["beside", "environment", "no-memory", "ci", "outside", "manifest", "kustomization"],
+)
+def test_values_file_with_memory_is_named_if_its_chart_was_rendered_without_it(
+    file: str, text: str, is_named: bool
+) -> None:
+    write_files({**CHART_WITH_VALUES, file: text})
+
+    assert unapplied_values() == ([file] if is_named else [])
+
+
+def test_listed_values_file_is_applied_and_no_longer_named() -> None:
+    settings = "charts: [{path: shop, values: [./shop/a.yaml]}]"
+    values = dict.fromkeys(["shop/a.yaml", "shop/b.yaml"], LARGE_REQUEST)
+    write_files({**CHART_WITH_VALUES, **values, ".memqos.yaml": settings})
+
+    assert unapplied_values() == ["shop/b.yaml"]
+    assert errors(plan()) == [("invalid-workload", "shop/a.yaml", 1)]
+
+
+def test_values_file_of_a_chart_that_did_not_render_is_not_named() -> None:
+    failure = {"shop/templates/host.yaml": '{{ fail "set a host" }}'}
+    write_files({**CHART_WITH_VALUES, **failure, "shop/production.yaml": LARGE_REQUEST})
+
+    assert (list(unrendered(plan())), unapplied_values()) == (["shop"], [])
