@@ -493,3 +493,41 @@ def test_inputs_are_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
         "values.yaml",
         "web.yaml",
     ]
+
+
+@pytest.mark.parametrize(
+    ("resources", "is_reported"),
+    [
+        ("null", True),
+        ("{requests: {memory: 1Gi}}", True),
+        ("{}", False),
+        ("{memory: 1Gi}", False),
+        ("{limits: {memory: 2Gi}}", False),
+        ("{requests: {storage: 1Gi}}", False),
+        ("[pods]", False),
+    ],
+)
+def test_limits_beside_resources_get_a_warning_only_if_resources_lacks_them(
+    resources: str, is_reported: bool
+) -> None:
+    write_files({"values.yaml": f"db:\n  resources: {resources}\n  limits: {{memory: 2Gi}}"})
+
+    result = plan()
+
+    assert result.code == 0
+    assert problems(result) == ([("unknown-resources-field", 3)] if is_reported else [])
+
+
+@pytest.mark.parametrize(
+    ("version", "kind", "code"),
+    [("apps/v1", "Deployment", 1), ("argoproj.io/v1alpha1", "Rollout", 0)],
+)
+def test_limits_beside_the_resources_of_a_container_are_reported_once(
+    version: str, kind: str, code: int
+) -> None:
+    text = deployment(None).replace("{}", "\n        limits: {memory: 1Gi}")
+    write_files({"web.yaml": text.replace("apps/v1", version).replace("Deployment", kind)})
+
+    result = plan()
+
+    assert (result.code, problems(result)) == (code, [("unknown-resources-field", 12)])
