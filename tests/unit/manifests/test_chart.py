@@ -36,6 +36,7 @@ def test_file_is_omitted_only_if_helm_ignores_it(text: str, path: str, expected:
         "kind: Pod\nmetadata: {labels: {name: a, name: b}}",
         "kind: Pod\nspec: {containers: [{image: a, image: b, env: [{name: a, name: b}]}]}",
         "apiVersion: v1\nkind: Service\nspec: {}\nspec: {}",
+        "apiVersion: v1\nkind: Secret\napiVersion: v1\nkind: ConfigMap",
     ],
 )
 def test_repeated_key_without_an_effect_on_the_plan_is_accepted(text: str) -> None:
@@ -49,6 +50,13 @@ def test_repeated_key_without_an_effect_on_the_plan_is_accepted(text: str) -> No
 def test_repeated_amount_raises(container: str) -> None:
     with pytest.raises(InputError, match="duplicate key"):
         require_unique_fields(parse(f"kind: Pod\nspec: {{containers: [{container}]}}"))
+
+
+def test_later_kind_does_not_hide_a_workload() -> None:
+    text = "apiVersion: apps/v1\nkind: Deployment\napiVersion: v1\nkind: Service"
+
+    with pytest.raises(InputError, match="duplicate key"):
+        require_unique_fields(parse(text))
 
 
 def test_last_value_of_a_repeated_key_counts() -> None:
