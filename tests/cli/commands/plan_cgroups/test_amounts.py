@@ -531,3 +531,34 @@ def test_limits_beside_the_resources_of_a_container_are_reported_once(
     result = plan()
 
     assert (result.code, problems(result)) == (code, [("unknown-resources-field", 12)])
+
+
+HELM_HEADER = "---\n# Source: shop/templates/web.yaml\n"
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+@pytest.mark.parametrize("name", ["-", "rendered.yaml"])
+def test_output_of_helm_may_repeat_a_key_that_no_plan_reads(name: str, newline: str) -> None:
+    text = f"{HELM_HEADER}{deployment('512m')}        image: web\n".replace("\n", newline)
+    Path("rendered.yaml").write_bytes(text.encode())
+    stdin = text.encode() if name == "-" else b""
+
+    result = memqos("plan-cgroups", "-f", name, "-o", "json", stdin=stdin)
+
+    assert [code for code, _ in problems(result)] == ["limit-below-page"]
+
+
+@pytest.mark.parametrize(
+    ("text", "line"),
+    [
+        (f"{HELM_HEADER}{deployment('512m')}        resources: {{}}", 15),
+        (f"{HELM_HEADER}{deployment('512m')}apiVersion: v1\nkind: Service", 15),
+        (f"{deployment()}        image: web", 13),
+    ],
+    ids=["resources", "missing-separator", "not-from-helm"],
+)
+def test_other_repeated_key_in_a_pipe_is_refused_at_its_line(text: str, line: int) -> None:
+    result = memqos("plan-cgroups", "-f", "-", stdin=text.encode())
+
+    assert result.code == 3
+    assert re.search(rf"\b{line}\b.*duplicate key", result.err)
