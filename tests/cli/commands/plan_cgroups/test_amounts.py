@@ -562,3 +562,11 @@ def test_other_repeated_key_in_a_pipe_is_refused_at_its_line(text: str, line: in
 
     assert result.code == 3
     assert re.search(rf"\b{line}\b.*duplicate key", result.err)
+
+
+def test_kind_that_resembles_ciphertext_does_not_hide_its_items() -> None:
+    item = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "hidden"}}
+    listing = {"apiVersion": "v1", "kind": "ENC[]", "items": [item]}
+    write_files({"web.yaml": deployment(), "list.json": json.dumps(listing)})
+
+    assert plan().code == 3
