@@ -1,6 +1,7 @@
 """Tests that the preview of another kubelet version has the plain plan of that version."""
 
 import json
+from collections.abc import Callable
 from itertools import permutations
 from pathlib import Path
 from typing import Any
@@ -148,13 +149,34 @@ def test_newer_talos_image_overrides_the_given_version_with_one_note(command: st
     assert (result.out + result.err).count("1.37 instead of 1.36") == 1
 
 
-def test_version_of_the_control_plane_does_not_override_the_given_one() -> None:
-    cluster = {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration"}
-    kubeadm = cluster | {"kubernetesVersion": "v1.37.1"}
+def kubeadm_cluster(version: str) -> dict[str, Any]:
+    head = {"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration"}
+    return head | {"kubernetesVersion": f"v{version}.1"}
 
+
+def eksctl_cluster(version: str) -> dict[str, Any]:
+    head = {"apiVersion": "eksctl.io/v1alpha5", "kind": "ClusterConfig"}
+    return head | {"metadata": {"name": "shop", "version": version}}
+
+
+@pytest.mark.parametrize("cluster", [kubeadm_cluster, eksctl_cluster])
+@pytest.mark.parametrize(("stated", "count"), [("1.35", 0), ("1.36", 0), ("1.37", 1)])
+def test_newer_version_of_the_control_plane_gets_one_note(
+    cluster: Callable[[str], object], stated: str, count: int
+) -> None:
+    Path("cluster").write_text(json.dumps(cluster(stated)))
+
+    result = run("--kubelet-config=cluster --kubelet-version=1.36")
+
+    notes = [item["message"] for item in result.json["notes"]]
+    assert (result.code, result.json["kubeletVersion"]) == (0, "1.36")
+    assert sum(f"states Kubernetes {stated}" in note for note in notes) == count
+
+
+def test_version_of_the_control_plane_does_not_override_the_given_one() -> None:
     versions = [
         plan_cgroups(config, kubelet_version="1.36").to_dict()["kubeletVersion"]
-        for config in (kubeadm, talos("1.37", {}))
+        for config in (kubeadm_cluster("1.37"), talos("1.37", {}))
     ]
 
     assert versions == ["1.36", "1.37"]
