@@ -12,18 +12,20 @@ from tests.support.snippets import run_shell, snippet, verdicts
 RECIPE = snippet("docs/ci.md", "EC2NodeClass")
 
 
-def node_config(config: str) -> str:
-    """Return a MIME part with these kubelet settings."""
+def bare_config(config: str) -> str:
+    """Return a NodeConfig with these kubelet settings."""
     return f"""\
-Content-Type: application/node.eks.aws
-
----
 apiVersion: node.eks.aws/v1alpha1
 kind: NodeConfig
 spec:
   kubelet:
     config: {config}
 """
+
+
+def node_config(config: str) -> str:
+    """Return a MIME part with these kubelet settings."""
+    return f"Content-Type: application/node.eks.aws\n\n---\n{bare_config(config)}"
 
 
 def script(command: str) -> str:
@@ -68,6 +70,15 @@ def test_recipe_finds_a_mistake_in_the_node_config(tmp_path: Path) -> None:
     assert "error[factor-range]" in run_recipe(tmp_path, default, exit_code=1)
 
 
+@pytest.mark.parametrize(("factor", "exit_code"), [("0.75", 0), ("90", 1)])
+def test_recipe_checks_a_node_config_without_mime(
+    factor: str, exit_code: int, tmp_path: Path
+) -> None:
+    default = node_class(userData=bare_config(f"{{memoryThrottlingFactor: {factor}}}"))
+
+    assert factor in run_recipe(tmp_path, default, exit_code=exit_code)
+
+
 def test_kubelet_settings_of_the_class_override_the_node_config(tmp_path: Path) -> None:
     # This is valid by itself: 1Gi and the default eviction threshold add up to 1124Mi.
     config = node_config(
@@ -85,9 +96,18 @@ def test_kubelet_settings_of_the_class_override_the_node_config(tmp_path: Path) 
 @pytest.mark.parametrize(
     ("default", "error"),
     [
-        pytest.param(node_class(script("echo hello")), "ValueError", id="no NodeConfig"),
-        pytest.param(node_class(node_config("{}"), node_config("{}")), "ValueError", id="two"),
-        pytest.param(node_class(node_config("{}"), name="gpu"), "ValueError", id="another name"),
+        pytest.param(node_class(script("echo hello")), "found 0", id="no NodeConfig"),
+        pytest.param(node_class(userData=None), "found 0", id="null user data"),
+        pytest.param(node_class() | {"spec": {}}, "found 0", id="no user data"),
+        pytest.param(
+            node_class(userData=f"#!/bin/sh\ncat >config <<END\n{bare_config('{}')}END"),
+            "found 0",
+            id="NodeConfig in a script",
+        ),
+        pytest.param(node_class(node_config("{}"), node_config("{}")), "found 2", id="two"),
+        pytest.param(
+            node_class(node_config("{}"), name="gpu"), "no EC2NodeClass", id="another name"
+        ),
         pytest.param(
             node_class("Content-Type: application/node.eks.aws\n\n"), "is empty", id="empty part"
         ),
@@ -101,4 +121,7 @@ def test_kubelet_settings_of_the_class_override_the_node_config(tmp_path: Path) 
 def test_recipe_fails_unless_one_node_config_has_the_settings(
     default: object, error: str, tmp_path: Path
 ) -> None:
-    assert error in run_recipe(tmp_path, default, exit_code=3)
+    output = run_recipe(tmp_path, default, exit_code=3)
+
+    assert error in output
+    assert "Traceback" not in output
