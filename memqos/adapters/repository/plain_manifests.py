@@ -55,7 +55,7 @@ class PlainReader:
             elif not inventory.is_output(name):  # A file that this command will write is no input.
                 yield from named_entries(name, self._options, allow_empty=allow_empty)
 
-        self._record_components()
+        self._record_unused_components()
         # A file can also be found through links. Now that all of them are known, choose the one
         # name under which it is reported.
         inventory.choose_names()
@@ -77,18 +77,13 @@ class PlainReader:
             if kustomization.document:  # Its inline patches and Helm values can set limits.
                 yield Entry(kustomization.document, kustomization.file, Role.AMOUNTS)
 
-    def _record_components(self) -> None:
-        """Note that Kustomize components are checked only as part of a kustomization."""
+    def _record_unused_components(self) -> None:
+        """Record the Kustomize components that no kustomization refers to."""
         referenced_paths: set[str] = set()
         for kustomization in self._inventory.kustomizations.values():
             referenced_paths |= kustomization.inputs.paths
         for component in self._inventory.components:
-            if os.path.realpath(component.directory) in referenced_paths:
-                self._record.skip(component.directory, SkipReason.INCLUDED)
-            else:
-                # Kustomize can also build a component by itself, so an unused one can hide a
-                # workload. UNPLANNED makes even quiet output name it.
-                self._record.skip(component.directory, SkipReason.UNPLANNED)
+            if os.path.realpath(component.directory) not in referenced_paths:
                 self._record.skip(component.directory, SkipReason.UNUSED_COMPONENT)
 
     def _found_file_entries(self, file: str, root: str) -> Iterator[Entry]:

@@ -74,6 +74,7 @@ class _RenderQueue:
         self._charts = list(inventory.charts)
         self._subcharts = list(inventory.subcharts)
         self._kustomizations = dict(inventory.kustomizations)  # by real directory
+        self._top_level = set(top_level_directories(inventory.kustomizations))
         self._record = record
 
     def take_round(self) -> list[Target]:
@@ -86,9 +87,13 @@ class _RenderQueue:
 
     def skip_bases_of(self, overlay: Kustomization) -> None:
         """Remove the bases of an overlay that has rendered."""
+        # Any other overlay has only taken the place of a parent that did not render, so the
+        # report must not say that its bases were rendered as part of their parents.
+        is_top_level = os.path.realpath(overlay.directory) in self._top_level
+        reason = SkipReason.INCLUDED if is_top_level else SkipReason.UNPLANNED
         for directory in self._kustomizations.keys() & overlay.inputs.paths:
             base = self._kustomizations.pop(directory)
-            self._record.skip(base.directory, SkipReason.INCLUDED)
+            self._record.skip(base.directory, reason)
 
     def drop_parts_of(self, target: Target) -> None:
         """Remove the bases or subcharts of a target that did not render."""

@@ -768,3 +768,25 @@ def test_values_file_of_a_chart_that_did_not_render_is_not_named() -> None:
     write_files({**CHART_WITH_VALUES, **failure, "shop/production.yaml": LARGE_REQUEST})
 
     assert (list(unrendered(plan())), unapplied_values()) == (["shop"], [])
+
+
+@pytest.mark.parametrize(
+    ("resources", "claim"),
+    [([], "only as part of their parents"), (["missing.yaml"], "not planned by themselves")],
+    ids=["rendered", "not-rendered"],
+)
+def test_component_counts_as_rendered_only_if_its_parent_was(
+    resources: list[str], claim: str
+) -> None:
+    parent = {"resources": ["../base", *resources], "components": ["../extra"]}
+    write_files(
+        {
+            **BASE,
+            "extra/kustomization.yaml": "{kind: Component, namePrefix: a-}",
+            "production/kustomization.yaml": json.dumps(parent),
+        }
+    )
+
+    [note] = [item["message"] for item in plan().json["notes"] if "extra" in item["message"]]
+
+    assert claim in note
