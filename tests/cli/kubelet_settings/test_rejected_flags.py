@@ -107,6 +107,7 @@ def test_nothing_is_calculated_from_a_rejected_value(root: Path) -> None:
         f"{COMMAND} $UNSET word\nEnvironmentFile=-/unseen/kubelet.env",
         f"{COMMAND} ${{UNSET}}",
         f"{COMMAND} %i",
+        f"{COMMAND} $(date)",  # systemd takes this for the name of a variable.
         f"@/usr/bin/kubelet name --config=/{MAIN}",
     ],
 )
@@ -127,6 +128,29 @@ def test_only_a_value_with_an_unset_variable_is_unknown(flags: str, code: int, r
     node_with_flags(root, "", command=f"{COMMAND} {flags}")
 
     assert validate(root).code == code
+
+
+@pytest.mark.parametrize(
+    "flags", ["$KUBELET_EXTRA_ARGS --max-pods=60", "--fail-swap-on=false ${OTHER}"]
+)
+def test_variable_inside_another_is_a_stray_word(flags: str, root: Path) -> None:
+    node_with_flags(root, flags)
+
+    for node, directory in ((root, root), (snapshot(root), "")):
+        result = validate(node)
+        assert (result.code, codes(result)) == (1, [CODE])
+        (finding,) = result.json["findings"]
+        assert finding["location"] == {"file": f"{directory}/{ENVIRONMENT}", "line": 2}
+
+
+def test_variable_inside_another_is_located_where_it_is_set(root: Path) -> None:
+    node_with_flags(root, "")
+    assignment = "KUBELET_EXTRA_ARGS=$KUBELET_EXTRA_ARGS --max-pods=60"
+    (root / UNIT).write_text(f'[Service]\nEnvironment="{assignment}"\nExecStart={COMMAND}\n')
+
+    (finding,) = validate(root).json["findings"]
+
+    assert finding["location"] == {"file": str(root / UNIT), "line": 2}
 
 
 def test_flag_in_two_files_is_located_by_its_rejected_value(root: Path) -> None:
