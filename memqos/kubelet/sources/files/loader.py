@@ -28,6 +28,7 @@ from memqos.kubelet.sources.settings.field_types import Decoding, check_types
 from memqos.kubelet.sources.settings.fragment import (
     CONFIGZ_HINT,
     KIND,
+    NO_FILE_DEFAULTS,
     ConfigFragment,
     includes_flags,
 )
@@ -168,6 +169,10 @@ def parse_fragment(
         error.message = message_with_remedy(error, data)
         raise error.locate(source=source) from None
     config = evolve(config, unread=tuple(place._replace(source=source) for place in config.unread))
+    has_null_thresholds = (config.fields or {}).get("evictionHard", {}) is None
+    if is_drop_in and has_null_thresholds and not config.fields_setting:
+        # The null removes every threshold, even if the main file is not among the inputs.
+        config = evolve(config, defaults=NO_FILE_DEFAULTS, is_merged=True)
     # A note, a named file or Talos' defaults would already account for the other settings.
     explains_other_settings = config.notes or config.referenced_files or config.is_talos
     if not config.describes_file and not explains_other_settings:

@@ -1,0 +1,53 @@
+"""A null evictionHard removes every threshold in a drop-in, but not in the main file."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.cases import CASES
+from tests.support.kubelet_files import HEADER, make_node
+from tests.support.program import memqos
+
+
+# It sets no threshold, and its reservedMemory includes the default one of 100Mi.
+STATIC = (CASES / "validate-checkpoint/drop-in-empties-evictionhard/config.yaml").read_text()
+NULL = "evictionHard:\n"
+THRESHOLD = "evictionHard: {memory.available: 100Mi}\n"
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize(
+    ("files", "codes"),
+    [
+        ([STATIC, HEADER + NULL], ["reserved-memory-invalid"]),
+        ([STATIC + THRESHOLD, HEADER + NULL, HEADER], ["reserved-memory-invalid"]),
+        ([STATIC, HEADER + NULL, HEADER + THRESHOLD], []),
+        ([STATIC, HEADER + "evictionHard: {}"], []),
+        ([STATIC + NULL, HEADER], []),
+    ],
+)
+def test_node_and_its_snapshot_fail_if_no_threshold_is_left(
+    files: list[str], codes: list[str], tmp_path: Path
+) -> None:
+    root, saved = tmp_path / "node", tmp_path / "saved"
+    make_node(root, files)
+    memqos("snapshot", "--root", root, saved)
+
+    for node in (root, saved):
+        result = memqos("validate-checkpoint", "--root", node, "--first-start", "-o", "json")
+        assert result.code == (1 if codes else 0)
+        assert [finding["code"] for finding in result.json["findings"]] == codes
+
+
+@pytest.mark.parametrize("later_files", [[], [HEADER + "maxPods: 60"]])
+@pytest.mark.parametrize(("numa_size", "code"), [("500Mi", 3), ("450Mi", 0)])
+def test_drop_ins_without_their_main_file_get_no_default_threshold(
+    later_files: list[str], numa_size: str, code: int, tmp_path: Path
+) -> None:
+    settings = STATIC.replace("    memory: 500Mi", f"    memory: {numa_size}")
+    options = []
+    for number, text in enumerate([settings + NULL, *later_files]):
+        (tmp_path / f"{number}.conf").write_text(text)
+        options.append(f"--kubelet-config={tmp_path}/{number}.conf")
+
+    assert memqos("validate-checkpoint", *options).code == code
