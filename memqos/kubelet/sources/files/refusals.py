@@ -82,7 +82,7 @@ def _what_to_pass(error: InputError, data: bytes) -> str:
     the settings in an unsupported format gets `SETTINGS_HINT`, which says how to restate them.
     """
     if isinstance(error, RefusedSettingError):  # Its message names the setting.
-        return SETTINGS_HINT
+        return error.hint
     is_kubelet_file = re.findall(_TOP_LEVEL_KIND, data) == [KIND.encode()]
     if is_kubelet_file and error.line:  # The format is right, and the error points to the mistake.
         return CONFIGZ_HINT

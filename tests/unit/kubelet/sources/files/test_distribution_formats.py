@@ -251,7 +251,7 @@ def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
         ({"kind": "ConfigMap", "data": {"kubelet": f"{TEXT}}}"}}, "not YAML"),
         (typed("EC2NodeClass"), "kind 'EC2NodeClass'"),
         (typed("EC2NodeClass", kubelet=CONFIG, userData=SCRIPT), "user data"),
-        (typed("EC2NodeClass", userData=f"kind: NodeConfig\nspec: {CONFIG}"), "NodeConfig can be"),
+        (typed("EC2NodeClass", userData=f"kind: NodeConfig\nspec: {CONFIG}"), "its NodeConfig as"),
         (
             {"nodeGroups": [{**GROUP, "bottlerocket": {"settings": {"kubernetes": FLAGS}}}]},
             "user data",
@@ -320,6 +320,31 @@ def test_talos_kubelet_document_without_a_machine_type_is_a_patch(machine: str) 
 def test_talos_kubelet_document_beside_machine_kubelet_raises(kubelet: str) -> None:
     with pytest.raises(InputError, match=r"line 3: .*machine\.kubelet"):
         parse_kubelet(f"machine: {{kubelet: {kubelet}}}\n---\n{TALOS_KUBELET}")
+
+
+NODE_CONFIG = "kind: NodeConfig\nspec:\n  featureGates:\n    InstanceIdNodeName: true\n"
+
+
+@pytest.mark.parametrize(
+    ("script", "hint"),
+    [
+        (NODE_CONFIG + "  kubelet:\n    config:\n      featureGates: {A: true}", "its NodeConfig"),
+        (NODE_CONFIG + "  kubelet: {flags: [--feature-gates=A=true]}", "its NodeConfig"),
+        ("/etc/eks/bootstrap.sh a --kubelet-extra-args '--feature-gates=A=true'", "as flags"),
+        ("sed -i 's#--v=2#--feature_gates=A=true#' /etc/default/kubelet", "as flags"),
+    ],
+)
+def test_feature_gates_in_user_data_are_refused(script: str, hint: str) -> None:
+    group = {"overrideBootstrapCommand": script}
+
+    for document in (typed("EC2NodeClass", userData=script), {"nodeGroups": [group]}):
+        with pytest.raises(InputError, match=f"feature gates are set in user data.*{hint}"):
+            read(document)
+
+
+@pytest.mark.parametrize("script", [NODE_CONFIG, "# featureGates", "true # --feature-gates=A=1"])
+def test_gates_of_nodeadm_and_comments_are_not_refused(script: str) -> None:
+    assert read(typed("EC2NodeClass", kubelet=CONFIG, userData=script)).feature_gates == {}
 
 
 def test_karpenter_pool_without_settings_has_the_defaults_of_its_node_class() -> None:
