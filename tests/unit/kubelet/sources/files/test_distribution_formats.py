@@ -347,6 +347,14 @@ def test_gates_of_nodeadm_and_comments_are_not_refused(script: str) -> None:
     assert read(typed("EC2NodeClass", kubelet=CONFIG, userData=script)).feature_gates == {}
 
 
+@pytest.mark.parametrize("components", [None, [], ["kube-apiserver", "kubelet"]])
+def test_k0s_gate_for_kubelet_is_refused_without_a_profile(components: list[str] | None) -> None:
+    gate = {"name": "A", "enabled": True, "components": components}
+
+    with pytest.raises(InputError, match=r"spec\.featureGates\[0\].*worker profile"):
+        read(typed("ClusterConfig", featureGates=[gate]))
+
+
 def test_karpenter_pool_without_settings_has_the_defaults_of_its_node_class() -> None:
     pool = {"apiVersion": "karpenter.sh/v1", **typed("NodePool")}
     node_class = {"apiVersion": "karpenter.k8s.aws/v1", **typed("EC2NodeClass", userData=HARMLESS)}
