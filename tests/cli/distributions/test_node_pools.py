@@ -185,6 +185,21 @@ def test_pool_fails_beside_a_static_checkpoint_only_if_it_states_another_policy(
     assert memqos("validate-checkpoint", "--root", NODE, "--kubelet-config", file).code == code
 
 
+@pytest.mark.sweep(keep=4)
+@pytest.mark.parametrize("stated", [{}, {"failSwapOn": True}], ids=["unset", "stated"])
+@pytest.mark.parametrize("name", FORMATS)
+def test_swap_fails_only_a_pool_that_is_known_to_refuse_it(name: str, stated: Settings) -> None:
+    file = write(name, RESERVATIONS | stated)
+    fails = name == "nodeconfig" or (name in POOLS and bool(stated))
+
+    result = memqos(
+        "plan-cgroups", "--capacity=memory=32Gi,swap=8Gi", "--kubelet-config", file, "-o", "json"
+    )
+
+    found = [finding["code"] for finding in result.json["findings"]]
+    assert (result.code, "swap-refused" in found) == (FAIL if fails else OK, fails)
+
+
 def advised_fields(result: CommandResult) -> Settings:
     """Return the settings that the only finding advises."""
     (finding,) = result.json["findings"]
