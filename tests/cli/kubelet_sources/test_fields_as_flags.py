@@ -23,6 +23,7 @@ from tests.support.program import memqos
         ("iptablesDropBit=15", "iptablesDropBit in kubelet's configuration file"),
         ("max-parallel-image-pulls=5", "maxParallelImagePulls in kubelet's configuration file"),
         ("memory-swap.swap-behavior=NoSwap", "memorySwap.swapBehavior in kubelet's"),
+        ("memory-swap-behavior=LimitedSwap", "memorySwap.swapBehavior in kubelet's"),
     ],
 )
 def test_node_snapshot_and_file_get_the_same_correction(
