@@ -55,7 +55,7 @@ class FeatureGates:
         on: The names of all enabled gates.
         errors: kubelet's error messages, if it rejects the gates.
         cures: For each error about a dependency, the gates with which another file, which memqos
-            has not seen, could resolve it.
+            has not seen, could resolve it. The rejected gate comes before its dependencies.
     """
 
     on: frozenset[str]

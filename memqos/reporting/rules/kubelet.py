@@ -112,7 +112,7 @@ GATE_INVALID = REJECTED.add(
     summary="kubelet cannot start because `featureGates` has an invalid entry.",
     cause="A feature gate does not exist in this kubelet version, is locked to a different value, "
     "or depends on a feature gate that is disabled.",
-    fix="Remove the feature gate, or correct its name.",
+    fix="Remove the feature gate, correct its name, or enable the one that it depends on.",
     example="`featureGates: {MemoryQOS: true}`",
     correction="`featureGates: {MemoryQoS: true}`",
     source="https://kubernetes.io/docs/reference/command-line-tools-reference/feature-gates/",

@@ -71,3 +71,16 @@ def test_only_a_fix_that_removes_the_policy_has_an_alternative(
     (error,) = validate_config(config_of({POLICY: "Soft"} | gates), 38).findings
 
     assert (error.advice.alternative is not None) is has_alternative
+
+
+@pytest.mark.parametrize(
+    ("others", "is_offered"), [({}, True), ({"ClusterTrustBundle": False}, False)]
+)
+def test_dependency_is_offered_unless_it_was_turned_off(
+    others: dict[str, bool], is_offered: bool
+) -> None:
+    gates = {"ClusterTrustBundleProjection": True, **others}
+
+    (error,) = validate_config(config_of({"featureGates": gates}), 36).findings
+
+    assert ("enable ClusterTrustBundle too" in error.message) is is_offered

@@ -1,0 +1,4 @@
+machine:
+  kubelet:
+    extraArgs:
+      feature-gates: ClusterTrustBundleProjection=true,ClusterTrustBundle=true
