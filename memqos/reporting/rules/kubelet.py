@@ -11,10 +11,12 @@ INSTALLER_CAUTION = CommonCaution(
 )
 #: A controller of k0s 1.34 reads the worker profiles only when it starts. The text says "running"
 #: because an earlier step may have stopped a controller that is also the worker. Restarting that
-#: one would start kubelet before its checkpoint is moved.
+#: one would start kubelet before its checkpoint is moved. The warning is first, so that an
+#: operator reads it before restarting any controller.
 K0S_RESTART = (
-    "Unless k0s uses dynamic configuration, restart its running controllers before the worker "
-    "starts. A controller that is also a worker will then restart its own kubelet."
+    "A controller that is also a worker will restart its own kubelet, and so needs the same "
+    "steps. Unless k0s uses dynamic configuration, restart its running controllers before the "
+    "worker starts."
 )
 STATIC_CAUTION = (
     "With the Memory Manager's Static policy, kubelet will not start unless reservedMemory and "

@@ -187,6 +187,7 @@ def test_controllers_restart_once_they_have_a_passed_profile(command: str, numa_
     steps = " ".join(screen[screen.index(" 1. ") :].split())
     before, after = steps.split("running controllers")
     assert re.search("workerProfiles|worker profile", before)
+    assert re.search("also a worker .* needs the same steps", before)
     assert "profile" not in after.lower()
     assert "start kubelet on the node" in after.lower()
     assert "kubeadm" not in screen
