@@ -286,6 +286,40 @@ def test_missing_cgroup_of_an_enforced_reservation_stops_kubelet(node: Standalon
     assert node.shell("grep 'Failed to enforce Kube Reserved.*absent' /var/log/kubelet.log")
 
 
+def test_nested_variable_and_null_thresholds_stop_kubelet(node: StandaloneNode) -> None:
+    """The two mistakes share a test, so that kubelet has to recover only once."""
+    unit_drop_in = "/run/systemd/system/kubelet.service.d/extra.conf"
+    command = node.shell("systemctl cat kubelet | grep ^ExecStart=")
+
+    def restart_with(flags: str) -> tuple[dict[str, Any], str]:
+        """Return memqos' only finding before the restart, and the error on which kubelet exits."""
+        unit = f'[Service]\nEnvironment="ARGS={flags}"\nExecStart=\n{command} $ARGS\n'
+        node.write(unit_drop_in, unit)
+        report = node.memqos("validate-checkpoint")
+        node.shell("systemctl daemon-reload && systemctl restart kubelet")
+        wait("the exit", lambda: node.shell("systemctl is-active kubelet || true") == "failed")
+        (finding,) = [item for item in report["findings"] if item["severity"] == "error"]
+        return finding, node.shell("grep 'command failed' /var/log/kubelet.log | tail -n 1")
+
+    node.shell(f"mkdir -p /run/kubelet.conf.d $(dirname {unit_drop_in})")
+    header = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
+    node.write("/run/kubelet.conf.d/eviction.conf", json.dumps(header | {"evictionHard": None}))
+    try:
+        variable, variable_error = restart_with("$ARGS --max-pods=60")
+        total, total_error = restart_with("--config-dir=/run/kubelet.conf.d")
+    finally:
+        node.shell(f"rm -r /run/kubelet.conf.d {unit_drop_in} && systemctl daemon-reload")
+        node.start_kubelet()
+
+    assert variable["code"] == "flag-invalid"
+    assert variable["location"] == {"file": unit_drop_in, "line": 2}
+    assert "unknown command $ARGS" in variable_error
+    # The reservations total 400Mi. With the default threshold, 500Mi would still be right.
+    assert total["code"] == "reserved-memory-invalid"
+    for text in (total["message"], total_error.replace("\\", "")):
+        assert '"500Mi" of type "memory" is not equal to the value "400Mi"' in text
+
+
 def pinned_nodes(node: StandaloneNode) -> str:
     """Return the NUMA nodes from which the pod db gets its memory."""
     return node.shell(f"cat {MOUNT}{node.cgroup('db', 'db')}/cpuset.mems")
