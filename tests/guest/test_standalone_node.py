@@ -176,7 +176,7 @@ def test_mounted_copy_is_checked_without_changing_the_node(
 
     assert screen.endswith("exit=1"), screen
     assert "error[reserved-memory-invalid]" in screen
-    assert "while it runs" in screen, screen
+    assert "differs from the running kubelet" in " ".join(screen.split())
     assert (after["exitCode"], original) == (0, files[name])
 
 
