@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from memqos.base.versions import parse_talos_version
+from memqos.base.versions import assumed_talos_version, parse_talos_version
 from memqos.oom.config import parse_oom_config
 from memqos.oom.handler import mglru_warnings
 from memqos.oom.talos_versions import _TRIGGERS, talos_rules
@@ -24,6 +24,16 @@ def test_every_trigger_is_compared_with_the_release_that_introduced_it() -> None
     compared = {parse_talos_version(tag) for tag in talos_triggers()}
 
     assert _TRIGGERS.keys() <= compared
+
+
+@pytest.mark.parametrize("release", [release for release in _TRIGGERS if release[2]])
+def test_patch_release_is_named_as_an_assumption_if_it_changed_the_trigger(
+    release: tuple[int, int, int],
+) -> None:
+    assumed = assumed_talos_version(f"1.{release[1]}")
+
+    assert assumed is not None
+    assert parse_talos_version(assumed) >= release
 
 
 @pytest.mark.parametrize("tag", talos_triggers())
