@@ -17,21 +17,10 @@ from memqos.base.quantity import Quantity, bytes_quantity, is_hugepages
 from memqos.base.wording import intended_name, sentence
 from memqos.errors import redact
 from memqos.kubelet.config import RESERVABLE, KubeletConfig, MemoryReservation
-from memqos.kubelet.reservation_repairs import (
-    reserved_memory_field,
-)
-from memqos.kubelet.reservations import (
-    allocatable_reservation,
-    listed_memory_bytes,
-    unknown_total,
-)
+from memqos.kubelet.reservation_repairs import reserved_memory_field
+from memqos.kubelet.reservations import allocatable_reservation, listed_memory_bytes, unknown_total
 from memqos.kubelet.validation.choices import MEMORY_POLICIES
-from memqos.kubelet.validation.rejections import (
-    REPORTS,
-    describe_entries,
-    reject,
-    reject_choice,
-)
+from memqos.kubelet.validation.rejections import REPORTS, describe_entries, reject, reject_choice
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import kubelet as rules

@@ -29,10 +29,7 @@ from memqos.kubelet.reservations import (
     listed_memory_bytes,
 )
 from memqos.kubelet.sources.flags.conversion import flag_name
-from memqos.kubelet.validation.memory_manager import (
-    static_policy_error,
-    static_policy_uncertainty,
-)
+from memqos.kubelet.validation.memory_manager import static_policy_error, static_policy_uncertainty
 from memqos.kubelet.validation.millibytes import ask_for_unit, sizes_in_millibytes
 from memqos.kubelet.validation.rejections import (
     POOL_ASSUMPTION,

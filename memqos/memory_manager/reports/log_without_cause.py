@@ -12,11 +12,7 @@ from collections.abc import Sequence
 
 from memqos.errors import InputError
 from memqos.memory_manager.log_parsing.plain_lines import has_json_fragment
-from memqos.memory_manager.log_parsing.starts import (
-    DRIFT_TOLERATED,
-    last_fatal_error,
-    last_match,
-)
+from memqos.memory_manager.log_parsing.starts import DRIFT_TOLERATED, last_fatal_error, last_match
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import ConfigRejection
 from memqos.reporting.advice import MissingInput, MissingInputError

@@ -9,10 +9,7 @@ from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, Write
 from memqos.memory_manager.startup.drift_cause import explain_drift
 from memqos.memory_manager.startup.inputs import uses_kep_6232
 from memqos.reporting.rules.memory_manager import REBASELINE_REFUSED
-from memqos_cli.output.memory_manager.checkpoint import (
-    drift_table,
-    first_start_text,
-)
+from memqos_cli.output.memory_manager.checkpoint import drift_table, first_start_text
 from memqos_cli.output.memory_manager.formatting import describe_finding
 from memqos_cli.output.memory_manager.tolerance import tolerance_text
 from memqos_cli.output.model import Screen

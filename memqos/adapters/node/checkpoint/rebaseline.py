@@ -9,9 +9,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.roots import Root
 from memqos.adapters.node.checkpoint.backups import parent_directory
-from memqos.adapters.node.checkpoint.reader import (
-    NodeInputs,
-)
+from memqos.adapters.node.checkpoint.reader import NodeInputs
 from memqos.adapters.node.checkpoint.report import read_root, report_node
 from memqos.adapters.node.checkpoint.writer import (
     KubeletRunningError,
