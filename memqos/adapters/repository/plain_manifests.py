@@ -55,7 +55,6 @@ class PlainReader:
             elif not inventory.is_output(name):  # A file that this command will write is no input.
                 yield from named_entries(name, self._options, allow_empty=allow_empty)
 
-        self._record_unused_components()
         # A file can also be found through links. Now that all of them are known, choose the one
         # name under which it is reported.
         inventory.choose_names()
@@ -76,15 +75,6 @@ class PlainReader:
         for kustomization in self._inventory.search(directory, self._record):
             if kustomization.document:  # Its inline patches and Helm values can set limits.
                 yield Entry(kustomization.document, kustomization.file, Role.AMOUNTS)
-
-    def _record_unused_components(self) -> None:
-        """Record the Kustomize components that no kustomization refers to."""
-        referenced_paths: set[str] = set()
-        for kustomization in self._inventory.kustomizations.values():
-            referenced_paths |= kustomization.inputs.paths
-        for component in self._inventory.components:
-            if os.path.realpath(component.directory) not in referenced_paths:
-                self._record.skip(component.directory, SkipReason.UNUSED_COMPONENT)
 
     def _found_file_entries(self, file: str, root: str) -> Iterator[Entry]:
         """Yield what to read from a found file in the repository at `root`."""
