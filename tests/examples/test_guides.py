@@ -17,14 +17,15 @@ import pytest
 from tests.support.archives import extract_archive
 from tests.support.examples import EXAMPLES
 from tests.support.installations import (
-    FIELD,
     HEALTHY,
+    RAISED,
     UPGRADED,
     Edit,
     Layout,
     aks,
     eks,
     gke,
+    k0s,
     kubeadm_deb,
     kubeadm_rpm,
     kubespray,
@@ -137,10 +138,12 @@ def test_audit_of_a_process_shows_only_its_container(tmp_path: Path) -> None:
 
 
 @pytest.mark.sweep(keep=1)
-@pytest.mark.parametrize("layout", [kubeadm_deb, kubeadm_rpm, kubespray, eks, aks, gke, openshift])
+@pytest.mark.parametrize(
+    "layout", [kubeadm_deb, kubeadm_rpm, kubespray, eks, aks, gke, openshift, k0s]
+)
 @pytest.mark.parametrize(
     ("edit", "code"),
-    [(UPGRADED, "flag-invalid"), (FIELD, "reserved-memory-invalid"), (HEALTHY, "")],
+    [(UPGRADED, "flag-invalid"), (RAISED, "reserved-memory-invalid"), (HEALTHY, "")],
 )
 def test_collected_copy_with_kubelets_files_has_the_answer_of_the_node(
     layout: Layout, edit: Edit, code: str, tmp_path: Path

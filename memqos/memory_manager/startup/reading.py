@@ -9,6 +9,7 @@ from attrs import evolve, frozen
 from memqos.base.versions import DEFAULT_KUBELET
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.sources.settings.fragment import WHOLE_COMMAND
 from memqos.memory_manager.checkpoint.loader import load
 from memqos.memory_manager.policy.config import recorded_machine
 from memqos.memory_manager.startup.assumed_version import choose_version
@@ -100,8 +101,7 @@ def without_incomplete_config(inputs: ValidationInput) -> ValidationInput:
     if not (result.memory_failures or result.other_failures):
         return inputs
     gap = Note(
-        "a shell computes flags in kubelet's unit, so memqos needs its whole command line and "
-        "the files that it names",
+        f"a shell computes flags in kubelet's unit, so memqos needs {WHOLE_COMMAND}",
         MissingInput.KUBELET_CONFIG,
     )
     return with_coverage(evolve(inputs, config=None), config_gap=gap, own_config=None)

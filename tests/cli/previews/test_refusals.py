@@ -16,6 +16,7 @@ from tests.support.installations import (
     PAUSE,
     START,
     SYSTEM,
+    UNIT,
     Node,
     config_text,
     eks,
@@ -89,6 +90,11 @@ def talos_config(**kubelet: Any) -> str:
 def only_main_file(_flags: list[str], config: str) -> Node:
     """The copy of this node has neither its unit nor its process."""
     return Node({CONFIG: config}, ["sleep"])
+
+
+def old_flag_without_unit(flags: list[str], config: str) -> Node:
+    own_flags = {"var/lib/kubelet/kubeadm-flags.env": variable("KUBELET_KUBEADM_ARGS", [PAUSE])}
+    return only_main_file(flags, config).plus(own_flags)
 
 
 def with_only_list(layout: Any) -> Any:
@@ -180,6 +186,8 @@ def test_unit_asks_for_all_flags_instead_of_a_second_file_of_flags() -> None:
         (with_only_list(k3s), {"config.yaml": kubelet_arg(ONLY_LIST)} | DROP_IN),
         (with_only_list(k3s), MAIN),
         (only_main_file, MAIN | DROP_IN),
+        (old_flag_without_unit, MAIN | FLAG_FILE),
+        (kubeadm_deb, {"configz": CONFIGZ, "draft.yaml": config_text({"systemReserved": {}})}),
     ],
 )
 def test_other_mix_is_refused_beside_a_node(layout: Any, files: dict[str, str]) -> None:
@@ -195,6 +203,18 @@ def test_config_yaml_of_k3s_is_refused_if_its_unit_has_arguments_too() -> None:
     assert "config.yaml" in refusal(on_node({K3S: kubelet_arg(ONLY_LIST)}, layout=layout))
 
 
+def test_shell_that_computes_a_setting_needs_the_whole_command_line() -> None:
+    unit = service(f"ExecStart=/bin/sh -c '{COMMAND} --kube-reserved=memory=$$(size)'")
+    write_node(Path("node"), lambda *_: Node({UNIT: unit}, []), HEALTHY, is_running=False)
+    write_files(Path("node"), {CONFIG: config_text(FIELDS)})
+
+    def check(files: dict[str, str]) -> CommandResult:
+        return pass_files("validate-checkpoint", files, "--root=node")
+
+    assert "whole command line" in refusal(check(MAIN | FLAG_FILE))
+    assert check(MAIN | {"command": COMMAND}).code == 0
+
+
 def test_refusal_of_a_proposed_file_names_its_option() -> None:
     write_node(Path("node"), kubeadm_deb, HEALTHY)
     cgroups = {"cgroup.controllers": "memory", "kubepods.slice/memory.current": "0"}
@@ -202,6 +222,8 @@ def test_refusal_of_a_proposed_file_names_its_option() -> None:
     write_files(Path(), DROP_IN)
 
     assert refusal(plan({}, "--root=node", "--diff=20.conf")).endswith("without --diff")
+    memqos("snapshot", "--root=node", "--allow-incomplete", "node.tar")
+    assert refusal(plan({}, "--root=node.tar", "--diff=20.conf")).endswith("omit --diff")
 
 
 @pytest.mark.parametrize(

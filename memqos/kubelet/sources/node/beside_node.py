@@ -20,7 +20,7 @@ from memqos.base.wording import format_names
 from memqos.errors import InputError
 from memqos.kubelet.sources.node.kubeadm import KUBEADM_CONFIG_FILE
 from memqos.kubelet.sources.node.sources import NodeSources
-from memqos.kubelet.sources.settings.fragment import CONFIGZ_COMMAND, ConfigFragment
+from memqos.kubelet.sources.settings.fragment import CONFIGZ_COMMAND, WHOLE_COMMAND, ConfigFragment
 from memqos.kubelet.sources.settings.overrides import Overrides
 from memqos.kubelet.sources.settings.passed_files import GivenConfig, Part
 
@@ -30,6 +30,17 @@ def is_new_pool(given: GivenConfig, distribution: Distribution) -> bool:
     platform = first_recognized(given.fragment.distribution, distribution)
     is_only_pool = all(file.fragment.is_pool or file.fragment.is_talos for file in given.files)
     return platform.generates_config and given.fragment.is_pool and is_only_pool
+
+
+def require_effective_draft(given: GivenConfig, node: NodeSources) -> None:
+    """Raise InputError if a file after configz sets what a flag or a drop-in of the node sets.
+
+    configz shows only the result of these overrides, so the draft would wrongly win over them.
+    """
+    for override in (node.overrides.command, *(node.overrides.drop_ins or ())):
+        for file in given.files:
+            if file.is_kubelet_file and file.fragment.stated_settings & override.stated_settings:
+                raise _refusal(given, node)
 
 
 def read_whole_command(given: GivenConfig) -> ConfigFragment | None:
@@ -93,7 +104,7 @@ def _is_only_rancher_file(given: GivenConfig, node: NodeSources) -> bool:
 def _supplies_unseen_flags(given: GivenConfig, node: NodeSources) -> bool:
     """Return whether these are a main file and flags, for a node that shows only its main file."""
     command = node.overrides.command
-    if command.shows_flags or command.flags or node.reads_drop_ins:
+    if command.shows_flags or command.flags or command.flag_faults or node.reads_drop_ins:
         return False
     is_pair = len(given.files) == 2 and not given.fragment.referenced_files
     has_flags = bool(given.select(Part.FLAGS, Part.COMMAND_LINE))
@@ -103,9 +114,9 @@ def _supplies_unseen_flags(given: GivenConfig, node: NodeSources) -> bool:
 def _refusal(given: GivenConfig, node: NodeSources) -> InputError:
     accepted = "a complete configuration"
     if not node.reads_drop_ins:
-        accepted = f"one main file or {accepted}"
+        accepted = f"one main KubeletConfiguration or {accepted}"
     elif name := _main_file_name(node):
-        accepted = f"one main file whose name starts with {name}, or {accepted}"
+        accepted = f"one KubeletConfiguration whose name starts with {name}, or {accepted}"
     passed = format_names([file.path for file in given.files])
     unread = [file.path for file in given.fragment.referenced_files]
     if unread and given.select(Part.COMMAND_LINE):
@@ -117,13 +128,14 @@ def _refusal(given: GivenConfig, node: NodeSources) -> InputError:
 
 
 def _what_to_do(given: GivenConfig, node: NodeSources) -> str:
+    option = "--diff" if given.files[-1].is_proposed else "--kubelet-config"
     is_snapshot = node.is_merged  # It has none of the node's files to edit.
     if not is_snapshot:
-        option = "--diff" if given.files[-1].is_proposed else "--kubelet-config"
         return f"make the change there or in a copy, and run this command without {option}"
     if node.is_rancher:  # k3s and RKE2 show no command line of kubelet.
         return (
             "make the change on the node and take a new snapshot, or pass the edited output of "
             f"{CONFIGZ_COMMAND}"
         )
-    return "pass kubelet's whole command line and the files that it names with --kubelet-config"
+    omission = ", and omit --diff" if option == "--diff" else ""
+    return f"pass {WHOLE_COMMAND} with --kubelet-config{omission}"
