@@ -52,8 +52,11 @@ def test_repeated_amount_raises(container: str) -> None:
         require_unique_fields(parse(f"kind: Pod\nspec: {{containers: [{container}]}}"))
 
 
-def test_later_kind_does_not_hide_a_workload() -> None:
-    text = "apiVersion: apps/v1\nkind: Deployment\napiVersion: v1\nkind: Service"
+@pytest.mark.parametrize(
+    ("group", "kind"), [("apps", "Deployment"), ("monitoring.coreos.com", "Prometheus")]
+)
+def test_later_kind_does_not_hide_a_workload(group: str, kind: str) -> None:
+    text = f"apiVersion: {group}/v1\nkind: {kind}\napiVersion: v1\nkind: Service"
 
     with pytest.raises(InputError, match="duplicate key"):
         require_unique_fields(parse(text))
