@@ -342,7 +342,15 @@ def test_feature_gates_in_user_data_are_refused(script: str, hint: str) -> None:
             read(document)
 
 
-@pytest.mark.parametrize("script", [NODE_CONFIG, "# featureGates", "true # --feature-gates=A=1"])
+@pytest.mark.parametrize(
+    "script",
+    [
+        NODE_CONFIG,
+        '{"kind": "NodeConfig", "spec": {"featureGates": {"FastImagePull": true}}}',
+        "# featureGates",
+        "true # --feature-gates=A=1",
+    ],
+)
 def test_gates_of_nodeadm_and_comments_are_not_refused(script: str) -> None:
     assert read(typed("EC2NodeClass", kubelet=CONFIG, userData=script)).feature_gates == {}
 
