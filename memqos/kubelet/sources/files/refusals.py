@@ -68,8 +68,8 @@ def _describe_object_without_kind(data: Mapping[str, object]) -> str:
 
 def message_with_remedy(error: InputError, data: bytes) -> str:
     """Return the message of an error about the file `data`, followed by what to pass instead."""
-    says_what_to_do = isinstance(error, (FlagError, UnknownFieldError, TalosPatchError))
-    if says_what_to_do:
+    errors_with_hint = (FlagError, RefusedSettingError, TalosPatchError, UnknownFieldError)
+    if isinstance(error, errors_with_hint):
         return error.message
     separator = " " if error.message.endswith("?") else ". "
     return f"{error.message}{separator}{_what_to_pass(error, data)}"
@@ -81,8 +81,6 @@ def _what_to_pass(error: InputError, data: bytes) -> str:
     `CONFIGZ_HINT` suggests kubelet's /configz, which only a running kubelet serves. A user who has
     the settings in an unsupported format gets `SETTINGS_HINT`, which says how to restate them.
     """
-    if isinstance(error, RefusedSettingError):  # Its message names the setting.
-        return error.hint
     is_kubelet_file = re.findall(_TOP_LEVEL_KIND, data) == [KIND.encode()]
     if is_kubelet_file and error.line:  # The format is right, and the error points to the mistake.
         return CONFIGZ_HINT
