@@ -105,8 +105,7 @@ comparison_options = option_group(
             metavar="NAME=PROMQL",
             callback=_parse_queries,
             help="Compare the mean value of this PromQL query between the earlier "
-            "measurement and the current one. Requires --diff and --prometheus. "
-            "Repeatable.",
+            "measurement and the current one. Requires --diff and --prometheus. Repeatable.",
         ),
         "bearer_token_file": file_option(
             "--bearer-token-file", help="A file with the token for Prometheus."

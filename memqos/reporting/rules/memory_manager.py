@@ -134,8 +134,7 @@ TOTAL_DIFFERS = CHECKPOINT.add(
     "memory on a different NUMA node. A changed number of hugepages also has this code. Only the "
     "Static policy is affected.",
     fix="Stop kubelet and run `memqos rebaseline-checkpoint --write`, which writes nothing"
-    " if there are other differences. To prevent the failure, enable "
-    "`memqos-rebaseline.service`.",
+    " if there are other differences. To prevent the failure, enable `memqos-rebaseline.service`.",
     example="NUMA node 0 has 36.8Mi less memory than the checkpoint records",
     correction="an updated checkpoint that records the current size of NUMA node 0",
     source="https://github.com/kubernetes/kubernetes/issues/131253",
