@@ -32,12 +32,6 @@ def vectors(name: str) -> tuple[Case, ...]:
     return tuple(json.loads(text, object_hook=_respell_reason))
 
 
-def talos_triggers() -> dict[str, str]:
-    """Return the default trigger in Talos' source code by release tag, such as ``v1.13.0``."""
-    document = json.loads((VECTORS_DIR / "talos-triggers.json").read_text(encoding="utf-8"))
-    return {tag: entry["text"] for entry in document["triggers"] for tag in entry["commits"]}
-
-
 def _respell_reason(fields: dict[str, Any]) -> dict[str, Any]:
     """Convert the snake_case reason of a vector to the kebab-case code that memqos reports."""
     if reason := fields.get("reason_kind"):

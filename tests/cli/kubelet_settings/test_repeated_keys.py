@@ -65,7 +65,7 @@ def test_node_with_appended_settings_keeps_its_verdict(command: str, tmp_path: P
     assert len(result.json["findings"]) == len(original.json["findings"])
 
 
-@pytest.mark.parametrize("names", [["a.conf"], ["main.yaml", "a.yaml"]])
+@pytest.mark.parametrize("names", [["a.conf"], ["main.yaml", "a.conf"]])
 def test_named_drop_in_is_decoded_strictly(names: list[str], tmp_path: Path) -> None:
     (tmp_path / "main.yaml").write_text(YAML % "maxPods: 3")
     (tmp_path / names[-1]).write_text(REPEATED)
