@@ -12,7 +12,8 @@ from tests.support.guest import Guest
 SCRIPT = Path(__file__).parent / "scripts" / "audit.py"
 MIB = 1 << 20
 ON = {"memoryReservationPolicy": "TieredReservation", "memoryThrottlingFactor": 0.9}
-OFF = {"kind": "KubeletConfiguration", "featureGates": {"MemoryQoS": False}}
+OFF = {"featureGates": {"MemoryQoS": False}}
+HEADER = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
 
 # The role, file and wrong value of each scenario.
 DAMAGES = {
@@ -67,8 +68,8 @@ def results(guest: Guest) -> Any:
     """Run all scenarios in one boot."""
     files = {
         "pods.json": {"apiVersion": "v1", "kind": "PodList", "items": PODS},
-        "on.json": {"kind": "KubeletConfiguration", **ON},
-        "off.json": {"kind": "KubeletConfiguration", **OFF},
+        "on.json": HEADER | ON,
+        "off.json": HEADER | OFF,
         "damages.json": DAMAGES,
     }
     result = guest.run(

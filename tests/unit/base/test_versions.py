@@ -18,7 +18,7 @@ from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import check_config
 from tests.support.releases import NEXT_TALOS
-from tests.support.vectors import talos_triggers
+from tests.support.talos_triggers import TRIGGERS_IN_TALOS
 
 
 PAGE = Path(__file__).parents[3] / "docs" / "versions.md"
@@ -43,7 +43,7 @@ def test_every_supported_talos_is_documented_with_a_compared_release() -> None:
     release_by_minor = dict(re.findall(row, PAGE.read_text(encoding="utf-8")))
 
     assert set(map(int, release_by_minor)) == set(range(OLDEST_TALOS, NEWEST_TALOS + 1))
-    assert {f"v{release}" for release in release_by_minor.values()} <= talos_triggers().keys()
+    assert {f"v{release}" for release in release_by_minor.values()} <= TRIGGERS_IN_TALOS.keys()
 
 
 def test_newer_talos_gets_the_newest_rules_and_a_warning() -> None:
