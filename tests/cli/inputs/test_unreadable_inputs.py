@@ -147,6 +147,8 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
     if directory.name in (
         "asked-for-directory-undoes-the-edit",
         "drafted-cpu-option-is-not-installed",
+        "drop-in-empties-evictionhard",
+        "gate-needs-a-gate-that-is-off",
         "node-flags-dropped",
         "preview-drops-the-passed-drop-ins",
         "preview-ignores-the-cpus-of-the-node",
