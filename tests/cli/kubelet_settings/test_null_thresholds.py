@@ -51,3 +51,17 @@ def test_drop_ins_without_their_main_file_get_no_default_threshold(
         options.append(f"--kubelet-config={tmp_path}/{number}.conf")
 
     assert memqos("validate-checkpoint", *options).code == code
+
+
+def test_drop_in_beside_a_node_without_settings_gets_no_default_threshold(tmp_path: Path) -> None:
+    root, drop_in = tmp_path / "node", tmp_path / "20.conf"
+    make_node(root, [HEADER]).unlink()
+    (root / "etc/systemd/system/kubelet.service").unlink()
+    # The reservations add up to 900Mi. With the default threshold, kubelet would need 1000Mi.
+    drop_in.write_text(STATIC.replace("    memory: 500Mi", "    memory: 450Mi") + NULL)
+
+    result = memqos(
+        "validate-checkpoint", "--root", root, "--first-start", "--kubelet-config", drop_in
+    )
+
+    assert result.code == 0
