@@ -149,6 +149,7 @@ def test_listed_sequence_is_accepted_without_a_node(files: dict[str, str]) -> No
         MAIN | NODE_CONFIG,
         NODE_CLASS | NODE_CONFIG,
         TALOS_PATCH | TALOS,
+        TALOS | {"other-pool.yaml": talos_config()},
         TALOS | FLAG_FILE,
         FLAG_FILE | {"more.env": extra_args()},
         {"command": f"kubelet {SYSTEM}"} | MAIN,

@@ -120,8 +120,8 @@ def require_sequence(given: GivenConfig) -> None:
 def _can_follow(earlier: PassedFile, later: PassedFile) -> bool:
     """Return whether kubelet, or the tool that writes its file, merges two files in this order."""
     if _is_talos_input(earlier) and _is_talos_input(later):
-        is_patch_before_machine_config = later.fragment.is_pool and not earlier.fragment.is_pool
-        return not is_patch_before_machine_config
+        # Only a patch can follow. As one, worker.yaml would hide a mistake in controlplane.yaml.
+        return not later.fragment.is_pool
     if later.part is not Part.MAIN_FILE:
         return earlier.part is Part.MAIN_FILE or walk_order(earlier.name) < walk_order(later.name)
     # nodeadm merges NodeConfigs in order, and Karpenter adds the settings of its class last.
