@@ -195,6 +195,19 @@ def test_other_mix_is_refused_beside_a_node(layout: Any, files: dict[str, str]) 
     assert "without --kubelet-config" in refusal(on_node(files, layout=layout))
 
 
+@pytest.mark.parametrize(("draft", "code"), [({"failSwapOn": False}, 0), (FIELDS, 3)])
+def test_draft_after_configz_is_refused_only_if_a_drop_in_overrides_it(
+    draft: dict[str, Any], code: int
+) -> None:
+    flags = [*FLAGS, "--config-dir=/etc/k.d"]
+    write_node(Path("node"), kubeadm_deb, HEALTHY._replace(flags=flags, running=flags))
+    write_files(Path("node"), {"etc/k.d/20.conf": config_text(FIELDS)})
+    Path("node/var/lib/kubelet/memory_manager_state").unlink()
+    files = {"configz": CONFIGZ, "draft.yaml": config_text(draft)}
+
+    assert pass_files("validate-checkpoint", files, "--root=node", "--first-start").code == code
+
+
 def test_config_yaml_of_k3s_is_refused_if_its_unit_has_arguments_too() -> None:
     unit = service("ExecStart=/usr/local/bin/k3s server --kubelet-arg=max-pods=9")
 
