@@ -37,6 +37,8 @@ def test_file_is_omitted_only_if_helm_ignores_it(text: str, path: str, expected:
         "kind: Pod\nspec: {containers: [{image: a, image: b, env: [{name: a, name: b}]}]}",
         "apiVersion: v1\nkind: Service\nspec: {}\nspec: {}",
         "apiVersion: v1\nkind: Secret\napiVersion: v1\nkind: ConfigMap",
+        "apiVersion: v1\napiVersion: v1\nkind: Service",
+        "apiVersion: rbac.authorization.k8s.io/v1\nkind: Role\nkind: Role",
     ],
 )
 def test_repeated_key_without_an_effect_on_the_plan_is_accepted(text: str) -> None:
