@@ -134,8 +134,8 @@ def _what_to_do(given: GivenConfig, node: NodeSources) -> str:
         return f"make the change there or in a copy, and run this command without {option}"
     if node.is_rancher:  # k3s and RKE2 show no command line of kubelet.
         return (
-            "make the change on the node and take a new snapshot, or pass the edited output of "
-            f"{CONFIGZ_COMMAND}"
+            f"pass the edited output of {CONFIGZ_COMMAND}. If kubelet is down, make the change "
+            "on the node and take a new snapshot"
         )
     omission = ", and omit --diff" if option == "--diff" else ""
     return f"pass {WHOLE_COMMAND} with --kubelet-config{omission}"
