@@ -161,9 +161,9 @@ def test_passed_profile_of_a_healthy_node_passes() -> None:
 @pytest.mark.parametrize("options", [[], ["--kubelet-config=k0s.yaml"]])
 def test_healthy_node_with_swap_passes(options: list[str]) -> None:
     Path("k0s.yaml").write_text(PROFILE.replace("300Mi", "200Mi"))
-    Path("healthy/proc/swaps").write_text(
-        "Filename Type Size Used Priority\n/swapfile file 2097148 0 -2\n"
-    )
+    swaps = Path("healthy/proc/swaps")
+    swaps.unlink()  # The captured file is read-only, so only root could write to it.
+    swaps.write_text("Filename Type Size Used Priority\n/swapfile file 2097148 0 -2\n")
 
     assert memqos("validate-checkpoint", "--root", "healthy", *options, *VERSION).code == 0
 
