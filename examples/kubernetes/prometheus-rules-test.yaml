@@ -25,7 +25,7 @@ tests:
               instance: refused
             exp_annotations:
               summary: >-
-                kubelet on refused will fail at its next start.
+                kubelet on refused will fail when it restarts.
               description: >-
                 A checkpoint does not match the node, or the kubelet configuration is invalid.
                 A running kubelet is not affected. Run memqos validate-checkpoint on the node for

@@ -20,7 +20,7 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            kubelet on {{ $labels.instance }} will fail at its next start.
+            kubelet on {{ $labels.instance }} will fail when it restarts.
           description: >-
             A checkpoint does not match the node, or the kubelet configuration is invalid. A
             running kubelet is not affected. Run memqos validate-checkpoint on the node for the

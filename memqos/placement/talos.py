@@ -60,7 +60,7 @@ def _as_patch(step: Step) -> Step:
     if lists and not step.edit.as_flags:
         description = (
             f"A Talos patch will append to an existing {' or '.join(lists)} list, so do not send "
-            "this edit with 'talosctl patch'. To apply it later, use 'talosctl edit "
+            "this change with 'talosctl patch'. To apply it later, use 'talosctl edit "
             "machineconfig', or merge the edited files again and use 'talosctl apply-config'. "
         ) + description
     # A patch that sets a field to null fails.

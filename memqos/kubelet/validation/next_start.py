@@ -122,7 +122,7 @@ def explain_failures(report: Report, config: KubeletConfig | None) -> Report:
     for index, finding in enumerate(findings):
         if edits and finding.prevents_startup:
             flags = join_words([f"--{edit.flag}" for edit in edits])
-            difference = f"The next start differs from the running kubelet in {flags}."
+            difference = f"The configuration on disk differs from the running kubelet in {flags}."
             message = f"{finding.message.removesuffix('.')}. {difference}"
             findings[index] = evolve(finding, message=message)
             break

@@ -59,7 +59,7 @@ _MISSING_FILE = Finding(
 _MALFORMED_FILE = Finding(
     rule=FLAG_EDITED,
     message="This file has a syntax error, so a restart of kubelet will probably fail.",
-    summary="a file that kubelet's next start needs has a syntax error",
+    summary="a file that kubelet needs when it restarts has a syntax error",
     advice=fix("Correct its quotation marks, indentation or line ends, and run memqos again."),
 )
 

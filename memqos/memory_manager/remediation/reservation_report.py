@@ -64,7 +64,7 @@ _REQUEST_LESS = "Request less memory, or run the pod on a node with more memory 
 #: The fix for a reservation such as 512m. It has no edit, because under the Static policy, kubelet
 #: rejects a changed reservation unless reservedMemory changes with it.
 _PASS_UNIT = fix("Run memqos again with the unit that you meant, such as Mi.")
-_STALE = Note("kubelet will fail at its next start; run memqos validate-checkpoint")
+_STALE = Note("kubelet will fail when it restarts; run memqos validate-checkpoint")
 
 
 def report_reservation(

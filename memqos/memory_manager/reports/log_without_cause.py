@@ -110,7 +110,8 @@ def _describe_harmless_log(text: str, success: str | None) -> str | None:
         if fallback:
             description += f'. "{fallback[0]}" is harmless, because {migration}'
         return (
-            f"{description}. To check the next start, run memqos validate-checkpoint on the node"
+            f"{description}. To check whether kubelet can restart, run "
+            "memqos validate-checkpoint on the node"
         )
     if fallback:
         return (

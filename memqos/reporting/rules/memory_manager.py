@@ -342,7 +342,7 @@ FLAG_EDITED = CHECKPOINT.add(
 RESERVATION_BELOW_USAGE = CHECKPOINT.add(
     "reservation-below-usage",
     severity=Severity.WARNING,
-    summary="kubelet's next start will probably get a system daemon OOM-killed.",
+    summary="A system daemon will probably be OOM-killed when kubelet restarts.",
     cause="With `system-reserved` or `kube-reserved` in `enforceNodeAllocatable`, kubelet sets "
     "that reservation as `memory.max` of its cgroup. The cgroup already uses more than that, even "
     "without its reclaimable cache.",

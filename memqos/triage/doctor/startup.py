@@ -43,7 +43,7 @@ def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -
         return Area(AreaName.STARTUP, _describe_success(is_running=is_running), report)
     if not is_running:
         return Area(AreaName.STARTUP, "kubelet cannot start.", report)
-    summary = "kubelet is running, but will fail at its next start"
+    summary = "kubelet is running, but will fail when it restarts"
     findings = [
         evolve(item, summary=summary, predicate=None) if item.prevents_startup else item
         for item in report.findings

@@ -710,7 +710,7 @@ def test_running_kubelet_fails_only_at_its_next_start(node: Path, names: list[st
     (node / CHECKPOINT).write_text("{")
 
     assert problems(run(node)) == [("checkpoint-invalid-json", "error")]
-    assert ("next start" in memqos("doctor", node).out.splitlines()[0]) == bool(names)
+    assert ("it restarts" in memqos("doctor", node).out.splitlines()[0]) == bool(names)
 
 
 def write_pods(node: Path, *pods: dict[str, Any]) -> Path:

@@ -186,7 +186,7 @@ def test_ok_mentions_the_reload_only_after_an_edit(
     result = memqos("validate-checkpoint", "--root", write_node(tmp_path, make, edit))
 
     assert (result.code, result.err.count("daemon-reload")) == (0, count)
-    assert "next start" not in result.out
+    assert "flags after a restart" not in result.out
 
 
 @pytest.mark.parametrize("make", [nodes.kubeadm_deb, nodes.eks, nodes.rke2, nodes.k0s])

@@ -92,7 +92,7 @@ def _verdict_gauges(decision: ValidationResult) -> list[Metric]:
         ),
         gauge(
             "memqos_kubelet_starts",
-            "Whether the startup checks pass for kubelet's next start.",
+            "Whether the startup checks pass for the next time that kubelet starts.",
             (({}, int(decision.starts)),),
         ),
     ]

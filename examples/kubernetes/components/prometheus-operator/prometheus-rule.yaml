@@ -151,7 +151,7 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: kubelet on {{ $labels.instance }} will fail at its next start.
+        summary: kubelet on {{ $labels.instance }} will fail when it restarts.
         description: A checkpoint does not match the node, or the kubelet configuration
           is invalid. A running kubelet is not affected. Run memqos validate-checkpoint
           on the node for the fix.

@@ -84,7 +84,7 @@ def test_explanation_matches_the_edit_of_the_gates(names: list[str], explanation
 
     advice = plan_cgroups(config, kubelet_version=37).report.findings[0].advice
 
-    assert advice.explanation == f"{explanation} by making the following edit."
+    assert advice.explanation == f"{explanation} by making the following change."
     assert [edit.fields for edit in advice.edits] == [QOS_GATE]
 
 
