@@ -23,6 +23,7 @@ from hack import generate_references
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.run import run
 from tests.support.examples import EXAMPLES
+from tests.support.input_formats import documented_commands
 from tests.support.program import PROGRAM, memqos
 from tests.support.screens import PAGES, ROOT, check_screens, code_blocks
 from tests.support.snippets import snippet, verdicts
@@ -33,7 +34,7 @@ OTHER_OPTIONS = {
     *("--root-dir", "--config-dir", "--no-pager", "--no-reload", "--collector", "--version"),
     *("--as", "--context", "--field-selector", "--image", "--concurrency", "--timeout"),
     *("--container-runtime", "--fail-swap-on", "--pod-infra-container-image"),
-    *("--reserved-cpus", "--cpu-manager-policy-options"),
+    *("--reserved-cpus", "--cpu-manager-policy-options", "--kubelet-extra-args"),
     *("--maxPods", "--shutdown-grace-period"),  # Examples of flags that kubelet rejects.
     "--skip-invalid-kustomization-paths",
 }
@@ -61,6 +62,7 @@ PROSE_INPUTS = {
     "rebaseline-checkpoint": ["--root=rebooted"],
     "replay-oom": [str(EXAMPLES / "recordings/calm.jsonl.gz")],
     "reserve-memory": ["--root=before.tar.gz"],
+    "snapshot": ["--root=before.tar.gz"],
     "validate-checkpoint": ["--root=before.tar.gz"],
 }
 DAEMONS = ("serve-metrics", "watch-oom")
@@ -186,6 +188,8 @@ def commands_in_prose() -> list[str]:
     pages = [ROOT / "README.md", *ROOT.glob("docs/*.md"), *ROOT.glob("examples/*.md")]
     # api.md quotes docstrings, which only name commands.
     text = "".join(page.read_text(encoding="utf-8") for page in pages if page.name != "api.md")
+    for _, command in documented_commands():  # test_input_commands.py has the files for these.
+        text = text.replace(f"| `{command}` |", "")
     pattern = rf"(?<!`)`(?:(?:sudo )?memqos\s|(?=(?:{'|'.join(COMMANDS)})\s-))([^`]+)`"
     return sorted({" ".join(command.split()) for command in re.findall(pattern, text)})
 

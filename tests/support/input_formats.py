@@ -78,9 +78,16 @@ INPUTS = {
 def documented_formats() -> dict[str, list[str]]:
     """Return the documented input formats for each option."""
     text = (ROOT / "docs" / "inputs.md").read_text(encoding="utf-8")
-    formats, _, _ = text.partition("\n## ")
+    _, _, formats = text.partition("\n## Accepted formats\n")
     _, _, *rows = re.findall(r"^\| (.*) \| (.*) \|$", formats, re.MULTILINE)
     return {option: inputs.split(", ") for option, inputs in rows}
+
+
+def documented_commands() -> list[tuple[str, str]]:
+    """Return the platform and the command in each row of the tables of commands."""
+    text = (ROOT / "docs" / "inputs.md").read_text(encoding="utf-8")
+    # | EKS | A new NodeConfig | `sudo memqos validate-checkpoint ...` |
+    return re.findall(r"^\| (.*) \| .* \| `((?:sudo )?memqos .*)` \|$", text, re.MULTILINE)
 
 
 FLAGS = dict(argument.split("=", 1) for argument in ARGUMENTS)
