@@ -31,6 +31,16 @@ _API_SECTIONS = {
     "Enums": "Every value of an enum is public.",
     "Exceptions": "An exception means that memqos could not produce a result.",
 }
+#: What each public constant means. A constant has no docstring from which to take that.
+_CONSTANTS = {
+    "memqos.KERNEL_COMMAND_LINE": "The value of `Edit.target` if a fix changes a boot parameter "
+    "of the kernel.",
+    "memqos.KUBELET_CONFIGURATION": "The value of `Edit.target` if a fix changes fields of the "
+    "KubeletConfiguration, and names no particular file.",
+    "memqos.NODE": "The value of `Edit.target` if a fix changes the node itself, such as the "
+    "version of its kernel or kubelet.",
+    "memqos.__version__": "The version of memqos, as a string.",
+}
 
 
 def commands() -> str:
@@ -80,7 +90,10 @@ def api() -> str:
             if callable(value) and _api_section(value) == title
         ]
         sections.append(f"## {title}\n\n{introduction}\n\n{_table(('Name', 'Summary'), rows)}")
-    constants = "".join(f"- `{name}`\n" for name, value in public.items() if not callable(value))
+    constants = _table(
+        ("Name", "Meaning"),
+        [(f"`{name}`", _CONSTANTS[name]) for name, value in public.items() if not callable(value)],
+    )
     introduction = (
         "This page lists the whole public interface. A member that it does not list can change "
         "without notice.\nEach name links to its docstring, which describes the arguments, units "
