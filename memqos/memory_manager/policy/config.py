@@ -11,7 +11,12 @@ from memqos.base.quantity import Quantity, is_hugepages, parse_exact_quantity
 from memqos.base.versions import DEFAULT_KUBELET, LAST_WITHOUT_KEP_6232, Feature, kubelet_has
 from memqos.core.iomem import KernelImage
 from memqos.errors import InputError
-from memqos.kubelet.config import KubeletConfig, MemoryReservation, unknown_reservations
+from memqos.kubelet.config import (
+    POD_LEVEL_GATE,
+    KubeletConfig,
+    MemoryReservation,
+    unknown_reservations,
+)
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.reservations import allocatable_reservation, capacity_errors
 from memqos.kubelet.validation import validate_config
@@ -29,9 +34,6 @@ from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map
 from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note, Report
-
-
-POD_LEVEL_GATE = "PodLevelResourceManagers"
 
 
 class DriftAssumption(StrEnum):

@@ -6,12 +6,11 @@ import re
 from itertools import groupby
 from typing import NamedTuple
 
-from memqos.kubelet.config import KubeletConfig, with_source
+from memqos.kubelet.config import POD_LEVEL_GATE, KubeletConfig, with_source
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, effective_gates, resolve_gates
 from memqos.kubelet.validation import validate_config
 from memqos.kubelet.validation.rejections import placeholder_fields
 from memqos.kubelet.validation.review import MAX_CORRECTIONS
-from memqos.memory_manager.policy.config import POD_LEVEL_GATE
 from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding
 
