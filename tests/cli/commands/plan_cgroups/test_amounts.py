@@ -4,6 +4,7 @@ import json
 import re
 from pathlib import Path
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 
@@ -570,3 +571,28 @@ def test_kind_that_resembles_ciphertext_does_not_hide_its_items() -> None:
     write_files({"web.yaml": deployment(), "list.json": json.dumps(listing)})
 
     assert plan().code == 3
+
+
+@pytest.mark.parametrize(
+    ("text", "lines"),
+    [
+        ("resources:\n  requests:\n  memory: 1Gi", [3]),
+        ("resources:\n  requests: {memory: 1Gi}\n  limits:\n  memory: 2Gi", [4]),
+        ("resources:\n  limits: {}\n  memory: 1Gi", []),
+        ("resources:\n  limits:\n  memory: large", []),
+        ("cache:\n  limits:\n  memory: 1Gi", []),
+        (deployment(None).replace("{}", "{limits: null, memory: 1Gi}"), [ANY]),
+    ],
+)
+def test_memory_beside_a_null_side_is_reported_once(text: str, lines: list[int]) -> None:
+    write_files({"values.yaml": text})
+
+    assert problems(plan(".")) == [("unknown-resources-field", line) for line in lines]
+
+
+def test_indenting_memory_as_advised_reveals_its_wrong_unit() -> None:
+    write_files({"wiki.yaml": RELEASE.replace("  memory:", "memory:")})
+    assert problems(plan(".")) == [("unknown-resources-field", 8)]
+
+    write_files({"wiki.yaml": RELEASE})
+    assert problems(plan(".")) == [("limit-below-page", 8)]
