@@ -596,3 +596,63 @@ def test_indenting_memory_as_advised_reveals_its_wrong_unit() -> None:
 
     write_files({"wiki.yaml": RELEASE})
     assert problems(plan(".")) == [("limit-below-page", 8)]
+
+
+OWN_KEY = "resources: {limit: {memory: 1Gi}}"
+READS_OWN_KEY = '{{ define "size" }}{{ .Values.resources.limit.memory }}{{ end }}'
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize("chart", ["web/", ""])
+@pytest.mark.parametrize(
+    ("files", "warned"),
+    [
+        ({}, []),
+        ({"values-prod.yaml": OWN_KEY}, []),
+        ({"deploy/other.yaml": OWN_KEY}, ["deploy/other.yaml"]),
+        ({"values.yaml": f"db: {{{OWN_KEY}}}"}, ["values.yaml"]),
+        ({"templates/_size.tpl": READS_OWN_KEY.replace("limit", "limitRange")}, ["values.yaml"]),
+        (
+            {
+                "values.yaml": f"db: {{{OWN_KEY}}}",
+                "charts/db/Chart.yaml": "{apiVersion: v2, name: db, version: 1.0.0}",
+                "charts/db/values.yaml": OWN_KEY,
+                "charts/db/templates/_size.tpl": READS_OWN_KEY,
+            },
+            [],
+        ),
+        (
+            {
+                "values.yaml": "resources: {limits: null, memory: 1Gi}",
+                "templates/_size.tpl": READS_OWN_KEY.replace(".limit", ""),
+            },
+            [],
+        ),
+    ],
+)
+def test_key_is_accepted_only_in_the_values_that_a_template_names(
+    chart: str, files: dict[str, str], warned: list[str]
+) -> None:
+    defaults = {
+        "Chart.yaml": CHART,
+        "values.yaml": OWN_KEY,
+        "templates/web.yaml": deployment("1Gi"),
+        "templates/_size.tpl": READS_OWN_KEY,
+    }
+    write_files({chart + name: text for name, text in (defaults | files).items()})
+
+    result = plan(".")
+
+    assert result.code == 0
+    assert [(item["code"], item["location"]["file"]) for item in result.json["findings"]] == [
+        ("unknown-resources-field", chart + name) for name in warned
+    ]
+
+
+def test_renaming_a_key_as_advised_reveals_its_wrong_unit() -> None:
+    write_files({"wiki.yaml": RELEASE.replace("limits:", "limit:")})
+    assert problems(plan(".")) == [("unknown-resources-field", 7)]
+
+    write_files({"wiki.yaml": RELEASE})
+    assert problems(plan(".")) == [("limit-below-page", 8)]
