@@ -37,7 +37,7 @@ from memqos.memory_manager.startup.inputs import (
 )
 from memqos.memory_manager.startup.reading import has_numa_sizes
 from memqos.memory_manager.startup.validate import evaluate
-from memqos.reporting.advice import Advice, MissingInput, fix
+from memqos.reporting.advice import Advice, MissingInput, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Note, Report
 from memqos.reporting.rules import memory_manager as rules
 from memqos.reporting.rules.kubelet import GATE_INVALID
@@ -98,9 +98,11 @@ def report_reservation(
         unchecked += admission.unchecked
         notes += admission.notes
 
-    report = Report(
-        findings=findings, skipped=reservation.skipped, unchecked=unchecked, notes=notes
-    )
+    skipped = list(reservation.skipped)
+    if reservation.config.source.extends_configz:
+        skipped.append(SkippedCheck("removed-settings", MissingInput.EDITED_CONFIGZ))
+
+    report = Report(findings=findings, skipped=skipped, unchecked=unchecked, notes=notes)
     return report + _remaining_errors(inputs, reservation)
 
 

@@ -22,6 +22,7 @@ from memqos.manifests.node import parse_node
 from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos_cli import kubectl
 from memqos_cli.options.plugin import COMMAND_INPUTS, CONNECTION_OPTIONS, parse_arguments
+from tests.support.cases import CASES
 from tests.support.cluster import TIERED, node_object, pod_object
 from tests.support.examples import EXAMPLES
 from tests.support.program import CommandResult, memqos
@@ -313,6 +314,26 @@ def test_users_version_overrides_that_of_the_node(
     result = plugin(f"validate-checkpoint --node node-1 --image memqos -o json {option}")
 
     assert result.json["kubeletVersion"] == version
+
+
+def test_hint_after_a_draft_leads_to_the_setting_that_it_removes(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.chdir(CASES / "validate-checkpoint" / "draft-after-configz-removes-a-setting")
+    configz = Path("configz.json").read_bytes()
+    fake_cluster(monkeypatch)["configz"] = configz
+    assert "configz" not in plugin("plan-cgroups --node node-1").out
+
+    draft = plugin("plan-cgroups --node node-1 --kubelet-config config.yaml.new")
+    assert "with --diff instead of using --kubelet-config" in " ".join(draft.out.split())
+
+    edited = json.loads(configz)
+    del edited["kubeletconfig"]["kubeReserved"]
+    (tmp_path / "edited.json").write_text(json.dumps(edited))
+    result = plugin(f"plan-cgroups --node node-1 --diff {tmp_path}/edited.json -ojson")
+
+    assert (draft.code, result.code) == (0, 1)
+    assert [item["code"] for item in result.json["findings"]] == ["reserved-memory-invalid"]
 
 
 def test_users_files_extend_those_of_the_cluster(

@@ -179,7 +179,7 @@ def edits(advice: Any) -> list[Any]:
     changes = []
     for step in advice["steps"]:
         is_file = re.search(
-            r"\.(ya?ml|json|conf|env|flags|txt)$|^the node's kubelet", step["place"] or ""
+            r"\.(ya?ml|json|conf|env|flags|txt|new)$|^the node's kubelet", step["place"] or ""
         )
         for name, value in (step["fields"] or {}).items():
             changes.append((name, value, ANY if is_file else step["place"]))
