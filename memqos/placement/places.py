@@ -13,6 +13,8 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.base.distributions import Distribution
+from memqos.kubelet.sources.node.sources import COMMAND_LINE
+from memqos.kubelet.validation.reload import is_unit_file
 from memqos.placement.platforms import (
     K0S_PLACE,
     RANCHER_PLACE,
@@ -63,6 +65,35 @@ def places_without_files(fields: Mapping[str, object], site: Site) -> list[Place
         else:
             placed.append(PlacedEdit(edit, is_generic=True))
     return placed
+
+
+def divide_flags_among_files(placed: PlacedEdit, site: Site) -> list[PlacedEdit]:
+    """Split an edit of kubelet's command line, so that each flag is changed where it is now."""
+    edit = placed.edit
+    if site.config is None or not _edits_command_line(edit, site):
+        return [placed]
+    by_file: dict[str | None, dict[str, object]] = {}
+    for name, value in edit.fields.items():
+        location = site.config.source.flag_locations.get(name)
+        # Only a flag in a node's own file has a line. A passed file can be a pipe or a pasted
+        # command, and editing those would not change kubelet.
+        if location and (location.line or is_unit_file(location.file)):
+            by_file.setdefault(location.file, {})[name] = value
+        else:
+            by_file.setdefault(None, {})[name] = value
+    places = []
+    for file, fields in by_file.items():
+        part = evolve(edit, fields=fields)
+        if file:
+            places.append(PlacedEdit(evolve(part, target=flags_in(file)), file))
+        else:
+            places.append(placed._replace(edit=part))
+    return places
+
+
+def _edits_command_line(edit: Edit, site: Site) -> bool:
+    # k3s and RKE2 generate kubelet's command line from their own list of flags.
+    return edit.target in (KUBELET_FLAGS, COMMAND_LINE) and not site.distribution.flags_file
 
 
 def describe_place(placed: PlacedEdit, site: Site) -> str:

@@ -8,6 +8,7 @@ from memqos.base.distributions import TALOS
 from memqos.base.wording import join_words
 from memqos.placement import talos
 from memqos.placement.edits import place_edits
+from memqos.placement.reload import without_repeated_reminder
 from memqos.placement.reservations import place_reservation
 from memqos.placement.settings import place_alternative, place_mistake, place_setting
 from memqos.placement.site import Site
@@ -25,7 +26,8 @@ def place(report: Report, site: Site) -> Report:
     paths = (item.setting or "" for item in report.findings if item.rule is GATE_INVALID)
     gates = [path.partition(".")[2] for path in paths if "." in path]
     site = evolve(site, rejected_gates=join_words(gates))
-    return report.with_advice(lambda finding: place_finding(finding, site))
+    placed = report.with_advice(lambda finding: place_finding(finding, site))
+    return without_repeated_reminder(placed)
 
 
 def place_finding(finding: Finding, site: Site) -> Advice:

@@ -24,15 +24,17 @@ from memqos.kubelet.sources.flags.conversion import (
 )
 from memqos.kubelet.sources.node.command_line import READ_FLAGS, flag_setting
 from memqos.kubelet.sources.node.kubeadm import KUBEADM_CONFIG, NO_CONFIG_FLAG
-from memqos.kubelet.validation.decoding import RELOAD_CAUTION
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
+from memqos.kubelet.validation.reload import RELOAD, RELOAD_CAUTION
 from memqos.kubelet.validation.unit_mistakes import after_unit_fix, mistakes_in, unit_mistakes
 from memqos.reporting.advice import MissingInput, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Location, Note, Report
 from memqos.reporting.rules.memory_manager import FLAG_EDITED
 
 
-_RELOAD = "if you edited the unit or a drop-in, run 'systemctl daemon-reload' before the restart"
+RELOAD_REMINDER = Note(
+    "if you edited the unit or a drop-in, run 'systemctl daemon-reload' before the restart"
+)
 #: The CPU Manager's checkpoint depends on these flags, but does not record them.
 _CPU_FLAGS = ("reserved-cpus", "cpu-manager-policy-options")
 _LOST_CONFIG = Finding(
@@ -81,7 +83,7 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
     # Remind the user of that, unless the advice for a failure already does.
     advises_reload = any(RELOAD_CAUTION in item.advice.side_effects for item in checks.findings)
     if start.may_need_reload and not advises_reload:
-        return Report(notes=[Note(_RELOAD)])
+        return Report(notes=[RELOAD_REMINDER])
     return Report()
 
 
@@ -158,7 +160,7 @@ def lost_flags(config: KubeletConfig | None, state_files: Collection[str]) -> di
         if is_lost:
             instructions[f"--{edit.flag}"] = _restore_running_flag(edit, config)
     if instruction := _restore_config_flag(config, replaces_checkpoint=bool(state_files)):
-        instructions["--config"] = instruction
+        instructions["--config"] = f"{instruction} {RELOAD}"
     return instructions
 
 

@@ -11,7 +11,7 @@ from attrs import evolve
 from memqos.base.wording import sentence
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import NextStart
-from memqos.kubelet.validation.decoding import RELOAD_CAUTION
+from memqos.kubelet.validation.reload import RELOAD_CAUTION
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules.memory_manager import FLAG_EDITED

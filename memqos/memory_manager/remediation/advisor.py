@@ -246,14 +246,15 @@ def _ask_operator(inputs: ValidationInput, errors: Sequence[Finding], explanatio
     # kubelet compares the checkpoint with the node only once that total is right.
     checkpoint_remedy = _memory_remedy_after(inputs, fields)
     can_repair_drift = checkpoint_remedy.action is Action.REBASELINE
-    instructions = (error.advice.explanation for error in errors if _needs_operator(error))
+    requests = [error.advice for error in errors if _needs_operator(error)]
+    effects = [effect for request in requests for effect in request.side_effects]
     return Remedy(
         action=Action.REBASELINE if can_repair_drift else Action.CONFIGURE,
         explanation=explanation,
         fields=fields,
-        side_effects=describe_changes(fields),
+        side_effects=tuple(dict.fromkeys((*describe_changes(fields), *effects))),
         tolerance=checkpoint_remedy.tolerance,
-        instructions=tuple(dict.fromkeys(instructions)),
+        instructions=tuple(dict.fromkeys(request.explanation for request in requests)),
     )
 
 

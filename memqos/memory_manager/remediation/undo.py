@@ -17,6 +17,7 @@ from attrs import evolve
 
 from memqos.base.wording import clause, join_words
 from memqos.kubelet.validation.next_start import lost_flags
+from memqos.kubelet.validation.reload import RELOAD, RELOAD_CAUTION
 from memqos.kubelet.validation.unit_mistakes import after_unit_fix, unit_mistakes
 from memqos.memory_manager.remediation.changes import Changes
 from memqos.memory_manager.remediation.node_access import NodeAccess, rebaseline_command
@@ -80,6 +81,8 @@ def _with_settings_to_restore(
         steps=(*map(UndoStep, flags.values()), *changes.steps.values()),
         follow_up=" ".join(follow_up),
     )
+    if flags.get("--config", "").endswith(RELOAD):
+        advice = evolve(advice, side_effects=(*advice.side_effects, RELOAD_CAUTION))
     return evolve(
         advice,
         explanation=f"{undo} {_describe_meant_change(advice, node)}",

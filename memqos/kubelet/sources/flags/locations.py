@@ -15,6 +15,11 @@ from memqos.kubelet.sources.flags.conversion import FLAGS, Flags
 from memqos.reporting.findings import Location
 
 
+#: Each use of these flags adds to the earlier ones. If two files have --reserved-memory, writing
+#: the whole new value into one of them would repeat a NUMA node, on which kubelet exits.
+_ADDITIVE_FLAGS = ("reserved-memory", "enforce-node-allocatable", "feature-gates")
+
+
 class _Line(NamedTuple):
     file: str
     number: int
@@ -24,12 +29,16 @@ class _Line(NamedTuple):
 def locate_flags(flags: Flags, texts: Mapping[str, str]) -> dict[str, Location]:
     """Return the line of each flag, by the KubeletConfiguration field that it sets.
 
-    A flag is left out if the files lack it or give it another value.
+    A flag is left out if the files lack it, give it another value, or each have a part of it.
     """
     locations = {}
     for name, spec in FLAGS.items():
         if not flags.get(name):
             continue
+        if name in _ADDITIVE_FLAGS:
+            files = {locate_flag(name, value, texts)[0] for value in flags[name]}
+            if len(files) > 1:
+                continue
         # Go escapes "<" in JSON, such as Rancher's. Of memory.available<1Gi, search for 1Gi.
         _, _, value = flags[name][-1].rpartition("<")
         file, number = locate_flag(name, value, texts)

@@ -1,0 +1,61 @@
+"""Add a reload of systemd to advice that edits kubelet's flags in a unit or in its drop-in."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from attrs import evolve
+
+from memqos.kubelet.sources.node.sources import COMMAND_LINE
+from memqos.kubelet.validation.next_start import RELOAD_REMINDER
+from memqos.kubelet.validation.reload import is_unit_file
+from memqos.placement.places import PlacedEdit
+from memqos.placement.site import Site
+from memqos.reporting.advice import Command, Step
+from memqos.reporting.findings import Report
+
+
+_ON_THE_NODE = "Once the node has this change, run 'systemctl daemon-reload' there."
+_IF_IN_A_UNIT = (
+    "If you changed a systemd unit or its drop-in, run 'systemctl daemon-reload' on the node."
+)
+_COMMAND = Step(
+    "Reload systemd, which would otherwise start kubelet with the old flags.",
+    Command(("systemctl", "daemon-reload"), needs_root=True),
+)
+
+
+def describe_reload(places: Sequence[PlacedEdit], site: Site) -> str | None:
+    """Return the sentence that asks for a reload after these edits, or None if they need none."""
+    flag_edits = [placed for placed in places if placed.edit.as_flags]
+    if any(placed.file and is_unit_file(placed.file) for placed in flag_edits):
+        return _ON_THE_NODE
+    if site.distribution.generates_config or site.distribution.flags_file:
+        return None  # The other edits are for the platform's own settings.
+    # A snapshot, for example, records a node's flags, but not the files that have them.
+    is_node = site.files is not None and not site.files.is_given
+    if is_node and any(placed.file in (None, COMMAND_LINE) for placed in flag_edits):
+        return _IF_IN_A_UNIT
+    return None
+
+
+def with_reload(steps: Sequence[Step], sentence: str) -> list[Step]:
+    """Follow the last edit with the reload that `describe_reload` asked for."""
+    # Advice has systemctl commands only on the node itself. Elsewhere, they would act on the
+    # reader's own machine.
+    is_on_node = any(step.command and step.command.argv[0] == "systemctl" for step in steps)
+    reload = _COMMAND if is_on_node and sentence == _ON_THE_NODE else Step(sentence)
+    position = max(index for index, step in enumerate(steps) if step.edit) + 1
+    return [*steps[:position], reload, *steps[position:]]
+
+
+def without_repeated_reminder(report: Report) -> Report:
+    """Drop the general reminder to reload if the steps that start kubelet include the reload.
+
+    A reload in an undo does not count, because a reader who keeps the change needs one too.
+    """
+    reloads = (_COMMAND, Step(_ON_THE_NODE), Step(_IF_IN_A_UNIT))
+    for finding in report.findings:
+        if finding.prevents_startup and any(step in reloads for step in finding.advice.steps):
+            return evolve(report, notes=[note for note in report.notes if note != RELOAD_REMINDER])
+    return report
