@@ -29,7 +29,7 @@ from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager.policy.machine import Machine, find_logged_machine, parse_machine_info
-from memqos.memory_manager.startup.enforced_cgroups import USAGE_FILES, cgroups_to_read
+from memqos.memory_manager.startup.enforced_cgroups import CGROUP_FILES, cgroups_to_read
 from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
@@ -150,8 +150,11 @@ def _read_enforced_cgroups(host: Host, config: KubeletConfig) -> dict[str, Cgrou
         return None
     cgroups = {}
     for path in paths:
-        if host.exists(f"{CGROUP_MOUNT}{path}"):
-            files = {name: host.find_text(f"{CGROUP_MOUNT}{path}/{name}") for name in USAGE_FILES}
+        directory = f"{CGROUP_MOUNT}{path}".rstrip("/")
+        if host.exists(directory):
+            # An empty cgroup.controllers means that there are none, so leave out missing files.
+            names = [name for name in CGROUP_FILES if host.exists(f"{directory}/{name}")]
+            files = {name: host.find_text(f"{directory}/{name}") for name in names}
             cgroups[path] = CgroupFiles(path, inode=0, files=files)
     return cgroups
 

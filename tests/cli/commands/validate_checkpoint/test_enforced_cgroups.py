@@ -1,6 +1,7 @@
 """Tests for the cgroups of the reservations in enforceNodeAllocatable."""
 
 import json
+import re
 import shutil
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,9 @@ MIB = 1 << 20
 TREE = "sys/fs/cgroup"
 #: It enforces 512Mi on /system.slice, which uses 1300Mi with the systemd driver.
 TOO_SMALL = CASES / "validate-checkpoint/enforced-limit-is-below-usage/too-small"
+#: It enforces kubeReserved on /system.slice/kubelet.service, which lacks hugetlb.
+NESTED = CASES / "validate-checkpoint/reserved-cgroup-lacks-a-controller/node"
+CONTROLLERS = "system.slice/kubelet.service/cgroup.controllers"
 ONLY_CPU = {"enforceNodeAllocatable": ["pods", "system-reserved-compressible"]}
 WARNING = ("OK", ["reservation-below-usage"])
 
@@ -102,3 +106,90 @@ def test_neither_check_affects_a_repair(tmp_path: Path, cgroup: str, afterward: 
 
     assert repair.code == 0
     assert outcome(root) == afterward
+
+
+@pytest.fixture
+def nested(tmp_path: Path) -> Path:
+    return shutil.copytree(NESTED, tmp_path / "nested")
+
+
+def controllers_outcome(root: Path) -> tuple[str, str | None]:
+    """Return the status, and what the check of the controllers needs if it was skipped."""
+    report = validate(root).json
+    skipped = {item["check"]: item["needs"] for item in report["skippedChecks"]}
+    return report["status"], skipped.get("enforced-controllers")
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({CONTROLLERS: "cpu cpuset hugetlb memory pids"}, ("OK", None)),
+        ({CONTROLLERS: "hugetlb memory pids"}, ("OK", "cgroup-controllers")),
+        ({CONTROLLERS: "memory pids"}, ("UNKNOWN", None)),
+        ({CONTROLLERS: ""}, ("UNKNOWN", None)),
+        ({"cgroup.controllers": "cpu cpuset memory pids"}, ("OK", None)),
+    ],
+)
+def test_nested_cgroup_needs_the_controllers_that_the_root_has(
+    nested: Path, files: dict[str, str], expected: object
+) -> None:
+    write_files(nested / TREE, files)
+
+    assert controllers_outcome(nested) == expected
+
+
+def test_sibling_of_kubepods_gets_its_controllers_from_kubelet(nested: Path) -> None:
+    configure(nested, {"cgroupRoot": "/system.slice"})
+
+    assert controllers_outcome(nested) == ("OK", None)
+
+
+def test_snapshot_skips_the_controllers_and_the_node_shows_the_fault(nested: Path) -> None:
+    archive = nested.with_suffix(".tar.gz")
+    memqos("snapshot", "--root", nested, "--allow-incomplete", archive)
+
+    assert controllers_outcome(archive) == ("OK", "node-root")
+    assert controllers_outcome(nested) == ("UNKNOWN", None)
+
+
+@pytest.mark.parametrize("kind", ["kube", "system"])
+def test_advised_slice_passes_and_is_still_compared_with_its_limit(
+    nested: Path, kind: str
+) -> None:
+    configure(
+        nested,
+        {
+            "enforceNodeAllocatable": ["pods", f"{kind}-reserved"],
+            f"{kind}Reserved": {"memory": "512Mi"},
+            f"{kind}ReservedCgroup": "/system.slice/kubelet.service",
+        },
+    )
+    advice = json.dumps(validate(nested).json["notes"])
+    (name,) = re.findall(r"Slice=(\S+)", advice)
+    ((field, file, cgroup),) = re.findall(r"set (\w+) in (\S+) to (\S+)\.", advice)
+
+    shutil.copytree(TOO_SMALL / TREE / "system.slice", nested / TREE / name)
+    configure(nested, {field: cgroup})
+
+    assert Path(file) == nested / "var/lib/kubelet/config.yaml"
+    assert outcome(nested) == WARNING
+
+
+@pytest.mark.parametrize(
+    ("controllers", "afterward"),
+    [("memory", ("UNKNOWN", None)), ("hugetlb memory", ("OK", "cgroup-controllers"))],
+)
+def test_missing_controller_does_not_block_a_repair(
+    tmp_path: Path, controllers: str, afterward: object
+) -> None:
+    root = write_node(tmp_path, kubeadm_deb, HEALTHY, is_running=False)
+    shutil.copytree(NESTED / TREE, root / TREE, dirs_exist_ok=True)
+    write_files(root / TREE, {CONTROLLERS: controllers})
+    cgroup = "/system.slice/kubelet.service"
+    configure(root, {"enforceNodeAllocatable": ["kube-reserved"], "kubeReservedCgroup": cgroup})
+    resize(root, -8)
+
+    repair = memqos("rebaseline-checkpoint", "--root", root, "--write", "--drift-tolerance=16Mi")
+
+    assert repair.code == 0
+    assert controllers_outcome(root) == afterward
