@@ -286,6 +286,77 @@ def test_missing_cgroup_of_an_enforced_reservation_stops_kubelet(node: Standalon
     assert node.shell("grep 'Failed to enforce Kube Reserved.*absent' /var/log/kubelet.log")
 
 
+def restart_until_exit(node: StandaloneNode) -> str:
+    """Restart kubelet, wait until it has failed, and return the end of that start's log."""
+    node.shell("systemctl stop kubelet")
+    earlier_lines = int(node.shell("wc -l </var/log/kubelet.log"))
+    node.shell("systemctl start kubelet")
+    wait("kubelet to exit", lambda: node.shell("systemctl is-active kubelet || true") == "failed")
+    return node.shell(f"tail -n +{earlier_lines + 1} /var/log/kubelet.log | tail -n 20")
+
+
+def test_reserved_cgroup_without_hugetlb_stops_kubelet_until_it_has_its_own_slice(
+    node: StandaloneNode,
+) -> None:
+    unit_drop_in = "/run/systemd/system/kubelet.service.d/slice.conf"
+    node.shell(f"mkdir -p $(dirname {unit_drop_in})")
+    node.write(CONFIG_FILE, kubelet_config(**enforced_on("/system.slice/kubelet.service")))
+    try:
+        before = node.memqos("validate-checkpoint")
+        log = restart_until_exit(node)
+
+        advice = json.dumps(before["notes"])
+        (line,) = re.findall(r"Slice=\S+", advice)
+        (cgroup,) = re.findall(rf"kubeReservedCgroup in {CONFIG_FILE} to (\S+)\.", advice)
+        node.write(unit_drop_in, f"[Service]\n{line}\n")
+        node.shell("systemctl daemon-reload")
+        node.start_kubelet(**enforced_on(cgroup))
+        limit = node.shell(f"cat {MOUNT}{cgroup}/memory.max")
+        after = node.memqos("validate-checkpoint")
+    finally:
+        node.shell(f"systemctl stop kubelet && rm -f {unit_drop_in} && systemctl daemon-reload")
+        node.start_kubelet()
+
+    assert before["status"] == "UNKNOWN"
+    (missing,) = set(re.findall(r"missing controllers: ([a-z, ]+)", log))
+    assert "hugetlb" in missing
+    assert all(name in advice for name in missing.split(", "))
+    assert (after["status"], limit) == ("OK", str(200 * MIB))
+
+
+def test_corrected_flag_in_a_drop_in_starts_kubelet_only_after_the_reload(
+    node: StandaloneNode,
+) -> None:
+    unit_drop_in = "/run/systemd/system/kubelet.service.d/enforce.conf"
+    command = node.shell("systemctl cat kubelet | grep ^ExecStart=")
+
+    def enforce(keys: list[str]) -> None:
+        flag = f"--enforce-node-allocatable={','.join(keys)}"
+        node.write(unit_drop_in, f"[Service]\nExecStart=\n{command} {flag}\n")
+
+    # systemd forgets a stopped unit that nothing refers to, and reads it again at the next start.
+    # It keeps a failed one, as it does the enabled unit of a real node.
+    node.shell(f"mkdir -p $(dirname {unit_drop_in})")
+    enforce(["pods", "kube-reserved"])
+    try:
+        node.shell("systemctl daemon-reload")
+        restart_until_exit(node)
+        (finding,) = node.memqos("validate-checkpoint")["findings"]
+        edit, reload, restart = finding["advice"]["steps"]
+
+        enforce(edit["fields"]["enforceNodeAllocatable"])
+        log_without_reload = restart_until_exit(node)
+        node.shell(f"{reload['command']} && {restart['command']}")
+        node.wait_for_pods()
+    finally:
+        node.shell(f"rm {unit_drop_in} && systemctl daemon-reload && systemctl restart kubelet")
+
+    assert finding["code"] == "kube-reserved-cgroup-missing"
+    assert edit["place"].endswith(unit_drop_in)
+    assert reload["argv"] == ["systemctl", "daemon-reload"]
+    assert "--kube-reserved-cgroup" in log_without_reload
+
+
 def test_nested_variable_and_null_thresholds_stop_kubelet(node: StandaloneNode) -> None:
     """The two mistakes share a test, so that kubelet has to recover only once."""
     unit_drop_in = "/run/systemd/system/kubelet.service.d/extra.conf"
