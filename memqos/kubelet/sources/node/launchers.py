@@ -13,18 +13,21 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from memqos.errors import InputError, MemqosError
-from memqos.kubelet.sources.flags.arguments import group_flags, split_flags
+from memqos.kubelet.sources.flags.arguments import (
+    group_flags,
+    has_k0s_paths,
+    has_rancher_paths,
+    split_flags,
+)
 from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR, PATH_FLAGS, Flags, has_flag
 from memqos.kubelet.sources.flags.systemd import Unit
-from memqos.kubelet.sources.node.rancher import RANCHER_DIRECTORY, RANCHER_LAUNCHERS
+from memqos.kubelet.sources.node.rancher import RANCHER_LAUNCHERS
 
 
 #: These launchers take no kubelet flags from their unit, and their process shows none.
 SELF_CONFIGURED: Final = ("microk8s", "microshift")
 #: The launchers that run kubelet inside their own process, by the start of their program's name.
 _EMBEDDING_LAUNCHERS: Final = {"k3s": "k3s", "kubelite": "microk8s", "microshift": "microshift"}
-#: The paths in its data directory that RKE2 passes to kubelet.
-_RKE2_PATHS: Final = (f"/{RANCHER_DIRECTORY}", "/agent/kubelet.kubeconfig")
 #: Matches "/node-agent.service" in "0::/system.slice/node-agent.service".
 _UNIT_IN_CGROUP: Final = r"(?m)/([^/\n]+)\.(service|scope)(?=/|$)"
 #: Matches the end of "0::/system.slice/containerd.service/0123456789ab".
@@ -77,11 +80,9 @@ def find_launcher(program: str, running: Flags, unit: Unit | None = None) -> str
         return launcher
 
     # RKE2 and k0s run a separate kubelet, and pass it paths in their own directories.
-    paths = [*running.get("config-dir", ()), *running.get("kubeconfig", ())]
-    if any(path.endswith(_RKE2_PATHS) for path in paths):
+    if has_rancher_paths(running):
         return "rke2"
-    has_k0s_path = any("/k0s/" in path for path in (program, *running.get("config", ())))
-    if has_k0s_path or (unit and unit.program_name == "k0s"):
+    if has_k0s_paths(program, running) or (unit and unit.program_name == "k0s"):
         return "k0s"
     return "kubelet"
 
