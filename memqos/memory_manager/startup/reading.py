@@ -10,6 +10,7 @@ from memqos.base.versions import DEFAULT_KUBELET
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.sources.settings.fragment import WHOLE_COMMAND
+from memqos.kubelet.validation.decoding import decode_errors
 from memqos.memory_manager.checkpoint.loader import load
 from memqos.memory_manager.policy.config import recorded_machine
 from memqos.memory_manager.startup.assumed_version import choose_version
@@ -95,7 +96,9 @@ def without_incomplete_config(inputs: ValidationInput) -> ValidationInput:
     source = inputs.config.source
     if source.next_start is None or not source.next_start.computes_flags:
         return inputs
-    if source.faults or source.flag_faults:  # No other flag corrects these.
+    # `flag_faults` cannot decide this, because it also lists flags that a later version removes.
+    has_rejected_flag = bool(decode_errors(inputs.config, inputs.minor_version).findings)
+    if source.faults or has_rejected_flag:  # No other flag corrects these.
         return inputs
     result = evaluate(inputs)
     if not (result.memory_failures or result.other_failures):

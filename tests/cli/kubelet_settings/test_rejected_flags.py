@@ -1,12 +1,14 @@
 """The answer of each command for a node whose kubelet rejects its flags."""
 
 import re
+import shutil
 from pathlib import Path
 
 import pytest
 
 from memqos.adapters.node.memory import CHECKPOINT
 from memqos.adapters.node.records import OVERRIDES_RECORD, VERSION_RECORD
+from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.kubelet_files import HEADER, MAIN, repaired_checkpoint
 from tests.support.kubelet_flags import (
@@ -21,10 +23,19 @@ from tests.support.kubelet_flags import (
 from tests.support.nodes import write_files
 from tests.support.processes import add_process
 from tests.support.program import CommandResult, memqos
+from tests.support.static_node import IOMEM
 
 
 CODE = "flag-invalid"
 PAUSE_FLAG = "--pod-infra-container-image=pause"
+#: Source: ``addCadvisorFlags`` in cmd/kubelet/app/options of kubelet 1.36 and 1.37.
+CADVISOR_FLAGS = """
+application-metrics-count-limit boot-id-file container-hints containerd containerd-namespace
+enable-load-reader event-storage-age-limit event-storage-event-limit global-housekeeping-interval
+log-cadvisor-usage machine-id-file storage-driver-buffer-duration storage-driver-db
+storage-driver-host storage-driver-password storage-driver-secure storage-driver-table
+storage-driver-user
+"""
 #: kubelet parses these quantities later than tests/conformance/test_decoding.py lets it run.
 BAD_QUANTITIES = ["--eviction-hard=memory.available<100MiB", "--system-reserved=memory=100MB"]
 
@@ -205,6 +216,70 @@ def test_flags_are_checked_without_a_kubelet_unit(file: str, text: str, root: Pa
     (finding,) = validate(root).json["findings"]
 
     assert (finding["code"], finding["location"]) == (CODE, {"file": str(root / file), "line": 2})
+
+
+def rejected_flags(result: CommandResult) -> list[str]:
+    messages = [item["message"] for item in result.json["findings"] if item["code"] == CODE]
+    return re.findall(r"--([\w-]+)", " ".join(messages))
+
+
+def test_cadvisor_flags_fail_since_1_37_and_their_values_stay_secret(root: Path) -> None:
+    names = CADVISOR_FLAGS.split()
+    node_with_flags(root, " ".join(f"--{name}=hunter2" for name in names))
+    copy = snapshot(root)
+
+    for node in (root, copy):
+        assert validate(node, "--kubelet-version=1.36").code == 0
+        result = validate(node, "--kubelet-version=1.37")
+        screen = memqos("validate-checkpoint", "--root", node, "--kubelet-version=1.37", "-v")
+        assert sorted(rejected_flags(result)) == names
+        assert "hunter2" not in result.out + screen.out + screen.err
+    assert not any(b"hunter2" in file.read_bytes() for file in copy.rglob("*") if file.is_file())
+
+
+def test_k0s_node_and_its_snapshot_keep_only_two_cadvisor_flags(root: Path) -> None:
+    shutil.copytree(CASES / "validate-checkpoint/cadvisor-flags-removed-in-1-37/k0s", root)
+    write_files(root, {"proc/iomem": IOMEM})
+    with (root / "proc/812/cmdline").open("a") as command:
+        command.write("--containerd-namespace=k8s.io\0--boot-id-file=/id\0")
+
+    for node in (root, snapshot(root)):
+        assert rejected_flags(validate(node, "--kubelet-version=1.37")) == ["boot-id-file"]
+
+
+@pytest.mark.parametrize(
+    ("command", "kept"),
+    [
+        ("/var/lib/k0s/bin/kubelet --config=/k.yaml {}", "containerd"),
+        ("--config=/run/k0s/kubelet/config.yaml {}", "containerd"),
+        ("k0s worker --kubelet-extra-args='{}'", "containerd"),
+        ("kubelet --config=/k.yaml --kubeconfig=/data/agent/kubelet.kubeconfig {}", "log-dir"),
+        ("kubelet --config=/k.yaml --kubeconfig=/data/k3s/agent/kubelet.kubeconfig {}", None),
+        ("kubelet --config=/k.yaml {}", None),
+    ],
+)
+def test_pasted_command_can_have_the_flags_that_its_distribution_keeps(
+    command: str, kept: str | None, tmp_path: Path
+) -> None:
+    names = {"boot-id-file", "containerd", "log-dir"}
+    flags = " ".join(f"--{name}=/x" for name in sorted(names))
+    files = {"config.yaml": HEADER, "command": command.format(flags)}
+    write_files(tmp_path, files)
+    options = [f"--kubelet-config={tmp_path / name}" for name in files]
+
+    result = memqos("plan-cgroups", *options, "--kubelet-version=1.37", "-ojson")
+
+    assert set(rejected_flags(result)) == names - {kept}
+
+
+@pytest.mark.parametrize(("version", "exit_code"), [("1.36", 3), ("1.37", 1)])
+def test_flag_that_is_removed_later_does_not_settle_what_a_shell_computes(
+    version: str, exit_code: int, root: Path
+) -> None:
+    flags = "--boot-id-file=/id --kube-reserved=memory=7Mi $$(cat /etc/flags)"
+    node_with_flags(root, "", command=f"/bin/sh -c '/usr/bin/kubelet --config=/{MAIN} {flags}'")
+
+    assert validate(root, f"--kubelet-version={version}").code == exit_code
 
 
 def test_cpu_manager_options_need_one_flag_each(tmp_path: Path) -> None:
