@@ -40,7 +40,7 @@ def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -
     if report.status() is Status.UNKNOWN:
         return Area(AreaName.STARTUP, INCOMPLETE, report)
     if validation.result.starts:
-        return Area(AreaName.STARTUP, _describe_success(is_running=is_running), report)
+        return Area(AreaName.STARTUP, _describe_success(validation, is_running=is_running), report)
     if not is_running:
         return Area(AreaName.STARTUP, "kubelet cannot start.", report)
     summary = "kubelet is running, but will fail when it restarts"
@@ -51,7 +51,9 @@ def startup_area(validation: CheckpointValidation, *, is_running: bool | None) -
     return Area(AreaName.STARTUP, sentence(summary), evolve(report, findings=findings))
 
 
-def _describe_success(*, is_running: bool | None) -> str:
+def _describe_success(validation: CheckpointValidation, *, is_running: bool | None) -> str:
+    if validation.result.assumption:
+        return "The memory checks pass if kubelet implements KEP-6232."
     if is_running:
         return "kubelet is running and passes the checks."
     return "kubelet passes the memory checks. memqos did not check for other causes of failure."
