@@ -6,7 +6,7 @@ from typing import Union
 
 from attrs import field, frozen
 
-from memqos.base.quantity import format_bytes, format_change, is_hugepages
+from memqos.base.quantity import format_bytes, format_change, is_hugepages, only_look_equal
 from memqos.base.wording import counted, sentence
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadFailure, LoadFailureKind
@@ -341,9 +341,17 @@ def _describe_difference(difference: Difference, tolerance: int) -> str:
             f"that differs from the group that its pod entries require ({_format_list(expected)})"
         )
     if difference.reason is Reason.DRIFT_EXCEEDS_TOLERANCE:
-        text = _describe_values(difference, location)
-        return f"{text}, which exceeds the tolerance of {_format_size(tolerance)}"
+        return _describe_excessive_drift(difference, location, tolerance)
     return _describe_values(difference, location)
+
+
+def _describe_excessive_drift(difference: Difference, location: str, tolerance: int) -> str:
+    text = f"{_describe_values(difference, location)}, which exceeds the tolerance"
+    if isinstance(difference.recorded, int) and isinstance(difference.expected, int):
+        drift_bytes = abs(difference.expected - difference.recorded)
+        if only_look_equal(drift_bytes, tolerance):
+            return f"{text} by {_format_size(drift_bytes - tolerance)}"
+    return f"{text} of {_format_size(tolerance)}"
 
 
 def _format_list(names: object) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from attrs import evolve, field, frozen
 
 from memqos.base.arguments import require_type
-from memqos.base.quantity import format_bytes
+from memqos.base.quantity import format_compared
 from memqos.base.versions import NEWEST_KUBELET, Feature, kubelet_has
 from memqos.base.wording import format_names
 from memqos.core.iomem import has_implausible_size
@@ -223,8 +223,8 @@ def _explain_refusal(decision: ValidationResult) -> str:
         )
     drift = max(decision.drifts, key=lambda item: abs(item.drift_bytes))
     verb = "lost" if drift.drift_bytes < 0 else "gained"
-    change = f"NUMA node {drift.numa_node} {verb} {format_bytes(abs(drift.drift_bytes))}"
-    bound = format_bytes(tolerance.bytes)
+    size, bound = format_compared(abs(drift.drift_bytes), tolerance.bytes)
+    change = f"NUMA node {drift.numa_node} {verb} {size}"
     if tolerance.source is ToleranceSource.KERNEL_IMAGE:
         return f"{change}, and a reboot explains at most {bound}"
     if tolerance.source is ToleranceSource.UNDERIVABLE:

@@ -8,7 +8,7 @@ checkpoint first. Drift also changes an eviction threshold that is a percentage 
 from __future__ import annotations
 
 from memqos.base.distributions import BootService
-from memqos.base.quantity import bytes_quantity, format_bytes
+from memqos.base.quantity import bytes_quantity, format_bytes, format_compared
 from memqos.core.iomem import KernelImage, has_implausible_size
 from memqos.kubelet.config import (
     KubeletConfig,
@@ -104,9 +104,14 @@ def _drift_warning(tolerance_bytes: int, image: KernelImage | None, node: NodeCo
         "differs from its Memory Manager checkpoint"
     )
     if tolerance_bytes:
+        if image and image.tolerance_bytes:
+            largest_drift, tolerance = format_compared(image.tolerance_bytes, tolerance_bytes)
+        else:
+            largest_drift = f"the kernel's size plus {format_bytes(KernelImage.GRACE_BYTES)}"
+            tolerance = format_bytes(tolerance_bytes)
         risk += (
-            f" by more than the configured tolerance of {format_bytes(tolerance_bytes)}. The "
-            f"change can be as large as {_describe_largest_drift(image)}"
+            f" by more than the configured tolerance of {tolerance}. The change can be as large "
+            f"as {largest_drift}"
         )
     return Finding(
         rule=rules.STAYS_DOWN,
@@ -114,12 +119,6 @@ def _drift_warning(tolerance_bytes: int, image: KernelImage | None, node: NodeCo
         advice=reboot_advice(node.access),
         location=node.state_location(),
     )
-
-
-def _describe_largest_drift(image: KernelImage | None) -> str:
-    if image and image.tolerance_bytes:
-        return format_bytes(image.tolerance_bytes)
-    return f"the kernel's size plus {format_bytes(KernelImage.GRACE_BYTES)}"
 
 
 def find_threshold_risk(
