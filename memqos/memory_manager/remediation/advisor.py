@@ -221,6 +221,7 @@ def _add_checkpoint_changes(remedy: Remedy, remaining: Sequence[Remedy]) -> Reme
         action=action,
         tolerance=tolerance,
         needs_recheck=needs_recheck,
+        has_lost_memory=any(partial.has_lost_memory for partial in (remedy, *remaining)),
         state_files=tuple(name for reset in resets for name in reset.state_files),
         needs_drain=any(reset.needs_drain for reset in resets),
         side_effects=tuple(dict.fromkeys(effects)),

@@ -93,6 +93,10 @@ def _without_reset(remedy: Remedy) -> Remedy:
     The flags that memqos finds in such a unit may not be those of any start.
     """
     if remedy.action is not Action.REBASELINE:
-        return Remedy(action=Action.INVESTIGATE, explanation=remedy.explanation)
+        return Remedy(
+            action=Action.INVESTIGATE,
+            explanation=remedy.explanation,
+            has_lost_memory=remedy.has_lost_memory,
+        )
     effects = describe_changes(remedy.fields)  # Those of the reset no longer apply.
     return evolve(remedy, state_files=(), needs_drain=False, side_effects=effects)

@@ -131,10 +131,12 @@ TOTAL_DIFFERS = CHECKPOINT.add(
     summary="kubelet cannot start because its memory checkpoint is out of date.",
     cause="A NUMA node's total memory differs from the Memory Manager checkpoint. The usual "
     "reason is that the kernel loads at a random address on each boot (KASLR), so it can occupy "
-    "memory on a different NUMA node. A changed number of hugepages also has this code. Only the "
-    "Static policy is affected.",
+    "memory on a different NUMA node. A changed number of hugepages also has this code, and so "
+    "does memory that was added, was removed or has failed. Only the Static policy is affected.",
     fix="Stop kubelet and run `memqos rebaseline-checkpoint --write`, which writes nothing"
-    " if there are other differences. To prevent the failure, enable `memqos-rebaseline.service`.",
+    " if there are other differences. To prevent the failure, enable `memqos-rebaseline.service`."
+    " If the node has lost more memory than a reboot explains, first find out why, and then follow"
+    " the steps from `memqos validate-checkpoint`.",
     example="NUMA node 0 has 36.8Mi less memory than the checkpoint records",
     correction="an updated checkpoint that records the current size of NUMA node 0",
     source="https://github.com/kubernetes/kubernetes/issues/131253",

@@ -13,6 +13,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+import yaml
 
 from memqos.adapters.cluster.api import APIClient
 from memqos.adapters.cluster.kubectl import Kubectl
@@ -25,6 +26,7 @@ from memqos_cli.options.plugin import COMMAND_INPUTS, CONNECTION_OPTIONS, parse_
 from tests.support.cases import CASES
 from tests.support.cluster import TIERED, node_object, pod_object
 from tests.support.examples import EXAMPLES
+from tests.support.nodes import copy_node
 from tests.support.program import CommandResult, memqos
 
 
@@ -282,6 +284,26 @@ def fake_reader(monkeypatch: pytest.MonkeyPatch, snapshot: bytes) -> None:
     reader = Mock(ReaderPod, uid="reader")
     reader.read_snapshot.return_value = snapshot
     monkeypatch.setattr("memqos_cli.plugin.inputs.reader_pod", lambda *_: nullcontext(reader))
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "doctor"])
+def test_lost_memory_has_its_headline_and_is_investigated_before_the_drain(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, command: str
+) -> None:
+    root, archive = copy_node("lost-memory-has-its-own-headline", tmp_path), tmp_path / "node.tar"
+    assert memqos("snapshot", "--root", root, archive).code == 0
+    fake_reader(monkeypatch, archive.read_bytes())
+    config = yaml.safe_load((root / "var/lib/kubelet/config.yaml").read_text())
+    thresholds = {"evictionHard": {"memory.available": "100Mi"}}
+    responses = fake_cluster(monkeypatch)
+    responses["configz"] = {"kubeletconfig": config | thresholds}
+    responses["pods"] = {"kind": "List", "items": []}
+
+    result = plugin(f"{command} --node node-1 --image memqos")
+
+    assert result.code == 1, result.err
+    assert "less memory" in result.out.splitlines()[0]
+    assert result.out.index("crashkernel") < result.out.index("kubectl drain")
 
 
 @pytest.mark.parametrize(

@@ -376,8 +376,8 @@ def test_total_that_another_file_may_complete_does_not_hide_another_error() -> N
 @pytest.mark.parametrize(
     ("drifts_mib", "cause"),
     [
-        ((-900, 0), "has failed"),
-        ((0, -900), "has failed"),
+        ((-900, 0), "too large"),
+        ((0, -900), "too large"),
         ((-512, 0), "kdump"),
         ((-40, 40), "KASLR"),
     ],
@@ -391,6 +391,7 @@ def test_changed_reservation_does_not_hide_the_cause_of_a_drift(
 
     assert remedy.action is Action.RESET
     assert cause in remedy.explanation
+    assert remedy.has_lost_memory is (cause == "too large")
     assert "reservedMemory" in remedy.explanation
 
 

@@ -558,7 +558,7 @@ def test_indented_journal_line_is_not_a_kubelet_message(forged_prefix: str) -> N
     [
         (MISMATCH, "make the totals match"),
         (TOTAL, "update the sizes"),
-        (TOTAL.replace("8589930496", "4294967296"), "Check whether memory"),
+        (TOTAL.replace("8589930496", "4294967296"), "look for failed memory"),
     ],
 )
 def test_instruction_is_part_of_the_fix_and_not_of_the_cause(line: str, instruction: str) -> None:
