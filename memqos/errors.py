@@ -155,6 +155,10 @@ class UnreadSettingError(InputError):
     """The input names a kubelet setting in a place that memqos does not read."""
 
 
+class SecondConfigzError(InputError):
+    """Several kubelet configurations are configz. What to do depends on the command."""
+
+
 class UnexpectedManifestsError(InputError):
     """Manifests were passed where the state of a node or of running pods is expected."""
 

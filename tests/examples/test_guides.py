@@ -14,15 +14,19 @@ from textwrap import dedent
 
 import pytest
 
+from memqos.adapters.node.kubelet import given_config
+from memqos.kubelet.sources.node.other_ways import NodeRoot
 from tests.support.archives import extract_archive
 from tests.support.examples import EXAMPLES
 from tests.support.installations import (
+    FIELD,
     HEALTHY,
     RAISED,
     UPGRADED,
     Edit,
     Layout,
     aks,
+    config_text,
     eks,
     gke,
     k0s,
@@ -156,6 +160,25 @@ def test_collected_copy_with_kubelets_files_has_the_answer_of_the_node(
     output = run_shell(validate, tmp_path, exit_code=0 if edit.starts else 1)
 
     assert "".join(re.findall(r"error\[(.*?)\]", output)) == code
+
+
+def test_refusal_on_the_node_leads_through_the_guide_to_the_fault(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = write_node(tmp_path / "remote", eks, HEALTHY)
+    edited = tmp_path / "90-memory.conf"
+    edited.write_text(config_text(FIELD.fields))
+    monkeypatch.setattr(given_config, "NodeRoot", lambda _path, *rest: NodeRoot("/", *rest))
+
+    refusal = memqos("validate-checkpoint", "--root", node, "--kubelet-config", edited)
+
+    ((guide, anchor),) = re.findall(r"--root.* (docs/\S+)#([\w-]+)", refusal.err)
+    assert f"## {anchor.replace('-', ' ')}\n" in (EXAMPLES.parent / guide).read_text().lower()
+    run_shell(f"ROOT=remote sh '{EXAMPLES}/collect.sh' --no-cgroups > node.tar", tmp_path)
+    copy_kubelet_files(tmp_path)
+    shutil.copy(edited, tmp_path / "node/etc/kubernetes/kubelet/config.json.d")
+    result = memqos("validate-checkpoint", "--root", tmp_path / "node")
+    assert "error[reserved-memory-invalid]" in result.out
 
 
 def test_files_read_with_talosctl_are_enough_to_explain_drift(tmp_path: Path) -> None:

@@ -20,12 +20,15 @@ from memqos.errors import (
     FileKind,
     HostIOError,
     InputError,
+    SecondConfigzError,
     UnexpectedManifestsError,
     WrongFileError,
 )
 from memqos_cli.options.common import passed_parameters
 from memqos_cli.options.defaults import SettingsCommand
 from memqos_cli.options.named_files import has_name, help_names, is_output, string_values
+from memqos_cli.options.plugin import COMMAND_INPUTS
+from memqos_cli.options.source import find_source
 
 
 class _Place(NamedTuple):
@@ -103,6 +106,8 @@ class FileCommand(SettingsCommand):
         except UnexpectedManifestsError as error:
             message = f"{error.message}. To check manifests, use 'memqos plan-cgroups'"
             raise InputError(message + _killable_hint(ctx), source=error.source) from None
+        except SecondConfigzError as error:
+            raise InputError(_second_configz_message(ctx, error)) from None
         except InputError as error:
             refuse_wrong_files(ctx, [error.source])
             raise
@@ -208,6 +213,23 @@ def _command_line(kind: FileKind, name: str | None) -> str:
     # If the name is not a path, the content came from standard input.
     argument = shlex.quote(path_to_pass(name)) if name and os.path.lexists(name) else "-"
     return f"memqos {_PLACES[kind].command} {argument}"
+
+
+def _second_configz_message(ctx: click.Context, error: SecondConfigzError) -> str:
+    """Offer --diff, but not in place of a startup check, because a plan reads no checkpoint."""
+    is_plugin = not find_source(ctx).has_files
+    if is_plugin and COMMAND_INPUTS[str(ctx.info_name)].config:
+        return (
+            "the plugin reads the node's own configz, so --kubelet-config cannot be a second one. "
+            "To preview an edited configz, run 'kubectl memqos plan-cgroups', and pass the file "
+            "with --diff instead of --kubelet-config"
+        )
+    if ctx.info_name == "plan-cgroups":
+        return (
+            f"{error.message}. To compare the two, pass the original with --kubelet-config, and "
+            "the edited one with --diff"
+        )
+    return error.message
 
 
 def _killable_hint(ctx: click.Context) -> str:

@@ -21,7 +21,7 @@ from memqos.kubelet.reservation_repairs import reserved_memory_field
 from memqos.kubelet.reservations import allocatable_reservation, listed_memory_bytes, unknown_total
 from memqos.kubelet.validation.choices import MEMORY_POLICIES
 from memqos.kubelet.validation.rejections import REPORTS, describe_entries, reject, reject_choice
-from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.advice import MissingInputError
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import kubelet as rules
 
@@ -177,12 +177,12 @@ def static_policy_uncertainty(
         return None  # The totals are wrong, and no other file can correct them.
     if files := config.source.missing_files:
         return MissingInputError(
-            MissingInput.COMPLETE_KUBELET_CONFIG,
+            config.source.completing_input,
             f"reservedMemory cannot be checked without {' and '.join(files)}",
         )
     if config.source.is_overlay and (doubt := _describe_doubt(config, capacity_bytes, hugepages)):
         return MissingInputError(
-            MissingInput.COMPLETE_KUBELET_CONFIG,
+            config.source.completing_input,
             f"memqos read only a part of kubelet's configuration, and {doubt}",
         )
     return None

@@ -183,7 +183,7 @@ def _has_unclear_cpu_setting(
 
 
 def _needed_config(config: KubeletConfig | None) -> MissingInput:
-    return MissingInput.KUBELET_CONFIG if config is None else MissingInput.COMPLETE_KUBELET_CONFIG
+    return MissingInput.KUBELET_CONFIG if config is None else config.source.completing_input
 
 
 def _check_without_config(

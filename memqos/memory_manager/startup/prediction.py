@@ -158,7 +158,7 @@ def _require_stated_policy(inputs: ValidationInput, config: KubeletConfig) -> No
     if "memoryManagerPolicy" in source.stated or is_kubelets_whole_config:
         return
 
-    needs = MissingInput.COMPLETE_KUBELET_CONFIG
+    needs = source.completing_input
     prefix = "the kubelet configuration does not specify memoryManagerPolicy"
     checkpoint = inputs.resolved.loaded
     if isinstance(checkpoint, LoadedCheckpoint):

@@ -98,6 +98,10 @@ def test_commands_get_the_same_configuration_and_version(
 
     found = readings("--root", root, *options)
 
+    if name == "k3s" and is_snapshot and replaces_file:
+        # The snapshot does not show that k3s names a main file, so every command refuses one.
+        assert not any(config for config, _ in found.values())
+        return
     config, version = found["doctor startup"]
     assert [minor for _, minor in found.values()] == [version] * 6
     assert all(same_settings(other, config) for other, _ in found.values())

@@ -150,6 +150,24 @@ def test_only_the_pods_of_the_named_node_are_requested(
     assert {*request.args} == {"pods", "--all-namespaces", "--field-selector=spec.nodeName=node-1"}
 
 
+def test_edited_configz_leads_to_diff_which_finds_its_fault(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    mock = fake_kubectl(monkeypatch, "linux")
+    mock.read.return_value = json.dumps({"kubeletconfig": TIERED}).encode()
+    mock.items.return_value = []
+    edited = tmp_path / "edited.json"
+    edited.write_text(json.dumps({"kubeletconfig": {**TIERED, "memoryManagerPolicy": "Static"}}))
+
+    refusal = plugin(f"plan-cgroups --node node-1 --kubelet-config {edited}")
+    preview = plugin(f"plan-cgroups --node node-1 --diff {edited}")
+
+    assert (refusal.code, preview.code) == (3, 1)
+    assert "--diff instead of --kubelet-config" in refusal.err
+    assert "pass only" not in refusal.err  # The user has already done that.
+    assert "error[reserved-memory-invalid]" in preview.out
+
+
 def test_no_reader_pod_is_created_on_windows(
     plugin: Plugin, monkeypatch: pytest.MonkeyPatch
 ) -> None:

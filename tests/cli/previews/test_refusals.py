@@ -186,13 +186,22 @@ def test_unit_asks_for_all_flags_instead_of_a_second_file_of_flags() -> None:
         (with_only_list(k3s), {"command": "k3s server --kubelet-arg=max-pods=9"}),
         (with_only_list(k3s), {"config.yaml": kubelet_arg(ONLY_LIST)} | DROP_IN),
         (with_only_list(k3s), MAIN),
-        (only_main_file, MAIN | DROP_IN),
-        (old_flag_without_unit, MAIN | FLAG_FILE),
+        (with_only_list(k3s), {"init.yaml": f"---\n{kubeadm_init()}\n---\n{config_text(FIELDS)}"}),
         (kubeadm_deb, {"configz": CONFIGZ, "draft.yaml": config_text({"systemReserved": {}})}),
     ],
 )
 def test_other_mix_is_refused_beside_a_node(layout: Any, files: dict[str, str]) -> None:
     assert "without --kubelet-config" in refusal(on_node(files, layout=layout))
+
+
+@pytest.mark.parametrize(
+    ("layout", "files"),
+    [(only_main_file, MAIN | DROP_IN), (old_flag_without_unit, MAIN | FLAG_FILE)],
+)
+def test_copy_without_a_unit_asks_for_the_command_instead_of_an_edit(
+    layout: Any, files: dict[str, str]
+) -> None:
+    assert "whole command line" in refusal(on_node(files, layout=layout))
 
 
 @pytest.mark.parametrize(("draft", "code"), [({"failSwapOn": False}, 0), (FIELDS, 3)])
@@ -235,7 +244,7 @@ def test_refusal_of_a_proposed_file_names_its_option() -> None:
     write_files(Path("node/sys/fs/cgroup"), cgroups)
     write_files(Path(), DROP_IN)
 
-    assert refusal(plan({}, "--root=node", "--diff=20.conf")).endswith("without --diff")
+    assert "without --diff" in refusal(plan({}, "--root=node", "--diff=20.conf"))
     memqos("snapshot", "--root=node", "--allow-incomplete", "node.tar")
     assert refusal(plan({}, "--root=node.tar", "--diff=20.conf")).endswith("omit --diff")
 

@@ -20,7 +20,11 @@ from memqos.formats import fields
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.kubelet.config import KubeletConfig, with_source
 from memqos.kubelet.sources.files.objects import extract_settings
-from memqos.kubelet.sources.files.refusals import describe_unsupported, message_with_remedy
+from memqos.kubelet.sources.files.refusals import (
+    describe_unsupported,
+    message_with_remedy,
+    unsupported_file,
+)
 from memqos.kubelet.sources.files.repeated_keys import merge_members, repeated_key_notes
 from memqos.kubelet.sources.files.talosctl_output import unwrap_talosctl
 from memqos.kubelet.sources.settings.effective import effective_config
@@ -169,8 +173,7 @@ def parse_fragment(
         error.message = message_with_remedy(error, data)
         raise error.locate(source=source) from None
     config = evolve(config, unread=tuple(place._replace(source=source) for place in config.unread))
-    has_null_thresholds = (config.fields or {}).get("evictionHard", {}) is None
-    if is_drop_in and has_null_thresholds and not config.fields_setting:
+    if is_drop_in and config.has_null_thresholds and not config.fields_setting:
         # The null removes every threshold, even if the main file is not among the inputs.
         config = evolve(config, defaults=NO_FILE_DEFAULTS, is_merged=True)
     # A note, a named file or Talos' defaults would already account for the other settings.
@@ -193,7 +196,7 @@ def _parse_any_format(
         raise TalosPatchError("is a list of JSON Patch operations")
     if config := _parse_text(data):  # A command line is also a valid YAML string.
         return config
-    raise InputError(describe_unsupported(documents))
+    raise unsupported_file(documents, data)
 
 
 def _parse_invalid_yaml(

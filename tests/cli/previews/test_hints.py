@@ -1,0 +1,263 @@
+"""Someone who does what the refusal of a faulty file says ends at that fault."""
+
+import json
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.support.archives import extract_archive
+from tests.support.cases import CASES
+from tests.support.installations import (
+    CONFIG,
+    FIELD,
+    FIELDS,
+    FLAGS,
+    HEALTHY,
+    KUBELET,
+    RAISED,
+    Node,
+    config_text,
+    k3s,
+    kubeadm_deb,
+    kubelet_arg,
+    service,
+    variable,
+    write_node,
+)
+from tests.support.nodes import write_files
+from tests.support.program import CommandResult, memqos
+
+
+FAULT = ["reserved-memory-invalid"]
+FAULTY_FILE = config_text(FIELD.fields)
+FAULTY_FIELDS = FIELD.fields | {
+    "memoryManagerPolicy": "Static",
+    "systemReserved": {"memory": "512Mi"},
+    "reservedMemory": [{"numaNode": node, "limits": {"memory": "512Mi"}} for node in (0, 1)],
+}
+CONFIGZ = {
+    "configz.json": json.dumps({"kubeletconfig": FAULTY_FIELDS | FIELDS}),
+    "edited.json": json.dumps({"kubeletconfig": FAULTY_FIELDS}),
+}
+DROP_IN = "etc/k.d/20-memory.conf"
+K3S = "etc/rancher/k3s/config.yaml"
+K3S_UNIT = "etc/systemd/system/k3s.service"
+K3S_FLAGS = [*FLAGS, "--kube-reserved=memory=512Mi"]
+FAULTY_LIST = kubelet_arg([*FLAGS, "--kube-reserved=memory=2Gi"])
+
+WITH_DROP_IN = kubeadm_deb([*FLAGS, "--config-dir=/etc/k.d"], config_text(FIELDS)).plus(
+    {DROP_IN: config_text(FIELDS)}
+)
+ONLY_LIST = k3s([], "").plus({K3S: kubelet_arg(K3S_FLAGS)})._replace(generated={})
+
+
+@pytest.fixture(autouse=True)
+def _directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, as_root: None) -> None:  # noqa: ARG001 - a fixture
+    monkeypatch.chdir(tmp_path)
+    write_files(tmp_path, CONFIGZ)
+
+
+def install(node: Node) -> None:
+    write_node(Path("node"), lambda *_: node, HEALTHY)
+    assert check(root="node").code == 0
+
+
+def take_snapshot(name: str) -> str:
+    memqos("snapshot", "--root=node", "--allow-incomplete", name)
+    return name
+
+
+def check(*files: str, root: str = "", command: str = "validate-checkpoint") -> CommandResult:
+    options = [f"--root={root}"] if root else []
+    return memqos(command, *options, *(f"--kubelet-config={file}" for file in files))
+
+
+def hint(result: CommandResult) -> str:
+    assert result.code == 3
+    return " ".join((result.out + result.err).split())
+
+
+def errors(result: CommandResult) -> list[str]:
+    assert result.code == 1
+    return re.findall(r"error\[(.*?)\]", result.out)
+
+
+def talos(**fields: object) -> str:
+    machine = {"type": "worker", "kubelet": {"extraConfig": fields}}
+    return json.dumps({"version": "v1alpha1", "machine": machine})
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize(
+    ("node", "original", "text", "obstacle"),
+    [
+        (WITH_DROP_IN, DROP_IN, FAULTY_FILE, DROP_IN),
+        (
+            kubeadm_deb(FLAGS, config_text(FIELDS)),
+            "etc/default/kubelet",
+            variable("KUBELET_EXTRA_ARGS", RAISED.flags),
+            "etc/default/kubelet",
+        ),
+        (k3s(FLAGS, config_text(FIELDS)), K3S, FAULTY_LIST, "etc/rancher/k3s/kubelet.yaml"),
+        (ONLY_LIST.plus({f"{K3S}.d/a.yaml": "kubelet-arg+: [v=2]"}), K3S, FAULTY_LIST, f"{K3S}.d"),
+        (
+            ONLY_LIST.plus({K3S_UNIT: service("ExecStart=/bin/k3s server --kubelet-arg=v=2")}),
+            K3S,
+            FAULTY_LIST,
+            K3S_UNIT,
+        ),
+    ],
+    ids=["drop-in", "flags", "k3s-main-file", "k3s-directory", "k3s-unit"],
+)
+def test_refusal_names_the_obstacle_and_leads_to_the_nodes_files(
+    node: Node, original: str, text: str, obstacle: str
+) -> None:
+    install(node)
+    edited = f"{Path(original).name}.new"
+    Path(edited).write_text(text)
+
+    refusal = hint(check(edited, root="node"))
+
+    assert f"node/{obstacle}" in refusal
+    assert "starts with" not in refusal
+    assert re.search("own files in the directory 'node'.*whole directory.*--root", refusal)
+    shutil.copytree("node", "copy", symlinks=True)
+    for root in ("copy", "node"):
+        shutil.copy(edited, Path(root, original))
+        assert errors(check(root=root)) == FAULT
+
+
+def test_copy_of_the_main_file_is_checked_under_the_name_in_the_refusal() -> None:
+    install(WITH_DROP_IN.plus({DROP_IN: config_text({})}))
+    Path("next.yaml").write_text(FAULTY_FILE)
+
+    refusal = hint(check("next.yaml", root="node"))
+
+    (name,) = re.findall(r"starts with (\S+)\. Do not rename a drop-in", refusal)
+    Path("next.yaml").rename(name)
+    assert errors(check(name, root="node")) == FAULT
+
+
+def test_draft_after_configz_leads_to_the_override_that_wins() -> None:
+    install(WITH_DROP_IN.plus({"etc/k.d/10-loses.conf": config_text(FIELDS)}))
+    Path("draft.yaml").write_text(FAULTY_FILE)
+
+    refusal = hint(check("configz.json", "draft.yaml", root="node"))
+    in_snapshot = hint(check("configz.json", "draft.yaml", root=take_snapshot("node.tar")))
+
+    assert "run memqos there without --kubelet-config" in in_snapshot
+    (path,) = re.findall(r"kubeReserved with the drop-in (\S+)\.", refusal)
+    shutil.copy("draft.yaml", path)
+    assert errors(check(root="node")) == FAULT
+
+
+@pytest.mark.parametrize("root", ["node.tar", "unpacked", "without-unit"])
+def test_root_that_would_ignore_a_drop_in_leads_to_the_whole_command(root: str) -> None:
+    install(WITH_DROP_IN)
+    extract_archive(Path(take_snapshot("node.tar")), Path("unpacked"))
+    write_node(Path("without-unit"), lambda _, text: Node({CONFIG: text}, ["sleep"]), HEALTHY)
+    write_files(Path(), {"k.d/20-memory.conf": FAULTY_FILE})
+
+    refusal = hint(check("k.d/20-memory.conf", root=root))
+
+    assert "whole command line" in refusal
+    assert "without --kubelet-config" not in refusal
+    Path("command").write_text(" ".join([*KUBELET, *FLAGS, "--config-dir=/etc/k.d"]))
+    assert "names /etc/k.d," in hint(check("command", f"node/{CONFIG}", root=root))
+    assert errors(check("command", f"node/{CONFIG}", "k.d", root=root)) == FAULT
+
+
+def test_snapshot_of_k3s_refuses_a_main_file_as_its_node_does() -> None:
+    install(ONLY_LIST)
+    Path("config.yaml.new").write_text(FAULTY_FILE)
+
+    on_node = hint(check("config.yaml.new", root="node"))
+    in_snapshot = hint(check("config.yaml.new", root=take_snapshot("old.tar")))
+
+    assert f"node/{K3S}" in on_node
+    assert re.search("configz.*new snapshot", in_snapshot)
+    assert errors(check("edited.json", root="old.tar")) == FAULT
+    Path("node", K3S).write_text(FAULTY_LIST)
+    assert errors(check(root=take_snapshot("new.tar"))) == FAULT
+
+
+def test_talos_node_leads_to_its_machine_configuration() -> None:
+    path = "etc/kubernetes/kubelet.yaml"
+    files = {
+        "proc/sys/kernel/osrelease": "6.12.1-talos\n",
+        path: config_text(FAULTY_FIELDS | FIELDS),
+    }
+    install(Node(files, ["kubelet", f"--config=/{path}"], "/podruntime/kubelet"))
+    write_files(Path(), {"flags": "--kube-reserved=memory=2Gi", "worker": talos(**FAULTY_FIELDS)})
+
+    assert re.search("machine configuration.*configz", hint(check("flags", root="node")))
+    assert errors(check("worker", root="node")) == FAULT
+    assert errors(check("edited.json", root="node")) == FAULT
+
+
+def test_talos_files_lead_to_one_run_for_each_machine_configuration() -> None:
+    files = {
+        "faulty": talos(**FAULTY_FIELDS),
+        "healthy": talos(),
+        "pods": "machine: {kubelet: {extraConfig: {maxPods: 9}}}",
+        "clock": "machine: {time: {disabled: true}}",
+        "name": "{apiVersion: v1alpha1, kind: HostnameConfig, hostname: a}",
+    }
+    write_files(Path(), files)
+
+    for first in ("healthy", "pods", "clock", "name"):
+        refusal = hint(check(first, "faulty"))
+        assert re.search("machine configuration.*first.*patch", refusal)
+        assert not re.search(r"\.conf|KubeletConfiguration", refusal)
+    assert errors(check("faulty", "pods", "clock", "name")) == FAULT
+
+
+def test_late_configz_leads_to_the_other_order() -> None:
+    Path("draft.yaml").write_text(FAULTY_FILE)
+
+    assert "configz first" in hint(check("draft.yaml", "configz.json"))
+    assert errors(check("configz.json", "draft.yaml")) == FAULT
+
+
+def test_second_configz_in_a_plan_leads_to_the_edited_one_or_to_diff() -> None:
+    refusal = hint(check(*CONFIGZ, command="plan-cgroups"))
+
+    assert re.search("only the edited one.*--diff", refusal)
+    assert errors(check("edited.json", command="plan-cgroups")) == FAULT
+    preview = memqos("plan-cgroups", "--kubelet-config=configz.json", "--diff=edited.json")
+    assert errors(preview) == FAULT
+
+
+def test_null_thresholds_lead_to_a_copy_with_one_meaning() -> None:
+    case = CASES / "validate-checkpoint/null-thresholds-in-a-main-file"
+    shutil.copytree(case, ".", dirs_exist_ok=True)
+
+    refusal = hint(check("configz.json", "wrong.yaml"))
+
+    ((line, suffix),) = re.findall(r"write '(.*?)'.*ends in (\S+)", refusal)
+    for name in ("right", "wrong"):
+        Path(name).write_text(Path(f"{name}.yaml").read_text().replace("evictionHard:", line))
+    assert errors(check("configz.json", "wrong")) == FAULT
+    assert check("configz.json", "right").code == 0
+    # The reservations of this file include the default threshold, which a drop-in removes.
+    shutil.copy("right.yaml", f"copy{suffix}")
+    assert errors(check("configz.json", f"copy{suffix}")) == FAULT
+
+
+@pytest.mark.parametrize("command", ["plan-cgroups", "validate-checkpoint"])
+def test_appended_list_leads_to_one_joined_list(command: str) -> None:
+    base, appended = ["--kube-reserved=memory=2Gi"], FLAGS
+    files = {
+        "config.yaml": kubelet_arg(base),
+        "10.yaml": kubelet_arg(appended).replace("kubelet-arg", "kubelet-arg+"),
+        "joined.yaml": kubelet_arg(base + appended),
+        "flags.env": variable("KUBELET_EXTRA_ARGS", appended),
+    }
+    write_files(Path(), files)
+
+    for passed in (["10.yaml"], ["config.yaml", "10.yaml"]):
+        assert "kubelet-arg joins" in hint(check(*passed, command=command))
+    assert "kubelet-arg" not in hint(check("flags.env", command=command))
+    assert errors(check("joined.yaml", command=command)) == FAULT
