@@ -17,13 +17,16 @@ from tests.support.installations import (
     HEALTHY,
     KUBELET,
     RAISED,
+    Layout,
     Node,
     config_text,
     k3s,
     kubeadm_deb,
     kubelet_arg,
+    script_adds_a_flag,
     service,
     variable,
+    without_systemd,
     write_node,
 )
 from tests.support.nodes import write_files
@@ -167,6 +170,19 @@ def test_root_that_would_ignore_a_drop_in_leads_to_the_whole_command(root: str) 
     Path("command").write_text(" ".join([*KUBELET, *FLAGS, "--config-dir=/etc/k.d"]))
     assert "names /etc/k.d," in hint(check("command", f"node/{CONFIG}", root=root))
     assert errors(check("command", f"node/{CONFIG}", "k.d", root=root)) == FAULT
+
+
+@pytest.mark.parametrize("layout", [script_adds_a_flag, without_systemd])
+def test_node_that_would_ignore_edited_flags_leads_to_the_whole_command(layout: Layout) -> None:
+    install(layout(FLAGS, config_text(FIELDS)))
+    Path("kubelet.new").write_text(variable("ARGS", RAISED.flags))
+
+    refusal = hint(check("kubelet.new", root="node"))
+
+    assert "whole command line" in refusal
+    assert "without --kubelet-config" not in refusal
+    Path("command").write_text(" ".join([*KUBELET, *RAISED.flags]))
+    assert errors(check("command", f"node/{CONFIG}", root="node")) == FAULT
 
 
 def test_snapshot_of_k3s_refuses_a_main_file_as_its_node_does() -> None:

@@ -43,7 +43,7 @@ def describe_other_ways(given: GivenConfig, node: NodeSources, root: NodeRoot) -
             "make the change in the node's machine configuration, or in the output of "
             f"{CONFIGZ_COMMAND}, and pass only that file {how_to_pass}"
         )
-    if _would_miss_edit(node, root):
+    if _would_miss_edit(node, root) or _would_keep_old_flags(given, node):
         if given.fragment.shows_defaults:  # The kubectl plugin can add configz to any files.
             return f"make the change on the node, and then run memqos there without {options}"
         if node.is_rancher:  # k3s and RKE2 show no command line of kubelet.
@@ -76,3 +76,13 @@ def _would_miss_edit(node: NodeSources, root: NodeRoot) -> bool:
     """Return whether the root has no files to edit, or does not show which ones kubelet reads."""
     is_snapshot = node.is_merged or root.is_archive
     return is_snapshot or not (node.overrides.command.shows_flags or node.reads_drop_ins)
+
+
+def _would_keep_old_flags(given: GivenConfig, node: NodeSources) -> bool:
+    """Return whether the change has flags, but memqos cannot take flags from the node's files.
+
+    If a script or another init system starts kubelet, memqos checks the flags of its process.
+    """
+    start = node.overrides.command.next_start
+    reads_flag_files = node.is_rancher or start is None or start.checks_file_flags
+    return not reads_flag_files and any(file.has_flags for file in given.files)
