@@ -150,7 +150,7 @@ def test_draft_after_configz_leads_to_the_override_that_wins() -> None:
     refusal = hint(check("configz.json", "draft.yaml", root="node"))
     in_snapshot = hint(check("configz.json", "draft.yaml", root=take_snapshot("node.tar")))
 
-    assert "run memqos there without --kubelet-config" in in_snapshot
+    assert re.search("on the node without --kubelet-config.*undo.*copy.*--root", in_snapshot)
     (path,) = re.findall(r"kubeReserved with the drop-in (\S+)\.", refusal)
     shutil.copy("draft.yaml", path)
     assert errors(check(root="node")) == FAULT

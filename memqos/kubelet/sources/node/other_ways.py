@@ -45,7 +45,7 @@ def describe_other_ways(given: GivenConfig, node: NodeSources, root: NodeRoot) -
         )
     if _would_miss_edit(node, root) or _would_keep_old_flags(given, node):
         if given.fragment.shows_defaults:  # The kubectl plugin can add configz to any files.
-            return f"make the change on the node, and then run memqos there without {options}"
+            return _describe_edit_on_node("memqos on the node", options)
         if node.is_rancher:  # k3s and RKE2 show no command line of kubelet.
             return (
                 f"make the change in the output of {CONFIGZ_COMMAND}, and pass only that file "
@@ -57,18 +57,22 @@ def describe_other_ways(given: GivenConfig, node: NodeSources, root: NodeRoot) -
             f"including your change, {how_to_pass}"
         )
 
-    check_again = f"and only then run this command without {options}"
-    if root.path != "/":
-        return (
-            f"make the change in the node's own files in the directory '{root.path}', "
-            f"{check_again}. To leave them as they are, copy that whole directory, make the "
-            f"change in the new one, and pass it with --root, again without {options}"
-        )
+    if root.path == "/":
+        return _describe_edit_on_node("this command", options)
     return (
-        f"make the change in the node's own files, {check_again}. If that check fails, undo the "
-        "change before kubelet restarts. To leave the node as it is, make the change in a copy of "
-        f"the node's files, and pass that directory with --root in place of {options}. "
-        f"{_WHAT_TO_COPY}"
+        f"make the change in the node's own files in the directory '{root.path}', and only then "
+        f"run this command without {options}. To leave them as they are, copy that whole "
+        "directory, make the change in the new one, and pass it with --root, again without "
+        f"{options}"
+    )
+
+
+def _describe_edit_on_node(what_to_run: str, options: str) -> str:
+    return (
+        f"make the change in the node's own files, and only then run {what_to_run} without "
+        f"{options}. If that check fails, undo the change before kubelet restarts. To leave the "
+        "node as it is, make the change in a copy of the node's files, and pass that directory "
+        f"with --root in place of {options}. {_WHAT_TO_COPY}"
     )
 
 
