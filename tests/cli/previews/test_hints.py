@@ -277,3 +277,18 @@ def test_appended_list_leads_to_one_joined_list(command: str) -> None:
         assert "kubelet-arg joins" in hint(check(*passed, command=command))
     assert "kubelet-arg" not in hint(check("flags.env", command=command))
     assert errors(check("joined.yaml", command=command)) == FAULT
+
+
+def test_joined_list_replaces_only_the_files_with_flags() -> None:
+    files = {
+        "config.yaml": kubelet_arg(FLAGS),
+        "10.yaml": "kubelet-arg+: [v=2]",
+        "joined.yaml": kubelet_arg([*FLAGS, "--v=2"]),
+        "20.conf": FAULTY_FILE,
+    }
+    write_files(Path(), files)
+
+    refusal = hint(check("config.yaml", "10.yaml", "20.conf"))
+
+    assert re.search("pass the flags in one file.*any --kubelet-arg", refusal)
+    assert errors(check("joined.yaml", "20.conf")) == FAULT
