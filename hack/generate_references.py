@@ -90,9 +90,10 @@ def api() -> str:
             if callable(value) and _api_section(value) == title
         ]
         sections.append(f"## {title}\n\n{introduction}\n\n{_table(('Name', 'Summary'), rows)}")
-    constants = _table(
-        ("Name", "Meaning"),
-        [(f"`{name}`", _CONSTANTS[name]) for name, value in public.items() if not callable(value)],
+    constants = "".join(
+        f"- `{name}`: {_CONSTANTS[name]}\n"
+        for name, value in public.items()
+        if not callable(value)
     )
     introduction = (
         "This page lists the whole public interface. A member that it does not list can change "
