@@ -35,7 +35,7 @@ OTHER_OPTIONS = {
     *("--as", "--context", "--field-selector", "--image", "--concurrency", "--timeout"),
     *("--container-runtime", "--fail-swap-on", "--pod-infra-container-image"),
     *("--reserved-cpus", "--cpu-manager-policy-options", "--kubelet-extra-args"),
-    *("--maxPods", "--shutdown-grace-period"),  # Examples of flags that kubelet rejects.
+    *("--maxPods", "--containerd"),  # Examples of flags that kubelet rejects.
     "--skip-invalid-kustomization-paths",
 }
 #: Blocks that this module, test_library.py and test_expressions.py find by their language.

@@ -77,6 +77,7 @@ def sample_files(size: str) -> dict[str, str]:
         "flags.env": variable("KUBELET_EXTRA_ARGS", [f"--kube-reserved=memory={size}"]),
         "command.txt": " ".join([*nodes.KUBELET, "--config-dir=/etc/kubelet.conf.d"]),
         "configz.json": json.dumps({"kubeletconfig": fields}),
+        "edited-configz.json": json.dumps({"kubeletconfig": fields}),
         "kubeadm.yaml": f"{resource(kubeadm, 'InitConfiguration')}---\n{config}",
         "configmap.yaml": resource("v1", "ConfigMap", data={"kubelet": config}),
         "join.yaml": resource(kubeadm, "JoinConfiguration", nodeRegistration=registration),
