@@ -8,7 +8,7 @@ from attrs import evolve
 
 from memqos.kubelet.sources.node.sources import COMMAND_LINE
 from memqos.kubelet.validation.next_start import RELOAD_REMINDER
-from memqos.kubelet.validation.reload import is_unit_file
+from memqos.kubelet.validation.reload import RELOAD_CAUTION, is_unit_file
 from memqos.placement.places import PlacedEdit
 from memqos.placement.site import Site
 from memqos.reporting.advice import Command, Step
@@ -50,12 +50,12 @@ def with_reload(steps: Sequence[Step], sentence: str) -> list[Step]:
 
 
 def without_repeated_reminder(report: Report) -> Report:
-    """Drop the general reminder to reload if the steps that start kubelet include the reload.
+    """Drop the general reminder to reload if the only way to start kubelet includes the reload.
 
-    A reload in an undo does not count, because a reader who keeps the change needs one too.
+    With an undo, the reader chooses between two ways, and only one of them may have a reload.
     """
-    reloads = (_COMMAND, Step(_ON_THE_NODE), Step(_IF_IN_A_UNIT))
-    for finding in report.findings:
-        if finding.prevents_startup and any(step in reloads for step in finding.advice.steps):
-            return evolve(report, notes=[note for note in report.notes if note != RELOAD_REMINDER])
-    return report
+    fixes = [finding.advice for finding in report.findings if finding.prevents_startup]
+    has_reload = any(RELOAD_CAUTION in advice.side_effects for advice in fixes)
+    if not has_reload or any(advice.undo for advice in fixes):
+        return report
+    return evolve(report, notes=[note for note in report.notes if note != RELOAD_REMINDER])

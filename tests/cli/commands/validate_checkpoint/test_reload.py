@@ -10,6 +10,8 @@ from tests.support.cases import CASES
 from tests.support.fixes import first_fix
 from tests.support.installations import (
     CONFIG,
+    DELETED,
+    FLAGS,
     KUBELET,
     NUMA,
     POLICY,
@@ -19,6 +21,7 @@ from tests.support.installations import (
     UNIT,
     Edit,
     Node,
+    k0s,
     kubeadm_deb,
     service,
     write_node,
@@ -115,10 +118,20 @@ def test_advice_in_words_reloads_only_for_a_unit(
 
 
 def test_reminder_is_dropped_if_the_steps_reload(tmp_path: Path) -> None:
-    root = write_node(tmp_path, in_unit, RAISED)
+    edit = Edit("no cgroup", False, [*FLAGS, "--enforce-node-allocatable=kube-reserved"])
+    root = write_node(tmp_path, in_unit, edit)
 
     assert RELOAD in str(steps(root))
     assert RELOAD not in str(validate(root).json["notes"])
+
+
+def test_reminder_stays_for_a_reader_who_restores_a_deleted_flag(tmp_path: Path) -> None:
+    root = write_node(tmp_path, k0s, DELETED)
+
+    report = validate(root).json
+
+    assert "Restore --system-reserved" in first_fix(report)["explanation"]
+    assert RELOAD in str(report["notes"])
 
 
 def test_reminder_stays_if_only_the_undo_reloads(tmp_path: Path) -> None:
