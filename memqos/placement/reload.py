@@ -15,8 +15,8 @@ from memqos.reporting.advice import Command, Step
 from memqos.reporting.findings import Report
 
 
-_ON_THE_NODE = "Once the node has this change, run 'systemctl daemon-reload' there."
-_IF_IN_A_UNIT = (
+_ON_THE_NODE = Step("Once the node has this change, run 'systemctl daemon-reload' there.")
+_IF_IN_A_UNIT = Step(
     "If you changed a systemd unit or its drop-in, run 'systemctl daemon-reload' on the node."
 )
 _COMMAND = Step(
@@ -25,11 +25,14 @@ _COMMAND = Step(
 )
 
 
-def describe_reload(places: Sequence[PlacedEdit], site: Site) -> str | None:
-    """Return the sentence that asks for a reload after these edits, or None if they need none."""
+def reload_step(places: Sequence[PlacedEdit], site: Site, *, as_command: bool) -> Step | None:
+    """Return the step that reloads systemd after these edits, or None if they need no reload.
+
+    Even with `as_command`, the step is only a sentence if the reload may not be needed.
+    """
     flag_edits = [placed for placed in places if placed.edit.as_flags]
     if any(placed.file and is_unit_file(placed.file) for placed in flag_edits):
-        return _ON_THE_NODE
+        return _COMMAND if as_command else _ON_THE_NODE
     if site.distribution.generates_config or site.distribution.flags_file:
         return None  # The other edits are for the platform's own settings.
     # A snapshot, for example, records a node's flags, but not the files that have them.
@@ -37,16 +40,6 @@ def describe_reload(places: Sequence[PlacedEdit], site: Site) -> str | None:
     if is_node and any(placed.file in (None, COMMAND_LINE) for placed in flag_edits):
         return _IF_IN_A_UNIT
     return None
-
-
-def with_reload(steps: Sequence[Step], sentence: str) -> list[Step]:
-    """Follow the last edit with the reload that `describe_reload` asked for."""
-    # Advice has systemctl commands only on the node itself. Elsewhere, they would act on the
-    # reader's own machine.
-    is_on_node = any(step.command and step.command.argv[0] == "systemctl" for step in steps)
-    reload = _COMMAND if is_on_node and sentence == _ON_THE_NODE else Step(sentence)
-    position = max(index for index, step in enumerate(steps) if step.edit) + 1
-    return [*steps[:position], reload, *steps[position:]]
 
 
 def without_repeated_reminder(report: Report) -> Report:
