@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.support.cases import CASES
-from tests.support.installations import HEALTHY, kubeadm_deb, write_node
+from tests.support.installations import HEALTHY, START, UNIT, kubeadm_deb, service, write_node
 from tests.support.nodes import configure, resize, validate, write_files
 from tests.support.program import memqos
 
@@ -193,3 +193,16 @@ def test_missing_controller_does_not_block_a_repair(
 
     assert repair.code == 0
     assert controllers_outcome(root) == afterward
+
+
+def test_flag_that_overrides_the_cgroup_is_changed_in_its_own_file(nested: Path) -> None:
+    old = "/system.slice/kubelet.service"
+    start = f"{START} --kube-reserved-cgroup={old}"
+    write_files(nested, {f"{UNIT}.d/30.conf": service("ExecStart=", start)})
+    advice = json.dumps(validate(nested).json["notes"])
+    ((flag, file, new),) = re.findall(r"set (\S+) in (\S+) to (\S+)\.", advice)
+
+    Path(file).write_text(Path(file).read_text().replace(f"{flag}={old}", f"{flag}={new}"))
+    shutil.copytree(nested / f"{TREE}{old}", nested / f"{TREE}{new}")
+
+    assert controllers_outcome(nested) == ("OK", None)
