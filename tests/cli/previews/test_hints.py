@@ -125,6 +125,7 @@ def test_refusal_names_the_obstacle_and_leads_to_the_nodes_files(
 
     assert f"node/{obstacle}" in refusal
     assert "starts with" not in refusal
+    assert ("into the *.conf file itself" in refusal) is (original == DROP_IN)
     assert re.search("own files in the directory 'node'.*whole directory.*--root", refusal)
     shutil.copytree("node", "copy", symlinks=True)
     for root in ("copy", "node"):
@@ -132,14 +133,15 @@ def test_refusal_names_the_obstacle_and_leads_to_the_nodes_files(
         assert errors(check(root=root)) == FAULT
 
 
-def test_copy_of_the_main_file_is_checked_under_the_name_in_the_refusal() -> None:
+@pytest.mark.parametrize("draft", ["next.yaml", "kubelet.config"])
+def test_copy_of_the_main_file_is_checked_under_the_name_in_the_refusal(draft: str) -> None:
     install(WITH_DROP_IN.plus({DROP_IN: config_text({})}))
-    Path("next.yaml").write_text(FAULTY_FILE)
+    Path(draft).write_text(FAULTY_FILE)
 
-    refusal = hint(check("next.yaml", root="node"))
+    refusal = hint(check(draft, root="node"))
 
     (name,) = re.findall(r"starts with (\S+)\. Do not rename a drop-in", refusal)
-    Path("next.yaml").rename(name)
+    Path(draft).rename(name)
     assert errors(check(name, root="node")) == FAULT
 
 
@@ -193,7 +195,7 @@ def test_snapshot_of_k3s_refuses_a_main_file_as_its_node_does() -> None:
     in_snapshot = hint(check("config.yaml.new", root=take_snapshot("old.tar")))
 
     assert f"node/{K3S}" in on_node
-    assert re.search("configz.*new snapshot", in_snapshot)
+    assert re.search("configz.*kubelet-arg.*new snapshot", in_snapshot)
     assert errors(check("edited.json", root="old.tar")) == FAULT
     Path("node", K3S).write_text(FAULTY_LIST)
     assert errors(check(root=take_snapshot("new.tar"))) == FAULT

@@ -49,8 +49,9 @@ def describe_other_ways(given: GivenConfig, node: NodeSources, root: NodeRoot) -
         if node.is_rancher:  # k3s and RKE2 show no command line of kubelet.
             return (
                 f"make the change in the output of {CONFIGZ_COMMAND}, and pass only that file "
-                f"{how_to_pass}. If kubelet is down, make the change on the node, take a new "
-                f"snapshot, and check it without {options}"
+                f"{how_to_pass}. If kubelet is down, make the change on the node, in kubelet-arg "
+                "or in the file that has the setting now. Then take a new snapshot, and check it "
+                f"without {options}"
             )
         return (
             f"save the command that starts kubelet in a file. Then pass {WHOLE_COMMAND}, "
