@@ -124,6 +124,7 @@ def test_refusal_names_the_obstacle_and_leads_to_the_nodes_files(
     refusal = hint(check(edited, root="node"))
 
     assert f"node/{obstacle}" in refusal
+    assert f"node/{original}" in refusal
     assert "starts with" not in refusal
     assert ("into the *.conf file itself" in refusal) is (original == DROP_IN)
     assert re.search("own files in the directory 'node'.*whole directory.*--root", refusal)
