@@ -134,7 +134,7 @@ def test_refusal_names_the_obstacle_and_leads_to_the_nodes_files(
         assert errors(check(root=root)) == FAULT
 
 
-@pytest.mark.parametrize("draft", ["next.yaml", "kubelet.config"])
+@pytest.mark.parametrize("draft", ["next.yaml", "kubelet.config", "kubelet.conf.new"])
 def test_copy_of_the_main_file_is_checked_under_the_name_in_the_refusal(draft: str) -> None:
     install(WITH_DROP_IN.plus({DROP_IN: config_text({})}))
     Path(draft).write_text(FAULTY_FILE)
