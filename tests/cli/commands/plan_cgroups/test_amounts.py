@@ -609,7 +609,7 @@ READS_OWN_KEY = '{{ define "size" }}{{ .Values.resources.limit.memory }}{{ end }
     ("files", "warned"),
     [
         ({}, []),
-        ({"values-prod.yaml": OWN_KEY}, []),
+        ({"values-prod.yaml": OWN_KEY}, ["values-prod.yaml"]),
         ({"deploy/other.yaml": OWN_KEY}, ["deploy/other.yaml"]),
         ({"values.yaml": f"db: {{{OWN_KEY}}}"}, ["values.yaml"]),
         ({"templates/_size.tpl": READS_OWN_KEY.replace("limit", "limitRange")}, ["values.yaml"]),
@@ -648,6 +648,26 @@ def test_key_is_accepted_only_in_the_values_that_a_template_names(
     assert [(item["code"], item["location"]["file"]) for item in result.json["findings"]] == [
         ("unknown-resources-field", chart + name) for name in warned
     ]
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_key_in_a_listed_values_file_is_renamed_only_if_the_chart_does_not_read_it() -> None:
+    write_files(
+        {
+            ".memqos.yaml": "charts: [{path: web, values: [prod.yaml]}]",
+            "prod.yaml": OWN_KEY,
+            "web/Chart.yaml": CHART,
+            "web/values.yaml": OWN_KEY,
+            "web/templates/web.yaml": deployment("1Gi"),
+            "web/templates/_size.tpl": READS_OWN_KEY,
+        }
+    )
+
+    (finding,) = plan(".").json["findings"]
+
+    assert finding["location"]["file"] == "prod.yaml"
+    assert "unless the chart" in str(finding["advice"])
 
 
 def test_renaming_a_key_as_advised_reveals_its_wrong_unit() -> None:
