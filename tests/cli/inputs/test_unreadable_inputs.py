@@ -150,8 +150,10 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
         "drop-in-empties-evictionhard",
         "gate-needs-a-gate-that-is-off",
         "node-flags-dropped",
+        "null-thresholds-in-a-main-file",
         "preview-drops-the-passed-drop-ins",
         "preview-ignores-the-cpus-of-the-node",
+        "second-configz-in-a-startup-check",
         "talos-patch-appends-lists",
     ):
         return  # Without one of the files, the command checks another, valid configuration.
