@@ -182,7 +182,8 @@ def test_default_configuration_of_kubeadm_passes_both(kubelet: Path, root: Path)
         *ACCEPTED_FLAGS,
         *RELATED_FLAGS,
         *UNRELATED_FLAGS,
-        *(f"--{name}=1" for name in REMOVED_FLAGS),
+        # 0 is a valid number, duration, Boolean and string.
+        *(f"--{name}=0" for name in REMOVED_FLAGS),
     ],
 )
 def test_memqos_and_kubelet_reject_the_same_flags(flags: str, kubelet: Path, root: Path) -> None:
