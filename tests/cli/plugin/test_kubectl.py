@@ -156,7 +156,8 @@ def test_edited_configz_leads_to_diff_which_finds_its_fault(
     mock = fake_kubectl(monkeypatch, "linux")
     mock.read.return_value = json.dumps({"kubeletconfig": TIERED}).encode()
     mock.items.return_value = []
-    edited = tmp_path / "edited.json"
+    monkeypatch.chdir(tmp_path)
+    edited = Path("edited.json")
     edited.write_text(json.dumps({"kubeletconfig": {**TIERED, "memoryManagerPolicy": "Static"}}))
 
     refusal = plugin(f"plan-cgroups --node node-1 --kubelet-config {edited}")
@@ -369,8 +370,9 @@ def test_hint_after_a_draft_leads_to_the_setting_that_it_removes(
 
     edited = json.loads(configz)
     del edited["kubeletconfig"]["kubeReserved"]
-    (tmp_path / "edited.json").write_text(json.dumps(edited))
-    result = plugin(f"plan-cgroups --node node-1 --diff {tmp_path}/edited.json -ojson")
+    monkeypatch.chdir(tmp_path)
+    Path("edited.json").write_text(json.dumps(edited))
+    result = plugin("plan-cgroups --node node-1 --diff edited.json -ojson")
 
     assert (draft.code, result.code) == (0, 1)
     assert [item["code"] for item in result.json["findings"]] == ["reserved-memory-invalid"]

@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
+from tests.support.examples import EXAMPLES
 from tests.support.installations import (
     CONFIG,
     FIELD,
@@ -144,6 +145,25 @@ def test_copy_of_the_main_file_is_checked_under_the_name_in_the_refusal(draft: s
     (name,) = re.findall(r"starts with (\S+)\. Do not rename a drop-in", refusal)
     Path(draft).rename(name)
     assert errors(check(name, root="node")) == FAULT
+
+
+def test_refused_diff_leads_to_a_plan_that_has_the_change() -> None:
+    install(WITH_DROP_IN)
+    write_files(Path(), {"k.d/20-memory.conf": FAULTY_FILE})
+    extract_archive(EXAMPLES / "worker-1/before.tar.gz", Path("example"))
+    shutil.copytree("example/sys/fs/cgroup", "node/sys/fs/cgroup")  # A plan reads the usage.
+    preview = ("plan-cgroups", "--diff=k.d/20-memory.conf")
+
+    in_snapshot = hint(memqos(*preview, f"--root={take_snapshot('node.tar')}"))
+    on_node = hint(memqos(*preview, "--root=node"))
+
+    assert re.search("whole command line.*omit --diff", in_snapshot)
+    Path("command").write_text(" ".join([*KUBELET, *FLAGS, "--config-dir=/etc/k.d"]))
+    files = ("command", f"node/{CONFIG}", "k.d")
+    assert errors(check(*files, root="node.tar", command="plan-cgroups")) == FAULT
+    assert "without --diff or --kubelet-config" in on_node
+    Path("node", DROP_IN).write_text(FAULTY_FILE)
+    assert errors(check(root="node", command="plan-cgroups")) == FAULT
 
 
 def test_draft_after_configz_leads_to_the_override_that_wins() -> None:

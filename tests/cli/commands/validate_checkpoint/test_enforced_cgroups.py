@@ -166,7 +166,7 @@ def test_advised_slice_passes_and_is_still_compared_with_its_limit(
     )
     advice = json.dumps(validate(nested).json["notes"])
     (name,) = re.findall(r"Slice=(\S+)", advice)
-    ((field, file, cgroup),) = re.findall(r"set (\w+) in (\S+) to (\S+)\.", advice)
+    ((field, file, cgroup),) = re.findall(r"set (\w+) in (.+?) to (\S+)\.", advice)
 
     shutil.copytree(TOO_SMALL / TREE / "system.slice", nested / TREE / name)
     configure(nested, {field: cgroup})
@@ -200,7 +200,7 @@ def test_flag_that_overrides_the_cgroup_is_changed_in_its_own_file(nested: Path)
     start = f"{START} --kube-reserved-cgroup={old}"
     write_files(nested, {f"{UNIT}.d/30.conf": service("ExecStart=", start)})
     advice = json.dumps(validate(nested).json["notes"])
-    ((flag, file, new),) = re.findall(r"set (\S+) in (\S+) to (\S+)\.", advice)
+    ((flag, file, new),) = re.findall(r"set (\S+) in (.+?) to (\S+)\.", advice)
 
     Path(file).write_text(Path(file).read_text().replace(f"{flag}={old}", f"{flag}={new}"))
     shutil.copytree(nested / f"{TREE}{old}", nested / f"{TREE}{new}")
