@@ -6,7 +6,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats.documents import Document, iterate_documents
-from memqos.manifests.chart import is_ignored, parse_helmignore, require_unique_fields
+from memqos.manifests.chart import NamedPaths, is_ignored, parse_helmignore, require_unique_fields
 
 
 def parse(text: str) -> Document:
@@ -66,3 +66,28 @@ def test_later_kind_does_not_hide_a_workload(group: str, kind: str) -> None:
 
 def test_last_value_of_a_repeated_key_counts() -> None:
     assert parse("a: 1\na: 2").data == {"a": 2}
+
+
+@pytest.mark.parametrize(
+    ("named", "path", "is_included", "is_reached"),
+    [
+        (NamedPaths(["a", "a.b"]), "a", True, True),
+        (NamedPaths(["a.b", "a0"]), "a", False, True),
+        (NamedPaths(["ab"]), "a", False, False),
+        (NamedPaths(["a"]), "a.b", False, False),
+        (NamedPaths(["a"]), "", False, True),
+        (NamedPaths([""]), "", True, True),  # .Values.limits.memory
+        (NamedPaths([""], "db."), "db", True, True),
+        (NamedPaths(["a"], "db."), "db.a", True, True),
+        (NamedPaths(["a"], "db."), "a", False, False),
+        (NamedPaths(["a"], "db."), "mq.a", False, False),
+        (NamedPaths(["a"], "db."), "d", False, False),
+        (NamedPaths(["a"], "shop.db."), "shop", False, True),
+        (NamedPaths([], "db."), "db", False, False),
+    ],
+)
+def test_named_paths_match_whole_keys_below_their_subchart(
+    named: NamedPaths, path: str, is_included: bool, is_reached: bool
+) -> None:
+    assert named.includes(path) == is_included
+    assert named.reaches(path) == is_reached

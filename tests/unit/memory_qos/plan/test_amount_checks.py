@@ -10,7 +10,7 @@ from memqos.base.versions import NEWEST_KUBELET
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.manifests.chart import Template
+from memqos.manifests.chart import NamedPaths, Template
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
@@ -167,7 +167,7 @@ def test_rendered_request_is_reported_at_the_last_value_that_can_have_set_it(
     output: str, override: str, file: str
 ) -> None:
     files = {"values.yaml": f"resources: {REQUEST}", "prod.yaml": override}
-    template = Template("", {name: {"resources"} for name in files})
+    template = Template("", {name: NamedPaths(["resources"]) for name in files})
 
     (finding,) = rendered_findings(workload(output), files, template)
 
@@ -177,7 +177,7 @@ def test_rendered_request_is_reported_at_the_last_value_that_can_have_set_it(
 
 def test_each_workload_that_uses_a_wrong_value_has_its_own_finding() -> None:
     output = "---\n".join(workload(TINY, name) for name in ("web", "worker", "cache"))
-    template = Template("", {"values.yaml": {"resources"}})
+    template = Template("", {"values.yaml": NamedPaths(["resources"])})
 
     result = rendered_findings(output, {"values.yaml": f"resources: {TINY}"}, template)
 
@@ -209,7 +209,7 @@ def test_source_loses_its_edit_if_a_limit_range_rejects_the_rendered_pod() -> No
 
 def test_template_with_several_pods_lists_only_the_values_that_it_refers_to() -> None:
     files = {"values.yaml": f"cache: {TINY}\nweb: {TINY}\nunused: {TINY}"}
-    template = Template("containers:\ncontainers:", {"values.yaml": {"cache", "web"}})
+    template = Template("containers:\ncontainers:", {"values.yaml": NamedPaths(["cache", "web"])})
 
     (finding,) = rendered_findings(workload(TINY), files, template)
 
