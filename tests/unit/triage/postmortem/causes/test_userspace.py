@@ -697,6 +697,27 @@ def test_count_says_which_evictions_were_for_memory(resources: list[str], expect
     assert analysis.count_events() == expected
 
 
+@pytest.mark.parametrize(
+    ("threshold", "available", "shown"),
+    [
+        ("15Gi", "14680064Ki", ["15Gi", "14Gi"]),
+        ("838860800", "0", ["800Mi", "0"]),  # kubelet converts a percentage to bytes.
+        ("2Gi", "2097148Ki", ["2147483648", "2147479552"]),
+        ("100Mi", "much", []),
+    ],
+)
+def test_eviction_shows_the_sizes_in_the_message(
+    threshold: str, available: str, shown: list[str]
+) -> None:
+    message = WITHIN_REQUEST.replace("100Mi", threshold).replace("54Mi", available)
+    pods = [pod_object("a", reason="Evicted", message=message)]
+
+    analysis = explain_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}))
+
+    (finding,) = analysis.report.findings
+    assert [word.rstrip(",") for word in finding.message.split() if word[0].isdigit()] == shown
+
+
 @pytest.mark.parametrize("prefix", ["Pod was rejected: ", "Pod "])
 def test_rejected_pods_are_not_called_evictions(prefix: str) -> None:
     message = f"{prefix}The node had condition: [MemoryPressure]. "
