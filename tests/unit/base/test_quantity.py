@@ -78,3 +78,16 @@ def test_tiny_nonzero_value_is_rounded_to_one_nano() -> None:
 def test_is_integer_depends_on_the_value_and_not_the_suffix() -> None:
     assert parse_exact_quantity("1000m").is_integer
     assert not parse_exact_quantity("1001m").is_integer
+
+
+@pytest.mark.parametrize(
+    ("text", "is_shown"),
+    [('768Mi"', True), ("'768Mi'", True), ('"correct-horse"', False), ("1Gi" + '"' * 99, False)],
+)
+def test_error_shows_quotes_only_around_text_that_resembles_a_quantity(
+    text: str, is_shown: bool
+) -> None:
+    with pytest.raises(QuantityError, match="quotes") as caught:
+        parse_exact_quantity(text)
+
+    assert (text in caught.value.message) == is_shown
