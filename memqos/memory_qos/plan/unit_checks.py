@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from attrs import evolve
 
 from memqos.base.quantity import format_bytes, parse_exact_quantity
-from memqos.base.wording import counted
+from memqos.base.wording import clause, counted
 from memqos.manifests.amounts import HUGE_LIMIT_BYTES, RUNTIME_MINIMUM_BYTES, UNUSABLE_LIMIT_BYTES
 from memqos.manifests.pod import Container, Pod, to_bytes
 from memqos.memory_qos.model import Plan
@@ -26,6 +26,12 @@ from memqos.reporting.rules import memory_qos as rules
 _UNITS = "A plain number means bytes, and the suffix m means millibytes."
 USE_MEBIBYTES = f"Use the unit Mi. {_UNITS}"
 CORRECT_UNIT = f"Write the size that you meant, with a unit such as Mi or Gi. {_UNITS}"
+_IF_CHART_ADDS_UNIT = (
+    "If the chart adds the unit in its templates, keep the number, and add an ignore rule for "
+    "this code and file to .memqos.yaml, as shown in memqos' guide "
+    "docs/ci.md#if-a-chart-adds-the-unit."
+)
+_TOO_SMALL_RULES = (rules.LIMIT_BELOW_PAGE, rules.LIMIT_TOO_SMALL, rules.REQUEST_BELOW_PAGE)
 # The largest ratio of limit to request in 816 pairs from public repositories is 102.
 _IMPLAUSIBLE_RATIO = 1000
 # People request 1M or 1Mi on purpose, but nothing between that and 0.
@@ -144,6 +150,26 @@ def implausible_request(request: int, limit: int, page_size: int) -> Finding | N
         summary=f"a memory request is only {size}",
         predicate=f"requests only {size} of memory",
         advice=fix(CORRECT_UNIT),
+    )
+
+
+def lacks_unit(finding: Finding) -> bool:
+    """Return whether a finding about a ``resources`` block calls a plain number too small."""
+    if finding.rule not in _TOO_SMALL_RULES:
+        return False
+    match = _PLAIN_OR_MILLI.fullmatch(str(finding.evidence["actual"]).strip(" "))
+    return match is not None and not match["milli"]
+
+
+def unless_chart_adds_unit(advice: Advice) -> Advice:
+    """Make the fix for a plain number in Helm values depend on the chart's templates.
+
+    With ``memory: {{ .Values.limits.memory }}Mi``, the value 512Mi would render as 512MiMi.
+    """
+    return evolve(
+        advice,
+        explanation=f"{_IF_CHART_ADDS_UNIT} If it does not, {clause(advice.explanation)}.",
+        condition="The chart does not add the unit in its templates.",
     )
 
 
