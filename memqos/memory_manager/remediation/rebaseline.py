@@ -214,6 +214,11 @@ def _explain_refusal(decision: ValidationResult) -> str:
         return "memqos can repair a change in the size of a NUMA node, but not in reservedMemory"
     if decision.rejects_config and decision.reason is not Reason.POLICY_MISMATCH:
         return "kubelet's configuration has an error that could change the new checkpoint"
+    if decision.reason is Reason.ASSIGNMENT_DOES_NOT_FIT:
+        return (
+            "the pinned pods no longer fit on their NUMA nodes, so updating the sizes in the "
+            "checkpoint would not help"
+        )
     tolerance = decision.tolerance
     is_drift = decision.reason in SIZE_DIFFERS and decision.largest_drift_bytes
     if tolerance is None or not is_drift:
