@@ -51,6 +51,20 @@ def locate_flags(flags: Flags, texts: Mapping[str, str]) -> dict[str, Location]:
     return locations
 
 
+def find_repeated_flags(flags: Flags, texts: Mapping[str, str]) -> dict[str, list[str]]:
+    """Return the files of each flag that is in several of them, by the field that it sets."""
+    repeated = {}
+    for name, spec in FLAGS.items():
+        # A flag that kubelet gets only once can still appear in a line that systemd overrides.
+        if len(flags.get(name, ())) < 2:
+            continue
+        lines = _lines_with_flag(name, _lines_without_comments(texts))
+        files = list(dict.fromkeys(line.file for line in lines))
+        if len(files) > 1:
+            repeated[spec.field] = files
+    return repeated
+
+
 def locate_flag(name: str, text: str, texts: Mapping[str, str]) -> tuple[str, int | None]:
     """Return the file and the number of the line that has a flag and a text, such as its value.
 
@@ -58,15 +72,19 @@ def locate_flag(name: str, text: str, texts: Mapping[str, str]) -> tuple[str, in
     Without any match, return the first file, or "" if there is none, and no line.
     """
     lines = _lines_without_comments(texts)
-    # --max-pods or --max_pods, or max-pods= in a list such as kubelet-arg, which has no dashes
-    spelling = "[-_]".join(map(re.escape, name.split("-")))
-    flag = re.compile(rf"--{spelling}(?![\w-])|(?<![\w-]){spelling}=")
-    with_flag = [line for line in lines if name and flag.search(line.text)]
+    with_flag = _lines_with_flag(name, lines) if name else []
     with_text = [line for line in lines if text and text in line.text]
     with_both = [line for line in with_flag if text in line.text]
     if matches := with_both or with_text or with_flag:
         return matches[-1].file, matches[-1].number
     return next(iter(texts), ""), None
+
+
+def _lines_with_flag(name: str, lines: list[_Line]) -> list[_Line]:
+    # --max-pods or --max_pods, or max-pods= in a list such as kubelet-arg, which has no dashes
+    spelling = "[-_]".join(map(re.escape, name.split("-")))
+    flag = re.compile(rf"--{spelling}(?![\w-])|(?<![\w-]){spelling}=")
+    return [line for line in lines if flag.search(line.text)]
 
 
 def _lines_without_comments(texts: Mapping[str, str]) -> list[_Line]:

@@ -74,6 +74,40 @@ def test_flag_that_is_spread_over_two_files_is_sent_to_neither(node: Path) -> No
     assert RELOAD in steps(node)[1]
 
 
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize("passes_file", [False, True])
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        ("--reserved-memory=0:memory=50Mi", "--reserved-memory=0:memory=50Mi"),
+        ("--memory-manager-policy=None", "--memory-manager-policy=None"),
+        ("--memory-manager-policy=static", "--memory-manager-policy=static"),
+        ("--system-reserved=disk=1Gi", SYSTEM),
+    ],
+)
+def test_fix_for_a_repeated_flag_names_all_files_or_none_and_reloads(
+    tmp_path: Path, first: str, second: str, passes_file: bool
+) -> None:
+    others = [flag for flag in FLAGS if not flag.startswith(first.partition("=")[0])]
+    edit = Edit("repeated", False, [*others, first, "$EXTRA"])
+    root = write_node(tmp_path, in_unit, edit, is_running=False)
+    write_files(root, {DROP_IN: service("EnvironmentFile=/k.env"), "k.env": f"EXTRA={second}"})
+    options = [f"--kubelet-config={root / CONFIG}"] if passes_file else []
+
+    result = memqos("validate-checkpoint", "--root", root, "-ojson", *options)
+    advice = str(first_fix(result.json))
+
+    assert (UNIT in advice) == ("k.env" in advice)
+    assert RELOAD in advice
+
+
+def test_flag_in_an_overridden_variable_is_not_repeated(node: Path) -> None:
+    flag = "EXTRA=--reserved-memory=0:memory=50Mi"
+    write_files(node, {DROP_IN: service(f"Environment={flag}"), "etc/default/kubelet": flag})
+
+    assert first_fix(validate(node).json)["place"].endswith("etc/default/kubelet")
+
+
 def test_environment_file_next_to_the_unit_needs_no_reload(node: Path) -> None:
     (node / "etc/default/kubelet").rename(node / f"{UNIT}.env")
     write_files(node, {DROP_IN: service(f"EnvironmentFile=/{UNIT}.env")})
