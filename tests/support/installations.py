@@ -17,6 +17,12 @@ SYSTEM = "--system-reserved=memory=512Mi"
 NUMA = "--reserved-memory=0:memory=512Mi;1:memory=512Mi"
 FLAGS = [POLICY, SYSTEM, NUMA]
 FIELDS = {"kubeReserved": {"memory": "412Mi"}, "evictionHard": {"memory.available": "100Mi"}}
+#: `FIELDS` and `FLAGS` together, as configz shows them.
+MERGED_FIELDS = FIELDS | {
+    "memoryManagerPolicy": "Static",
+    "systemReserved": {"memory": "512Mi"},
+    "reservedMemory": [{"numaNode": node, "limits": {"memory": "512Mi"}} for node in (0, 1)],
+}
 PAUSE = "--pod-infra-container-image=registry.k8s.io/pause:3.10"  # removed in kubelet 1.35
 
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from memqos.base.versions import Feature, kubelet_has
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import unchecked_upgrade
 from memqos.kubelet.validation import misspellings
 from memqos.manifests.node import NodeFacts
@@ -65,6 +66,8 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
 
     report = _recheck_swap_refusal(report, current, proposed)
     report += _unchecked_cgroup_version(current.config, proposed.config, proposed.node)
+    if _changes_checkpoint(current.config.kubelet, proposed.config.kubelet):
+        report = _with_skipped_checkpoints(report)
     return evolve(
         proposed,
         changes=changes,
@@ -159,3 +162,38 @@ def _unchecked_cgroup_version(
         return Report(unchecked=[Note(message)])
     skipped = SkippedCheck(kubelet_rules.CGROUP_V1_REFUSED.code, MissingInput.CGROUP_VERSION)
     return Report() if node.knows_cgroup_version else Report(skipped=[skipped])
+
+
+def _changes_checkpoint(old: KubeletConfig, new: KubeletConfig) -> bool:
+    """Return whether a setting changes that kubelet compares with its checkpoint at startup."""
+    if old.memory_manager_policy != new.memory_manager_policy:
+        return True
+    return _checkpointed_reservations(old) != _checkpointed_reservations(new)
+
+
+def _checkpointed_reservations(config: KubeletConfig) -> dict[tuple[int, str], int]:
+    """Return the bytes that a checkpoint records as reserved, by NUMA node and resource."""
+    may_inherit_static = config.source.is_overlay and config.source.is_unset("memoryManagerPolicy")
+    if config.memory_manager_policy != "Static" and not may_inherit_static:
+        return {}  # The None policy ignores reservedMemory.
+    return {
+        (entry.numa_node, resource): quantity.value
+        for entry in config.reserved_memory
+        for resource, quantity in entry.limits.items()
+    }
+
+
+def _with_skipped_checkpoints(report: Report) -> Report:
+    """List the checkpoints of existing nodes as not checked."""
+    phrase = (
+        "whether kubelet will still start with the Memory Manager checkpoints of existing nodes"
+    )
+    skipped = [SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT, phrase=phrase)]
+    for item in report.skipped:
+        # Checking the proposal against a checkpoint also covers the sizes of the NUMA nodes. Their
+        # own hint would have the reader check the node as it is, and get an OK.
+        if item.needs is MissingInput.NUMA_TOPOLOGY:
+            skipped.append(evolve(item, needs=MissingInput.CHECKPOINT))
+        else:
+            skipped.append(item)
+    return evolve(report, skipped=skipped)

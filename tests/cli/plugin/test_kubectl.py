@@ -3,6 +3,7 @@
 import gzip
 import io
 import json
+import re
 import signal
 import sys
 from collections.abc import Callable
@@ -26,6 +27,13 @@ from memqos_cli.options.plugin import COMMAND_INPUTS, CONNECTION_OPTIONS, parse_
 from tests.support.cases import CASES
 from tests.support.cluster import TIERED, node_object, pod_object
 from tests.support.examples import EXAMPLES
+from tests.support.installations import (
+    HEALTHY,
+    MERGED_FIELDS,
+    config_text,
+    kubeadm_deb,
+    write_node,
+)
 from tests.support.nodes import copy_node
 from tests.support.program import CommandResult, memqos
 
@@ -587,6 +595,41 @@ def test_status_previews_the_usage_in_a_real_summary(
     ]
     assert (result.code, stalled) == (exit_code, ["f09-1g"] if has_summary else [])
     assert "validate-checkpoint --kubelet-version 1.37" in plugin("status --diff-version 1.37").out
+
+
+@pytest.mark.parametrize(
+    "command", ["status --diff change.yaml", "plan-cgroups --node node-1 --diff edited.json"]
+)
+def test_hint_of_a_preview_leads_to_the_checkpoint_that_kubelet_will_reject(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, command: str
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    write_node(Path("node"), kubeadm_deb, HEALTHY)
+    memqos("snapshot", "--root=node", "--no-cgroups", "node.tar")
+    fake_reader(monkeypatch, Path("node.tar").read_bytes())
+    configz = fake_cluster(monkeypatch)["configz"] = {"kubeletconfig": MERGED_FIELDS}
+    api = Mock(APIClient)
+    api.list.side_effect = [[node_object("node-1")], []]
+    api.fetch_configz.return_value = [("node-1", configz)]
+    api.fetch_summaries.return_value = []
+    monkeypatch.setattr("memqos_cli.plugin.status.open_proxy", lambda _: nullcontext(api))
+    change = {"reservedMemory": [{"numaNode": 0, "limits": {"memory": "1Gi"}}]}
+    Path("change.yaml").write_text(config_text(change))
+    Path("edited.json").write_text(json.dumps({"kubeletconfig": MERGED_FIELDS | change}))
+
+    preview = plugin(command)
+    (check,) = re.findall(
+        r"/configz' as FILE.*?'memqos (.*?) FILE'", " ".join(preview.out.split())
+    )
+
+    assert preview.code == 0
+    assert preview.out.count("validate-checkpoint") == 1
+    for result in (
+        memqos(*check.split(), "edited.json", "--root=node"),
+        plugin(f"{check} edited.json --node node-1 --image memqos"),
+    ):
+        assert result.code == 1
+        assert "error[system-reserved-differs]" in result.out
 
 
 def test_status_of_one_node_lists_only_its_pods(

@@ -1,4 +1,4 @@
-"""Someone who does what the refusal of a faulty file says ends at that fault."""
+"""Someone who does what the refusal or the preview of a faulty file says ends at that fault."""
 
 import json
 import re
@@ -17,13 +17,18 @@ from tests.support.installations import (
     FLAGS,
     HEALTHY,
     KUBELET,
+    MERGED_FIELDS,
     RAISED,
     Layout,
     Node,
     config_text,
+    eks,
+    k0s,
     k3s,
     kubeadm_deb,
     kubelet_arg,
+    openshift,
+    rke2,
     script_adds_a_flag,
     service,
     variable,
@@ -36,13 +41,9 @@ from tests.support.program import CommandResult, memqos
 
 FAULT = ["reserved-memory-invalid"]
 FAULTY_FILE = config_text(FIELD.fields)
-FAULTY_FIELDS = FIELD.fields | {
-    "memoryManagerPolicy": "Static",
-    "systemReserved": {"memory": "512Mi"},
-    "reservedMemory": [{"numaNode": node, "limits": {"memory": "512Mi"}} for node in (0, 1)],
-}
+FAULTY_FIELDS = MERGED_FIELDS | FIELD.fields
 CONFIGZ = {
-    "configz.json": json.dumps({"kubeletconfig": FAULTY_FIELDS | FIELDS}),
+    "configz.json": json.dumps({"kubeletconfig": MERGED_FIELDS}),
     "edited.json": json.dumps({"kubeletconfig": FAULTY_FIELDS}),
 }
 DROP_IN = "etc/k.d/20-memory.conf"
@@ -315,3 +316,60 @@ def test_joined_list_replaces_only_the_files_with_flags() -> None:
 
     assert re.search("pass the flags in one file.*any --kubelet-arg", refusal)
     assert errors(check("joined.yaml", "20.conf")) == FAULT
+
+
+@pytest.mark.sweep(keep=2)
+@pytest.mark.parametrize(
+    "node",
+    [
+        WITH_DROP_IN,
+        *(
+            make(FLAGS, config_text(FIELDS))
+            for make in (rke2, k0s, eks, openshift, without_systemd)
+        ),
+        ONLY_LIST,
+    ],
+)
+@pytest.mark.parametrize(
+    ("change", "code"),
+    [
+        ({"memoryManagerPolicy": "None"}, "policy-mismatch"),
+        (
+            {"reservedMemory": [{"numaNode": 0, "limits": {"memory": "1Gi"}}]},
+            "system-reserved-differs",
+        ),
+    ],
+)
+def test_hint_of_a_preview_leads_to_the_checkpoint_that_kubelet_will_reject(
+    node: Node, change: dict[str, object], code: str
+) -> None:
+    install(node)
+    files = {
+        "old.yaml": config_text(MERGED_FIELDS),
+        "new.yaml": config_text(MERGED_FIELDS | change),
+        "FILE": json.dumps({"kubeletconfig": MERGED_FIELDS | change}),
+    }
+    write_files(Path(), files)
+
+    preview = memqos("plan-cgroups", "--kubelet-config=old.yaml", "--diff=new.yaml")
+    (command,) = re.findall(r"/configz' as FILE.*?'memqos (.*?)'", " ".join(preview.out.split()))
+
+    assert preview.code == 0
+    assert preview.out.count("validate-checkpoint") == 1
+    for root in ("node", take_snapshot("node.tar")):
+        assert errors(memqos(*command.split(), "--root", root)) == [code]
+
+
+@pytest.mark.parametrize(
+    ("policy", "has_hint"), [({}, True), ({"memoryManagerPolicy": "None"}, False)]
+)
+def test_preview_of_a_drop_in_allows_for_the_static_policy_in_another_file(
+    policy: dict[str, str], has_hint: bool
+) -> None:
+    for node in (0, 1):
+        entries = [{"numaNode": node, "limits": {"memory": "1Gi"}}]
+        Path(f"{node}.conf").write_text(config_text({**policy, "reservedMemory": entries}))
+
+    preview = memqos("plan-cgroups", "--kubelet-config=0.conf", "--diff=1.conf", "--fail-on=info")
+
+    assert (preview.code, "validate-checkpoint" in preview.out) == (0, has_hint)

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from memqos.base.quantity import format_bytes
 from memqos.base.versions import Feature, kubelet_has
 from memqos.base.wording import counted
+from memqos.kubelet.sources.settings.fragment import CONFIGZ_COMMAND
 from memqos.memory_qos.config import LEGACY_POLICY
 from memqos.memory_qos.model import (
     UNKNOWN,
@@ -23,6 +24,13 @@ from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
 
 
+# The file in --diff can be partial, and a node with drop-ins or k3s can refuse it. An edited
+# configz is complete, and can be checked against every node.
+CHECKPOINT_HINT = (
+    f"For each node, save the output of {CONFIGZ_COMMAND} as FILE, edit it so that it is the "
+    "complete proposed configuration, and run 'memqos validate-checkpoint --kubelet-config FILE' "
+    "on that node, or with its snapshot in --root."
+)
 _MAX_ROWS = 10
 
 
