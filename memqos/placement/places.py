@@ -74,7 +74,7 @@ def divide_flags_among_files(placed: PlacedEdit, site: Site) -> list[PlacedEdit]
         return [placed]
     by_file: dict[str | None, dict[str, object]] = {}
     for name, value in edit.fields.items():
-        location = site.config.source.sole_flag_location(name)
+        location = site.config.source.flag_locations.get(name)
         # Only a flag in a node's own file has a line. A passed file can be a pipe or a pasted
         # command, and editing those would not change kubelet.
         if location and (location.line or is_unit_file(location.file)):

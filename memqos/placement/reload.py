@@ -10,7 +10,6 @@ from memqos.kubelet.sources.node.sources import COMMAND_LINE
 from memqos.kubelet.validation.next_start import RELOAD_REMINDER
 from memqos.kubelet.validation.reload import RELOAD_CAUTION, is_unit_file
 from memqos.placement.places import PlacedEdit
-from memqos.placement.precedence import KUBELET_FLAGS
 from memqos.placement.site import Site
 from memqos.reporting.advice import Command, Step
 from memqos.reporting.findings import Report
@@ -32,7 +31,7 @@ def reload_step(places: Sequence[PlacedEdit], site: Site, *, as_command: bool) -
     Even with `as_command`, the step is only a sentence if the reload may not be needed.
     """
     flag_edits = [placed for placed in places if placed.edit.as_flags]
-    if any(is_unit_file(file) for placed in flag_edits for file in _edited_files(placed, site)):
+    if any(placed.file and is_unit_file(placed.file) for placed in flag_edits):
         return _COMMAND if as_command else _ON_THE_NODE
     if site.distribution.generates_config or site.distribution.flags_file:
         return None  # The other edits are for the platform's own settings.
@@ -41,14 +40,6 @@ def reload_step(places: Sequence[PlacedEdit], site: Site, *, as_command: bool) -
     if is_node and any(placed.file in (None, COMMAND_LINE) for placed in flag_edits):
         return _IF_IN_A_UNIT
     return None
-
-
-def _edited_files(placed: PlacedEdit, site: Site) -> list[str]:
-    """Return the known files of an edit of flags, which names none if a flag is in several."""
-    if site.config and placed.edit.target in (KUBELET_FLAGS, COMMAND_LINE):
-        repeated = site.config.source.repeated_flags
-        return [file for name in placed.edit.fields for file in repeated.get(name, ())]
-    return [placed.file] if placed.file else []
 
 
 def without_repeated_reminder(report: Report) -> Report:

@@ -31,6 +31,15 @@ from memqos.reporting.findings import Finding, Note, Report, Severity
 from memqos.reporting.rules import kubelet as kubelet_rules
 
 
+#: A preview reads no checkpoint, so it reports this for a change that kubelet compares with one.
+SKIPPED_CHECKPOINTS = SkippedCheck(
+    "memory-manager-state",
+    MissingInput.CHECKPOINT,
+    phrase="whether kubelet will still start with the Memory Manager checkpoints of existing "
+    "nodes",
+)
+
+
 def compare_plans(current: Plan, proposed: Plan) -> Plan:
     """Determine which values change, and when, if a running node switches to a new plan.
 
@@ -67,7 +76,7 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
     report = _recheck_swap_refusal(report, current, proposed)
     report += _unchecked_cgroup_version(current.config, proposed.config, proposed.node)
     if _changes_checkpoint(current.config.kubelet, proposed.config.kubelet):
-        report = _with_skipped_checkpoints(report)
+        report += Report(skipped=[SKIPPED_CHECKPOINTS])
     return evolve(
         proposed,
         changes=changes,
@@ -181,19 +190,3 @@ def _checkpointed_reservations(config: KubeletConfig) -> dict[tuple[int, str], i
         for entry in config.reserved_memory
         for resource, quantity in entry.limits.items()
     }
-
-
-def _with_skipped_checkpoints(report: Report) -> Report:
-    """List the checkpoints of existing nodes as not checked."""
-    phrase = (
-        "whether kubelet will still start with the Memory Manager checkpoints of existing nodes"
-    )
-    skipped = [SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT, phrase=phrase)]
-    for item in report.skipped:
-        # Checking the proposal against a checkpoint also covers the sizes of the NUMA nodes. Their
-        # own hint would have the reader check the node as it is, and get an OK.
-        if item.needs is MissingInput.NUMA_TOPOLOGY:
-            skipped.append(evolve(item, needs=MissingInput.CHECKPOINT))
-        else:
-            skipped.append(item)
-    return evolve(report, skipped=skipped)

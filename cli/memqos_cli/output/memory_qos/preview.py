@@ -16,9 +16,11 @@ from memqos.memory_qos.model import (
     FeatureChange,
     UsagePreview,
 )
+from memqos.memory_qos.plan.comparison import SKIPPED_CHECKPOINTS
 from memqos.memory_qos.plan.usage_checks import HEADROOM
 from memqos.memory_qos.updates import describe_event
-from memqos.reporting.findings import without_kind
+from memqos.reporting.advice import MissingInput
+from memqos.reporting.findings import Report, without_kind
 from memqos_cli.output.memory_qos.labels import size_cell
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
@@ -26,12 +28,23 @@ from memqos_cli.output.terminal import table
 
 # The file in --diff can be partial, and a node with drop-ins or k3s can refuse it. An edited
 # configz is complete, and can be checked against every node.
-CHECKPOINT_HINT = (
+_CHECKPOINT_HINT = (
     f"For each node, save the output of {CONFIGZ_COMMAND} as FILE, edit it so that it is the "
     "complete proposed configuration, and run 'memqos validate-checkpoint --kubelet-config FILE' "
     "on that node, or with its snapshot in --root."
 )
 _MAX_ROWS = 10
+
+
+def preview_hints(report: Report) -> dict[MissingInput, str]:
+    """Return the hints that replace the usual ones if a change affects the nodes' checkpoints."""
+    if SKIPPED_CHECKPOINTS not in report.skipped:
+        return {}
+    return {
+        MissingInput.CHECKPOINT: _CHECKPOINT_HINT,
+        # The usual hint would have the reader check the node as it is, and get an OK.
+        MissingInput.NUMA_TOPOLOGY: "Follow the steps for the checkpoints, which also check this.",
+    }
 
 
 def behavior_text(change: BehaviorChange, runtime: str | None = None, indent: int = 0) -> str:
