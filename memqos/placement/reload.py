@@ -10,6 +10,7 @@ from memqos.kubelet.sources.node.sources import COMMAND_LINE
 from memqos.kubelet.validation.next_start import RELOAD_REMINDER
 from memqos.kubelet.validation.reload import RELOAD_CAUTION, is_unit_file
 from memqos.placement.places import PlacedEdit
+from memqos.placement.repeated_flags import files_of_repeated_flags
 from memqos.placement.site import Site
 from memqos.reporting.advice import Command, Step
 from memqos.reporting.findings import Report
@@ -31,7 +32,10 @@ def reload_step(places: Sequence[PlacedEdit], site: Site, *, as_command: bool) -
     Even with `as_command`, the step is only a sentence if the reload may not be needed.
     """
     flag_edits = [placed for placed in places if placed.edit.as_flags]
-    if any(placed.file and is_unit_file(placed.file) for placed in flag_edits):
+    edited_files = [placed.file for placed in flag_edits if placed.file]
+    for files in files_of_repeated_flags(places, site).values():
+        edited_files += files
+    if any(map(is_unit_file, edited_files)):
         return _COMMAND if as_command else _ON_THE_NODE
     if site.distribution.generates_config or site.distribution.flags_file:
         return None  # The other edits are for the platform's own settings.

@@ -39,14 +39,12 @@ def locate_flags(flags: Flags, texts: Mapping[str, str]) -> dict[str, Location]:
             files = {locate_flag(name, value, texts)[0] for value in flags[name]}
             if len(files) > 1:
                 continue
-        # Go escapes "<" in JSON, such as Rancher's. Of memory.available<1Gi, search for 1Gi.
-        _, _, value = flags[name][-1].rpartition("<")
+        value = _searchable_part(flags[name][-1])
         file, number = locate_flag(name, value, texts)
         if number is None:
             continue
         line = texts[file].split("\n")[number - 1]
-        has_value_or_variable = value in line or "$" in line
-        if name in line.replace("_", "-") and has_value_or_variable:
+        if name in line.replace("_", "-") and _has_value_or_variable(line, value):
             locations[spec.field] = Location(file, number)
     return locations
 
@@ -55,14 +53,28 @@ def find_repeated_flags(flags: Flags, texts: Mapping[str, str]) -> dict[str, lis
     """Return the files of each flag that is in several of them, by the field that it sets."""
     repeated = {}
     for name, spec in FLAGS.items():
-        # A flag that kubelet gets only once can still appear in a line that systemd overrides.
-        if len(flags.get(name, ())) < 2:
+        # A flag can also appear in a line that systemd overrides. It therefore counts only if
+        # kubelet gets it more than once, and only in the lines that have one of those values.
+        values = [_searchable_part(value) for value in flags.get(name, ())]
+        if len(values) < 2:
             continue
-        lines = _lines_with_flag(name, _lines_without_comments(texts))
-        files = list(dict.fromkeys(line.file for line in lines))
+        files = dict.fromkeys(
+            line.file
+            for line in _lines_with_flag(name, _lines_without_comments(texts))
+            if any(_has_value_or_variable(line.text, value) for value in values)
+        )
         if len(files) > 1:
-            repeated[spec.field] = files
+            repeated[spec.field] = list(files)
     return repeated
+
+
+def _searchable_part(value: str) -> str:
+    # Go escapes "<" in JSON, such as Rancher's. Of memory.available<1Gi, search for 1Gi.
+    return value.rpartition("<")[2]
+
+
+def _has_value_or_variable(line: str, value: str) -> bool:
+    return value in line or "$" in line
 
 
 def locate_flag(name: str, text: str, texts: Mapping[str, str]) -> tuple[str, int | None]:

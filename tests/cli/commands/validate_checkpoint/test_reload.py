@@ -12,6 +12,7 @@ from tests.support.installations import (
     CONFIG,
     DELETED,
     FLAGS,
+    HEALTHY,
     KUBELET,
     NUMA,
     POLICY,
@@ -22,6 +23,7 @@ from tests.support.installations import (
     Edit,
     Node,
     k0s,
+    k3s,
     kubeadm_deb,
     service,
     write_node,
@@ -71,7 +73,7 @@ def test_flag_that_is_spread_over_two_files_is_sent_to_neither(node: Path) -> No
     write_files(node, files)
 
     assert first_fix(validate(node).json)["place"] == "kubelet's flags"
-    assert RELOAD in steps(node)[1]
+    assert RELOAD in steps(node)[2]
 
 
 @pytest.mark.sweep(keep=2)
@@ -85,7 +87,7 @@ def test_flag_that_is_spread_over_two_files_is_sent_to_neither(node: Path) -> No
         ("--system-reserved=disk=1Gi", SYSTEM),
     ],
 )
-def test_fix_for_a_repeated_flag_names_all_files_or_none_and_reloads(
+def test_fix_for_a_repeated_flag_names_all_files_and_reloads(
     tmp_path: Path, first: str, second: str, passes_file: bool
 ) -> None:
     others = [flag for flag in FLAGS if not flag.startswith(first.partition("=")[0])]
@@ -97,15 +99,46 @@ def test_fix_for_a_repeated_flag_names_all_files_or_none_and_reloads(
     result = memqos("validate-checkpoint", "--root", root, "-ojson", *options)
     advice = str(first_fix(result.json))
 
-    assert (UNIT in advice) == ("k.env" in advice)
+    assert f"{root / UNIT} and {root}/k.env" in advice
     assert RELOAD in advice
 
 
-def test_flag_in_an_overridden_variable_is_not_repeated(node: Path) -> None:
-    flag = "EXTRA=--reserved-memory=0:memory=50Mi"
-    write_files(node, {DROP_IN: service(f"Environment={flag}"), "etc/default/kubelet": flag})
+def test_keeping_one_copy_of_a_repeated_flag_lets_kubelet_start(tmp_path: Path) -> None:
+    case = CASES / "validate-checkpoint/repeated-flag-names-one-file/node"
+    root = shutil.copytree(case, tmp_path / "node")
+    (flag,) = re.findall(
+        r"--reserved-memory=\S+", memqos("validate-checkpoint", "--root", root).out
+    )
+    ((other, kept),) = re.findall(r"is in (.+) and (.+)\. Keep one", steps(root)[1])
 
-    assert first_fix(validate(node).json)["place"].endswith("etc/default/kubelet")
+    def exit_code_after(file: Path, text: str) -> int:
+        file.write_text(re.sub(r'--reserved-memory=[^\s"]+', text, file.read_text()))
+        return validate(root).code
+
+    assert exit_code_after(Path(kept), flag) == 1
+    assert exit_code_after(Path(other), "") == 0
+
+
+def test_fix_names_both_files_of_a_flag_that_k3s_appends_again(tmp_path: Path) -> None:
+    root = write_node(tmp_path, k3s, HEALTHY, is_running=False)
+    main = "etc/rancher/k3s/config.yaml"
+    write_files(root, {f"{main}.d/50.yaml": f"kubelet-arg+:\n- {NUMA.removeprefix('--')}\n"})
+
+    assert f"{root / main} and {root / main}.d/50.yaml" in steps(root)[1]
+
+
+@pytest.mark.parametrize(
+    "in_effect", ["0:memory=50Mi", "0:memory=60Mi --reserved-memory=1:memory=60Mi"]
+)
+def test_flag_in_an_overridden_variable_is_not_repeated(node: Path, in_effect: str) -> None:
+    files = {
+        DROP_IN: service("Environment=EXTRA=--reserved-memory=0:memory=50Mi"),
+        "etc/default/kubelet": f"EXTRA=--reserved-memory={in_effect}",
+    }
+    write_files(node, files)
+
+    assert "etc/default/kubelet" in steps(node)[0]
+    assert DROP_IN not in validate(node).out
 
 
 def test_environment_file_next_to_the_unit_needs_no_reload(node: Path) -> None:
