@@ -369,3 +369,30 @@ def test_only_five_victims_with_the_same_kind_of_cause_are_described() -> None:
 
     assert result.out.count("Fix:") == 5
     assert "2 more victims" in result.out
+
+
+def test_evictions_with_the_same_fix_show_each_threshold_once() -> None:
+    message = "The node was low on resource: memory. Threshold quantity: {}, available: 50Mi."
+    pods = [
+        {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": name, "namespace": "shop"},
+            "spec": {"containers": [{"name": "app"}]},
+            "status": {
+                "phase": "Failed",
+                "qosClass": "Burstable",
+                "reason": "Evicted",
+                "message": message.format(size),
+            },
+        }
+        for name, size in {"api": "100Mi", "db": "100Mi", "web": "15Gi"}.items()
+    ]
+
+    result = memqos(
+        "explain-oom",
+        "-",
+        stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}).encode(),
+    )
+
+    assert (result.out.count("100Mi"), result.out.count("15Gi")) == (1, 1)

@@ -90,8 +90,10 @@ def _main_problems(ranked: Sequence[KillGroup]) -> list[_Problem]:
 
 
 def _problem_key(group: KillGroup) -> Hashable:
-    cause = _main_cause(group)
-    return cause.code, cause.advice, uncertainty_label(cause, group.example.event)
+    cause, event = _main_cause(group), group.example.event
+    # Only the first group shows its sizes, which would hide an unusual threshold on another node.
+    threshold = event.eviction.threshold if event.eviction else None
+    return cause.code, cause.advice, uncertainty_label(cause, event), threshold
 
 
 def _fix_texts(problems: Sequence[_Problem]) -> Iterator[str]:
