@@ -74,6 +74,8 @@ def parse_gates(text: str) -> dict[str, bool]:
 
 def parse_reserved_memory(text: str) -> list[dict[str, Any]]:
     """Parse reservations by NUMA node, such as ``0:memory=1Gi,hugepages-1Gi=2Gi;1:memory=1Gi``."""
+    if text.startswith(('"', "'")):  # No shell removes them from a list such as kubelet-arg.
+        raise InputError("kubelet rejects the quotes around the value. Remove them")
     return [_parse_numa_reservation(entry) for entry in text.split(";")] if text else []
 
 

@@ -1,0 +1,2 @@
+kubelet-arg:
+- reserved-memory="0:memory=1Gi"
