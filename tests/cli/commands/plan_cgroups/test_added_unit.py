@@ -80,3 +80,19 @@ def test_custom_resource_confirms_the_number() -> None:
     write_files({"Chart.yaml": CHART, "values.yaml": values, "templates/db.yaml": resource})
 
     assert conditional_fixes() == {1: False}
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_pod_confirms_the_number_in_a_subchart_and_in_its_parent() -> None:
+    write_files(
+        {
+            "Chart.yaml": CHART,
+            "values.yaml": "web:\n  resources: {limits: {memory: 512}}",
+            "charts/web/Chart.yaml": CHART.replace("shop", "web"),
+            "charts/web/values.yaml": "resources: {limits: {memory: 512}}",
+            "charts/web/templates/web.yaml": deployment("{{ .Values.resources.limits.memory }}"),
+        }
+    )
+
+    assert conditional_fixes() == {1: False, 2: False}
