@@ -16,7 +16,7 @@ from attrs import evolve
 from memqos.adapters.manifests import syntax_error
 from memqos.adapters.repository.boundary import is_file_inside
 from memqos.adapters.repository.discovery import Inventory, Target, input_files
-from memqos.adapters.repository.helm import Chart
+from memqos.adapters.repository.helm import Chart, TemplateCache
 from memqos.adapters.repository.kustomize import parse_kustomize_output
 from memqos.adapters.repository.kustomize_loader import Kustomization
 from memqos.adapters.repository.source_files import SourceUse
@@ -60,6 +60,7 @@ class OutputReader:
         self._options = options
         self._named_paths = named_paths  # the arguments of the command
         self._syntax_errors: dict[str, MemqosError | None] = {}  # a cache, by file
+        self._templates: TemplateCache = {}
 
     def read(self, target: Target, get_output: Callable[[], bytes]) -> bool:
         """Add a target to `results`, or record its failure. Return whether it has rendered.
@@ -137,7 +138,10 @@ class OutputReader:
             return RenderedManifests(name, manifests, tuple(target.inputs.patches.values()))
 
         files = {workload.origin for workload in manifests.definitions.values() if workload.origin}
-        templates = {file: target.read_template(file, self._inventory.name_of) for file in files}
+        templates = {
+            file: target.read_template(file, self._inventory.name_of, self._templates)
+            for file in files
+        }
         return RenderedManifests(name, evolve(manifests, templates=templates), patches=())
 
     def _record_failure(self, target: Target, failure: Failure) -> None:

@@ -40,6 +40,15 @@ def linked_templates(chart: str, count: int) -> None:
         (templates / "a.txt").symlink_to("../../../a.txt")
 
 
+def rendered_links(chart: str, count: int) -> None:
+    name = '"{{ .Template.Name | dir | base }}"'
+    write_files({f"{chart}/a.txt": LARGE_TEMPLATE + deployment(name=name)})
+    for number in range(count):
+        directory = Path(f"{chart}/templates/web{number}")
+        directory.mkdir(parents=True)
+        (directory / "a.yaml").symlink_to("../../a.txt")
+
+
 def peak_bytes(add_files: Callable[[str, int], None], directories: int) -> int:
     """Write a chart, and return the most memory that Python allocates while memqos checks it."""
     chart = f"chart{directories}"
@@ -63,7 +72,8 @@ def peak_bytes(add_files: Callable[[str, int], None], directories: int) -> int:
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 @pytest.mark.parametrize(
-    "add_files", [ignored_template, rendered_template, values_at_each_level, linked_templates]
+    "add_files",
+    [ignored_template, rendered_template, values_at_each_level, linked_templates, rendered_links],
 )
 def test_ten_times_the_directories_need_less_than_twice_the_memory(
     add_files: Callable[[str, int], None],
