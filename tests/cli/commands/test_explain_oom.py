@@ -386,7 +386,7 @@ def test_evictions_with_the_same_fix_show_each_threshold_once() -> None:
                 "message": message.format(size),
             },
         }
-        for name, size in {"api": "100Mi", "db": "100Mi", "web": "15Gi"}.items()
+        for name, size in {"api": "838860812", "db": "838861004", "web": "15Gi"}.items()
     ]
 
     result = memqos(
@@ -395,4 +395,4 @@ def test_evictions_with_the_same_fix_show_each_threshold_once() -> None:
         stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": pods}).encode(),
     )
 
-    assert (result.out.count("100Mi"), result.out.count("15Gi")) == (1, 1)
+    assert (result.out.count("800.0Mi"), result.out.count("15Gi")) == (1, 1)

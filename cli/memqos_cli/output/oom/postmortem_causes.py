@@ -20,7 +20,7 @@ from memqos.reporting.findings import Finding
 from memqos.triage.postmortem.analysis import LISTED_CONSUMERS
 from memqos.triage.postmortem.causes.accounting import Consumer, MemoryKind
 from memqos.triage.postmortem.causes.incident import uncertainty_label
-from memqos.triage.postmortem.events import KillCause, KillOutcome
+from memqos.triage.postmortem.events import KillCause, KillOutcome, recorded_bytes
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 from memqos_cli.output.advice import advice_text, without_repeats
 from memqos_cli.output.oom.labels import detail_text
@@ -92,7 +92,10 @@ def _main_problems(ranked: Sequence[KillGroup]) -> list[_Problem]:
 def _problem_key(group: KillGroup) -> Hashable:
     cause, event = _main_cause(group), group.example.event
     # Only the first group shows its sizes, which would hide an unusual threshold on another node.
-    threshold = event.eviction.threshold if event.eviction else None
+    # It is rounded, because a percentage gives slightly different sizes on similar nodes.
+    threshold = None
+    if event.eviction and event.eviction.threshold:
+        threshold = format_bytes(recorded_bytes(event.eviction.threshold))
     return cause.code, cause.advice, uncertainty_label(cause, event), threshold
 
 
