@@ -32,11 +32,11 @@ def reload_step(places: Sequence[PlacedEdit], site: Site, *, as_command: bool) -
     Even with `as_command`, the step is only a sentence if the reload may not be needed.
     """
     flag_edits = [placed for placed in places if placed.edit.as_flags]
-    edited_files = [placed.file for placed in flag_edits if placed.file]
-    for files in files_of_repeated_flags(places, site).values():
-        edited_files += files
-    if any(map(is_unit_file, edited_files)):
+    if any(placed.file and is_unit_file(placed.file) for placed in flag_edits):
         return _COMMAND if as_command else _ON_THE_NODE
+    for files in files_of_repeated_flags(places, site).values():
+        if any(map(is_unit_file, files)):
+            return _IF_IN_A_UNIT
     if site.distribution.generates_config or site.distribution.flags_file:
         return None  # The other edits are for the platform's own settings.
     # A snapshot, for example, records a node's flags, but not the files that have them.

@@ -1,7 +1,8 @@
-"""Name every file of a flag that advice edits, if kubelet gets that flag from several files.
+"""Name every file of a flag that advice edits, if that flag appears in several files.
 
 kubelet combines the copies of some flags. If two files have ``--reserved-memory``, writing the new
-value into one of them, or into both, repeats a NUMA node, and kubelet exits.
+value into one of them, or into both, repeats a NUMA node, and kubelet exits. The advice does not
+say which copy to keep, because some flags must be repeated, and a file can be overridden.
 """
 
 from __future__ import annotations
@@ -14,11 +15,11 @@ from memqos.placement.places import PlacedEdit
 from memqos.placement.site import Site
 
 
-def keep_one_copy(places: Sequence[PlacedEdit], site: Site) -> list[str]:
-    """Return an instruction for each repeated flag that these edits change."""
+def repeated_flag_cautions(places: Sequence[PlacedEdit], site: Site) -> list[str]:
+    """Return a caution for each repeated flag that these edits change."""
     return [
-        f"The {flag_name(name)} flag is in {join_words(files)}. Keep one copy that has the whole "
-        "new value, and remove the others."
+        f"The {flag_name(name)} flag appears in {join_words(files)}, so changing one file may not "
+        "be enough. Before kubelet restarts, make sure that no old or duplicate value remains."
         for name, files in files_of_repeated_flags(places, site).items()
     ]
 

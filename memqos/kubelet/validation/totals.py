@@ -39,7 +39,7 @@ from memqos.kubelet.validation.rejections import (
     reject,
     state_caution,
 )
-from memqos.reporting.findings import Finding
+from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules import kubelet as rules
 
 
@@ -205,19 +205,22 @@ def _matching_entries(
 
 def with_total_sources(message: str, config: KubeletConfig) -> str:
     """Add the flags and the assumption on which a wrong total rests to kubelet's message."""
-    flags_by_files: dict[str, list[str]] = {}
-    for name in reservations_in_flags(config):
-        files = join_words(config.source.flag_files(name))
-        flags_by_files.setdefault(files, []).append(f"--{flag_name(name)}")
+    flags_by_file: dict[str | None, list[str]] = {}
+    for flag, location in total_flags(config).items():
+        flags_by_file.setdefault(location.file if location else None, []).append(flag)
     sentences = []
-    for files, flags in flags_by_files.items():
-        place = f" in {files}" if files else ""
+    for file, flags in flags_by_file.items():
+        place = "" if file is None else f" in {file}"
         sentences.append(f"This result uses {join_words(flags)}{place}.")
     if config.source.is_pool:
         sentences.append(sentence(POOL_ASSUMPTION))
     return f"{message}. {' '.join(sentences)}" if sentences else message
 
 
-def reservations_in_flags(config: KubeletConfig) -> list[str]:
-    """Return the fields that are a part of the reserved total, and that a flag sets."""
-    return [name for name in RESERVATION_FIELDS if name in config.source.flag_fields]
+def total_flags(config: KubeletConfig) -> dict[str, Location | None]:
+    """Return each flag that sets a part of the reserved total, and its place if that was read."""
+    return {
+        f"--{flag_name(name)}": config.source.flag_locations.get(name)
+        for name in RESERVATION_FIELDS
+        if name in config.source.flag_fields
+    }

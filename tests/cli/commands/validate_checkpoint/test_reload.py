@@ -73,7 +73,7 @@ def test_flag_that_is_spread_over_two_files_is_sent_to_neither(node: Path) -> No
     write_files(node, files)
 
     assert first_fix(validate(node).json)["place"] == "kubelet's flags"
-    assert RELOAD in steps(node)[2]
+    assert RELOAD in steps(node)[1]
 
 
 @pytest.mark.sweep(keep=2)
@@ -103,13 +103,16 @@ def test_fix_for_a_repeated_flag_names_all_files_and_reloads(
     assert RELOAD in advice
 
 
-def test_keeping_one_copy_of_a_repeated_flag_lets_kubelet_start(tmp_path: Path) -> None:
+@pytest.mark.parametrize("command", ["validate-checkpoint", "reserve-memory"])
+def test_kubelet_starts_once_both_named_files_of_a_flag_are_corrected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    monkeypatch.chdir(tmp_path)
     case = CASES / "validate-checkpoint/repeated-flag-names-one-file/node"
-    root = shutil.copytree(case, tmp_path / "node")
-    (flag,) = re.findall(
-        r"--reserved-memory=\S+", memqos("validate-checkpoint", "--root", root).out
-    )
-    ((other, kept),) = re.findall(r"is in (.+) and (.+)\. Keep one", steps(root)[1])
+    root = shutil.copytree(case, Path("node"))
+    screen = " ".join(memqos(command, "--root", root).out.split())
+    (flag,) = re.findall(r"--reserved-memory=\S+", screen)
+    ((other, kept),) = re.findall(r"appears in (\S+) and (\S+),", screen)
 
     def exit_code_after(file: Path, text: str) -> int:
         file.write_text(re.sub(r'--reserved-memory=[^\s"]+', text, file.read_text()))
@@ -124,7 +127,9 @@ def test_fix_names_both_files_of_a_flag_that_k3s_appends_again(tmp_path: Path) -
     main = "etc/rancher/k3s/config.yaml"
     write_files(root, {f"{main}.d/50.yaml": f"kubelet-arg+:\n- {NUMA.removeprefix('--')}\n"})
 
-    assert f"{root / main} and {root / main}.d/50.yaml" in steps(root)[1]
+    cautions = first_fix(validate(root).json)["sideEffects"]
+
+    assert f"{root / main} and {root / main}.d/50.yaml" in cautions[0]
 
 
 @pytest.mark.parametrize(
