@@ -35,6 +35,8 @@ OTHER_OPTIONS = {
     *("--as", "--context", "--field-selector", "--image", "--concurrency", "--timeout"),
     *("--container-runtime", "--fail-swap-on", "--pod-infra-container-image"),
     *("--reserved-cpus", "--cpu-manager-policy-options", "--kubelet-extra-args"),
+    *("--enforce-node-allocatable", "--kube-reserved-cgroup", "--system-reserved-cgroup"),
+    *("--kubelet-cgroups", "--runtime-cgroups"),
     *("--maxPods", "--containerd"),  # Examples of flags that kubelet rejects.
     "--skip-invalid-kustomization-paths",
 }

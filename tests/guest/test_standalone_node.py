@@ -298,30 +298,45 @@ def restart_until_exit(node: StandaloneNode) -> str:
 def test_reserved_cgroup_without_hugetlb_stops_kubelet_until_it_has_its_own_slice(
     node: StandaloneNode,
 ) -> None:
-    unit_drop_in = "/run/systemd/system/kubelet.service.d/slice.conf"
-    node.shell(f"mkdir -p $(dirname {unit_drop_in})")
+    add_drop_ins = snippet("docs/reserved-cgroup.md", "zz-slice.conf").replace("sudo ", "")
+    restart = snippet("docs/reserved-cgroup.md", "daemon-reload").replace("sudo ", "")
+    keep_limit = snippet("docs/reserved-cgroup.md", "MemoryMax").replace("sudo ", "")
+    show_slice = snippet("docs/reserved-cgroup.md", "systemd-cgls")
+    # The guide's drop-in has to override this one.
+    old_drop_in = "/etc/systemd/system/kubelet.service.d/slice.conf"
+    node.shell(f"mkdir -p $(dirname {old_drop_in})")
+    node.write(old_drop_in, "[Service]\nSlice=system.slice\n")
     node.write(CONFIG_FILE, kubelet_config(**enforced_on("/system.slice/kubelet.service")))
+    db_cgroup = node.cgroup("db", "db")
     try:
         before = node.memqos("validate-checkpoint")
         log = restart_until_exit(node)
 
-        advice = json.dumps(before["notes"])
-        (line,) = re.findall(r"Slice=\S+", advice)
-        (cgroup,) = re.findall(rf"kubeReservedCgroup in {CONFIG_FILE} to (\S+)\.", advice)
-        node.write(unit_drop_in, f"[Service]\n{line}\n")
+        node.shell(add_drop_ins)
+        node.write(CONFIG_FILE, kubelet_config(**enforced_on("/kubereserved.slice")))
+        node.shell(restart)
+        node.wait_for_pods()
+        kubelet_limit = node.shell(f"cat {MOUNT}/kubereserved.slice/memory.max")
+        node.shell(keep_limit.replace("400M", "200M"))
         node.shell("systemctl daemon-reload")
-        node.start_kubelet(**enforced_on(cgroup))
-        limit = node.shell(f"cat {MOUNT}{cgroup}/memory.max")
+        # containerd moves only at the guide's reboot, which this guest cannot do.
+        runtime_slice = node.shell("systemctl show --value -p Slice containerd")
+        kept_limit, _, processes = node.shell(show_slice).partition("\n")
         after = node.memqos("validate-checkpoint")
     finally:
-        node.shell(f"systemctl stop kubelet && rm -f {unit_drop_in} && systemctl daemon-reload")
+        node.shell("systemctl stop kubelet && rm /etc/systemd/system/*.service.d/*slice.conf")
+        node.shell("systemctl daemon-reload")
         node.start_kubelet()
 
     assert before["status"] == "UNKNOWN"
     (missing,) = set(re.findall(r"missing controllers: ([a-z, ]+)", log))
     assert "hugetlb" in missing
-    assert all(name in advice for name in missing.split(", "))
-    assert (after["status"], limit) == ("OK", str(200 * MIB))
+    assert all(name in json.dumps(before["notes"]) for name in missing.split(", "))
+    assert after["status"] == "OK"
+    assert kubelet_limit == kept_limit == str(200 * MIB)
+    assert "/kubelet --config" in processes
+    assert runtime_slice == "kubereserved.slice"
+    assert node.cgroup("db", "db") == db_cgroup
 
 
 def test_corrected_flag_in_a_drop_in_starts_kubelet_only_after_the_reload(

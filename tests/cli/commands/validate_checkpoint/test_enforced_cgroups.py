@@ -12,6 +12,7 @@ from tests.support.cases import CASES
 from tests.support.installations import HEALTHY, START, UNIT, kubeadm_deb, service, write_node
 from tests.support.nodes import configure, resize, validate, write_files
 from tests.support.program import memqos
+from tests.support.screens import ROOT
 
 
 MIB = 1 << 20
@@ -144,6 +145,34 @@ def test_sibling_of_kubepods_gets_its_controllers_from_kubelet(nested: Path) -> 
     assert controllers_outcome(nested) == ("OK", None)
 
 
+@pytest.mark.parametrize(
+    ("fields", "needs_slice"),
+    [
+        ({"kubeReservedCgroup": "/system.slice/absent.service"}, True),
+        ({"kubeReservedCgroup": "/kube-absent.slice", "cgroupDriver": "systemd"}, True),
+        ({"kubeReservedCgroup": "/kube-absent.slice", "cgroupDriver": "cgroupfs"}, False),
+        ({"kubeReservedCgroup": "/system.slice/absent", "cgroupRoot": "/system.slice"}, False),
+    ],
+)
+def test_missing_cgroup_needs_a_slice_unless_kubelet_enables_its_controllers(
+    nested: Path, fields: dict[str, str], needs_slice: bool
+) -> None:
+    configure(nested, fields)
+
+    advice = json.dumps(validate(nested).json["notes"])
+
+    assert "does not exist" in advice
+    assert ("hugetlb" in advice) == ("top-level slice" in advice) == needs_slice
+
+
+def test_advice_links_to_a_heading_of_the_guide(nested: Path) -> None:
+    screen = memqos("validate-checkpoint", "--root", nested).out
+
+    ((page, anchor),) = re.findall(r"(docs/\S+)#([\w-]+)", screen)
+
+    assert f"## {anchor.replace('-', ' ')}\n" in (ROOT / page).read_text().lower()
+
+
 def test_snapshot_skips_the_controllers_and_the_node_shows_the_fault(nested: Path) -> None:
     archive = nested.with_suffix(".tar.gz")
     memqos("snapshot", "--root", nested, "--allow-incomplete", archive)
@@ -165,11 +194,10 @@ def test_advised_slice_passes_and_is_still_compared_with_its_limit(
         },
     )
     advice = json.dumps(validate(nested).json["notes"])
-    (name,) = re.findall(r"Slice=(\S+)", advice)
-    ((field, file, cgroup),) = re.findall(r"set (\w+) in (.+?) to (\S+)\.", advice)
+    ((field, file),) = re.findall(r"change (\w+) in (.+?)\. ", advice)
 
-    shutil.copytree(TOO_SMALL / TREE / "system.slice", nested / TREE / name)
-    configure(nested, {field: cgroup})
+    shutil.copytree(TOO_SMALL / TREE / "system.slice", nested / TREE / f"{kind}reserved.slice")
+    configure(nested, {field: f"/{kind}reserved.slice"})
 
     assert Path(file) == nested / "var/lib/kubelet/config.yaml"
     assert outcome(nested) == WARNING
@@ -196,11 +224,11 @@ def test_missing_controller_does_not_block_a_repair(
 
 
 def test_flag_that_overrides_the_cgroup_is_changed_in_its_own_file(nested: Path) -> None:
-    old = "/system.slice/kubelet.service"
+    old, new = "/system.slice/kubelet.service", "/kubereserved.slice"
     start = f"{START} --kube-reserved-cgroup={old}"
     write_files(nested, {f"{UNIT}.d/30.conf": service("ExecStart=", start)})
     advice = json.dumps(validate(nested).json["notes"])
-    ((flag, file, new),) = re.findall(r"set (\S+) in (.+?) to (\S+)\.", advice)
+    ((flag, file),) = re.findall(r"change (\S+) in (.+?)\. ", advice)
 
     Path(file).write_text(Path(file).read_text().replace(f"{flag}={old}", f"{flag}={new}"))
     shutil.copytree(nested / f"{TREE}{old}", nested / f"{TREE}{new}")
