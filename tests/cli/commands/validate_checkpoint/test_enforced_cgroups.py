@@ -165,6 +165,41 @@ def test_missing_cgroup_needs_a_slice_unless_kubelet_enables_its_controllers(
     assert ("hugetlb" in advice) == ("top-level slice" in advice) == needs_slice
 
 
+def test_missing_cgroup_needs_no_slice_if_the_kernel_lacks_hugetlb(nested: Path) -> None:
+    configure(nested, {"kubeReservedCgroup": "/system.slice/absent.service"})
+    write_files(nested, {f"{TREE}/cgroup.controllers": "cpuset cpu memory pids\n"})
+
+    advice = json.dumps(validate(nested).json["notes"])
+
+    assert "does not exist" in advice
+    assert "top-level slice" not in advice
+
+
+def test_advice_names_both_files_of_a_repeated_flag(nested: Path) -> None:
+    flag = "--kube-reserved-cgroup=/system.slice/kubelet.service"
+    drop_in = service("EnvironmentFile=/k.env", "ExecStart=", f"{START} {flag} $EXTRA")
+    write_files(nested, {f"{UNIT}.d/30.conf": drop_in, "k.env": f"EXTRA={flag}"})
+
+    assert f"30.conf and {nested}/k.env" in json.dumps(validate(nested).json["notes"])
+
+
+@pytest.mark.parametrize(
+    ("missing", "links_guide"),
+    [("controllers: hugetlb", True), ("paths: /sys/fs/cgroup/hugetlb/a/b", False)],
+)
+def test_log_leads_to_the_guide_only_with_cgroup_v2(missing: str, links_guide: bool) -> None:
+    log = (
+        'E0102 13:47:56.924523 316 kubelet.go:1704] "Failed to start ContainerManager" '
+        r'err="Failed to enforce Kube Reserved Cgroup Limits on \"/a/b\": '
+        rf'cgroup [\"a\" \"b\"] has some missing {missing}"'
+    )
+
+    result = memqos("validate-checkpoint", "-", stdin=f"{log}\n".encode())
+
+    assert result.code == 1
+    assert ("reserved-cgroup.md" in result.out) == links_guide
+
+
 def test_advice_links_to_a_heading_of_the_guide(nested: Path) -> None:
     screen = memqos("validate-checkpoint", "--root", nested).out
 
