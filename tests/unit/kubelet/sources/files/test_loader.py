@@ -265,7 +265,7 @@ def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
         ),
         ("kubelet-arg: [resreved-memory=0:memory=1]\n", "Did you mean --reserved-memory?"),
         ("--frobnicate --all", "no kubelet flags"),
-        ("kubelet-arg: [frobnicate=1]\n", "f: line 1: kubelet has no flag --frobnicate"),
+        ("kubelet-arg: [frobnicate=1]\n", "f: kubelet has no flag --frobnicate"),
         ("kind: KubeletConfiguration\nfoo: 1\n", "has no KubeletConfiguration fields"),
         (
             "kind: KubeletConfiguration\napiVersion: v1\n",
