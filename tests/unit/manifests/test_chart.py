@@ -79,6 +79,7 @@ def test_last_value_of_a_repeated_key_counts() -> None:
         (NamedPaths([""]), "", True, True),  # .Values.limits.memory
         (NamedPaths([""], "db."), "db", True, True),
         (NamedPaths(["a"], "db."), "db.a", True, True),
+        (NamedPaths(["a.", "a.b"], "db."), "db.a", True, True),  # See .Values.a.
         (NamedPaths(["a"], "db."), "a", False, False),
         (NamedPaths(["a"], "db."), "mq.a", False, False),
         (NamedPaths(["a"], "db."), "d", False, False),
