@@ -177,13 +177,20 @@ def _changes_checkpoint(old: KubeletConfig, new: KubeletConfig) -> bool:
     """Return whether a setting changes that kubelet compares with its checkpoint at startup."""
     if old.memory_manager_policy != new.memory_manager_policy:
         return True
+    # Adding the None policy to a drop-in, or removing it, matters if another file has Static.
+    both_are_partial = old.source.is_overlay and new.source.is_overlay
+    if both_are_partial and _inherits_policy(old) != _inherits_policy(new):
+        return True
     return _checkpointed_reservations(old) != _checkpointed_reservations(new)
+
+
+def _inherits_policy(config: KubeletConfig) -> bool:
+    return config.source.is_overlay and config.source.is_unset("memoryManagerPolicy")
 
 
 def _checkpointed_reservations(config: KubeletConfig) -> dict[tuple[int, str], int]:
     """Return the bytes that a checkpoint records as reserved, by NUMA node and resource."""
-    may_inherit_static = config.source.is_overlay and config.source.is_unset("memoryManagerPolicy")
-    if config.memory_manager_policy != "Static" and not may_inherit_static:
+    if config.memory_manager_policy != "Static" and not _inherits_policy(config):
         return {}  # The None policy ignores reservedMemory.
     return {
         (entry.numa_node, resource): quantity.value

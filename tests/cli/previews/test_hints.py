@@ -373,3 +373,18 @@ def test_preview_of_a_drop_in_allows_for_the_static_policy_in_another_file(
     preview = memqos("plan-cgroups", "--kubelet-config=0.conf", "--diff=1.conf", "--fail-on=info")
 
     assert (preview.code, "validate-checkpoint" in preview.out) == (0, has_hint)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "has_hint"),
+    [("unset", "none", True), ("none", "unset", True), ("unset", "unset", False)],
+)
+def test_preview_skips_the_checkpoints_if_a_drop_in_gains_or_loses_the_none_policy(
+    old: str, new: str, has_hint: bool
+) -> None:
+    Path("unset.conf").write_text(config_text(FIELDS))
+    Path("none.conf").write_text(config_text({**FIELDS, "memoryManagerPolicy": "None"}))
+
+    preview = memqos("plan-cgroups", f"--kubelet-config={old}.conf", f"--diff={new}.conf")
+
+    assert (preview.code, "validate-checkpoint" in preview.out) == (0, has_hint)
