@@ -313,6 +313,22 @@ def fake_reader(monkeypatch: pytest.MonkeyPatch, snapshot: bytes) -> None:
     monkeypatch.setattr("memqos_cli.plugin.inputs.reader_pod", lambda *_: nullcontext(reader))
 
 
+def test_doctor_finds_an_evicted_pod_that_ended_as_succeeded(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    case = CASES / "doctor/evicted-pod-exits-cleanly"
+    fake_reader(monkeypatch, gzip.decompress((case / "node.tar.gz").read_bytes()))
+    responses = fake_cluster(monkeypatch)
+    responses["node"] = {"apiVersion": "v1", "kind": "Node"} | node_object("node", "v1.34.3")
+    responses["configz"] = {"kubeletconfig": {}}
+    responses["pods"] = (case / "pods.json").read_bytes()
+
+    result = plugin("doctor --node node --image memqos -o json")
+
+    errors = [item for item in result.json["findings"] if item["severity"] == "error"]
+    assert [(item["code"], item["pod"]) for item in errors] == [("eviction", "Pod/shop/mailer")]
+
+
 @pytest.mark.parametrize("command", ["validate-checkpoint", "doctor"])
 def test_lost_memory_has_its_headline_and_is_investigated_before_the_drain(
     plugin: Plugin, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, command: str

@@ -10,6 +10,7 @@ import yaml
 from memqos import Status, explain_oom, parse_manifests
 from memqos.errors import InputError
 from memqos.triage.arguments import as_pod_list
+from tests.support.cases import CASES
 from tests.support.program import memqos
 
 
@@ -73,6 +74,17 @@ def test_pods_without_a_log_get_the_answer_of_the_command(
 
     assert returned["status"] == status
     assert returned | {"findings": None} == printed | {"findings": None}  # They name the input.
+
+
+@pytest.mark.parametrize("log", [None, QUIET_LOG])
+@pytest.mark.parametrize("form", FORMS)
+def test_evicted_pod_that_ended_as_succeeded_is_found(form: str, log: str | None) -> None:
+    pod = yaml.safe_load((CASES / "explain-oom/evicted-pod-completed/hard-exit0.yaml").read_text())
+
+    (kill,) = explain_oom(log, FORMS[form](pod_list(pod))).kills
+
+    assert (kill.pod, kill.diagnoses[0].code) == ("default/hard-exit0", "eviction")
+    assert kill.event.when == pod["status"]["conditions"][0]["lastTransitionTime"]
 
 
 @pytest.mark.parametrize("log", [None, QUIET_LOG])

@@ -788,6 +788,7 @@ def test_eviction_has_the_time_of_its_own_condition_and_not_of_a_readiness_gate(
     gate = {"type": "example.com/ready", "lastTransitionTime": "2026-03-02T08:00:00Z"}
     disruption = {
         "type": "DisruptionTarget",
+        "status": "True",
         "reason": "TerminationByKubelet",
         "lastTransitionTime": "2026-03-09T10:30:00Z",
     }
