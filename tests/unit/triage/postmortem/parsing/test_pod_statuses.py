@@ -10,6 +10,7 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Entry, ReadOptions, read_manifests
 from memqos.reporting.advice import MissingInputError
 from memqos.triage.postmortem.analysis import OOMAnalysis
+from memqos.triage.postmortem.events import Killer
 from memqos.triage.postmortem.report import explain_text
 from tests.support.oom_logs import UID, killed_line, killed_pod, log_text, node_report
 
@@ -96,6 +97,48 @@ def test_event_of_a_node_adds_only_a_kill_that_the_log_lacks(item: Any, count: i
 )
 def test_only_events_about_the_memory_of_this_node_count(item: Any, status: str) -> None:
     assert explain(QUIET, [HEALTHY, item]).report.status() == status
+
+
+def low_on_memory(available: str) -> str:
+    return f"{LOW_ON_MEMORY}Threshold quantity: 100Mi, available: {available}. "
+
+
+@pytest.mark.parametrize(
+    ("rows", "statuses", "victims"),
+    [
+        (["1Ki"], {"a": "1Ki", "b": "2Ki"}, ["a/db-0", "b/db-0"]),
+        (["2Ki"], {"a": "1Ki", "b": "2Ki"}, ["b/db-0", "a/db-0"]),
+        (["1Ki", "2Ki"], {"a": "1Ki", "b": "2Ki"}, ["a/db-0", "b/db-0"]),
+        (["1Ki"], {"b": "2Ki"}, ["db-0", "b/db-0"]),
+        (["1Ki", "2Ki"], {"a": "2Ki"}, ["a/db-0", "a/db-0"]),
+    ],
+    ids=["first-namespace", "second-namespace", "two-tables", "deleted-pod", "evicted-twice"],
+)
+def test_row_without_a_namespace_joins_only_the_pod_that_has_its_message(
+    rows: list[str], statuses: dict[str, str], victims: list[str]
+) -> None:
+    table = "".join(f"5m Warning Evicted pod/db-0 {low_on_memory(size)}\n" for size in rows)
+    pods = [
+        {
+            **EVICTED,
+            "metadata": {"name": "db-0", "namespace": namespace, "uid": namespace},
+            "status": {"phase": "Failed", "reason": "Evicted", "message": low_on_memory(size)},
+        }
+        for namespace, size in statuses.items()
+    ]
+
+    assert [kill.pod for kill in explain(table, pods).kills] == victims
+
+
+def test_row_about_a_killed_runtime_is_not_taken_for_the_eviction_of_its_pod() -> None:
+    table = (
+        "9m Warning Failed pod/db-0 container init was OOM-killed (memory limit too low?)\n"
+        f"5m Warning Evicted pod/db-0 {LOW_ON_MEMORY}\n"
+    )
+
+    kills = explain(table, [EVICTED]).kills
+
+    assert [kill.event.killer for kill in kills] == [Killer.KERNEL, Killer.KUBELET]
 
 
 def test_unrelated_events_are_not_kept() -> None:
