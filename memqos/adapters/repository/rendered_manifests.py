@@ -138,6 +138,7 @@ class OutputReader:
             return RenderedManifests(name, manifests, tuple(target.inputs.patches.values()))
 
         files = {workload.origin for workload in manifests.definitions.values() if workload.origin}
+        files.update(amount.origin for amount in amounts if amount.origin)  # for custom resources
         templates = {
             file: target.read_template(file, self._inventory.name_of, self._templates)
             for file in files

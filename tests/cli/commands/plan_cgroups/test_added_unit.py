@@ -74,17 +74,26 @@ def test_pod_confirms_only_its_own_of_two_equal_numbers() -> None:
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
-def test_custom_resource_confirms_the_number() -> None:
-    resource = "apiVersion: a.io/v1\nkind: DB\nmetadata: {name: a}\nspec: {{ toJson .Values }}"
-    values = "limits: {memory: 512}"
+@pytest.mark.parametrize(
+    ("spec", "has_condition"),
+    [
+        ("{{ toJson .Values.resources }}", False),
+        ("{limits: {memory: {{ .Values.size }} }}", True),
+    ],
+)
+def test_custom_resource_confirms_only_the_number_that_its_template_reads(
+    spec: str, has_condition: bool
+) -> None:
+    resource = f"apiVersion: a.io/v1\nkind: DB\nmetadata: {{name: a}}\nspec: {spec}"
+    values = "resources: {limits: {memory: 512}}\nsize: 512"
     write_files({"Chart.yaml": CHART, "values.yaml": values, "templates/db.yaml": resource})
 
-    assert conditional_fixes() == {1: False}
+    assert conditional_fixes() == {1: has_condition}
 
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
-def test_pod_confirms_the_number_in_a_subchart_and_in_its_parent() -> None:
+def test_pod_confirms_only_one_of_the_equal_numbers_in_a_subchart_and_its_parent() -> None:
     write_files(
         {
             "Chart.yaml": CHART,
@@ -95,4 +104,4 @@ def test_pod_confirms_the_number_in_a_subchart_and_in_its_parent() -> None:
         }
     )
 
-    assert conditional_fixes() == {1: False, 2: False}
+    assert conditional_fixes() == {1: True, 2: False}
