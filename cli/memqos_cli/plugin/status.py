@@ -31,8 +31,7 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output.help import CONTEXT_SETTINGS
-from memqos_cli.output.memory_qos.cluster import STATUS_HINTS, status_screen
-from memqos_cli.output.memory_qos.preview import preview_hints
+from memqos_cli.output.memory_qos.cluster import status_hints, status_screen
 from memqos_cli.output.model import Output
 from memqos_cli.output.progress import progress, start_stage
 from memqos_cli.output.report import finish
@@ -127,8 +126,7 @@ def command(
         except HostIOError as error:
             status = evaluate(nodes, configz, error)
     status = evolve(status, report=status.report + Report(notes=notes))
-    hints = STATUS_HINTS | preview_hints(status.report)
-    finish(status, output, partial(status_screen, status, output), hints=hints)
+    finish(status, output, partial(status_screen, status, output), hints=status_hints(status))
 
 
 def _read_proposal(

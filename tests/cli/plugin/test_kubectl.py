@@ -614,10 +614,25 @@ def test_status_previews_the_usage_in_a_real_summary(
 
 
 @pytest.mark.parametrize(
+    ("upgrade", "checks"),
+    [
+        ("", ["--kubelet-config FILE"]),
+        (
+            "--diff-version 1.38",
+            ["--kubelet-version 1.38", "--kubelet-config FILE --kubelet-version 1.38"],
+        ),
+    ],
+)
+@pytest.mark.parametrize(
     "command", ["status --diff change.yaml", "plan-cgroups --node node-1 --diff edited.json"]
 )
 def test_hint_of_a_preview_leads_to_the_checkpoint_that_kubelet_will_reject(
-    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, command: str
+    plugin: Plugin,
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
+    command: str,
+    upgrade: str,
+    checks: list[str],
 ) -> None:
     monkeypatch.chdir(tmp_path)
     write_node(Path("node"), kubeadm_deb, HEALTHY)
@@ -633,16 +648,16 @@ def test_hint_of_a_preview_leads_to_the_checkpoint_that_kubelet_will_reject(
     Path("change.yaml").write_text(config_text(change))
     Path("edited.json").write_text(json.dumps({"kubeletconfig": MERGED_FIELDS | change}))
 
-    preview = plugin(command)
-    (check,) = re.findall(
-        r"/configz' as FILE.*?'memqos (.*?) FILE'", " ".join(preview.out.split())
-    )
+    preview = plugin(f"{command} {upgrade}")
+    screen = " ".join(preview.out.split())
 
     assert preview.code == 0
-    assert preview.out.count("validate-checkpoint") == 1
+    assert re.findall(r"validate-checkpoint (--\S+ [\w.]+(?: --\S+ [\w.]+)?)", screen) == checks
+    assert ("two checks" in screen) == (len(checks) == 2)
+    check = f"validate-checkpoint {checks[-1]}".replace("FILE", "edited.json")
     for result in (
-        memqos(*check.split(), "edited.json", "--root=node"),
-        plugin(f"{check} edited.json --node node-1 --image memqos"),
+        memqos(*check.split(), "--root=node"),
+        plugin(f"{check} --node node-1 --image memqos"),
     ):
         assert result.code == 1
         assert "error[system-reserved-differs]" in result.out

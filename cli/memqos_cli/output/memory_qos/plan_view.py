@@ -36,6 +36,7 @@ from memqos_cli.output.memory_qos.plan_tables import (
 )
 from memqos_cli.output.memory_qos.preview import (
     behavior_text,
+    proposed_version,
     upgrade_text,
     usage_table,
     usage_text,
@@ -134,10 +135,9 @@ def _overview(plan: Plan, workloads: Mapping[str, str], output: Output) -> str:
 def _comparison_text(plan: Plan, workloads: Mapping[str, str]) -> str:
     if plan.summary is None or plan.behavior is None:
         return ""
-    old, new = plan.behavior.minor_versions
     return sections(
         settings_text(plan, plan.behavior, plan.summary),
-        upgrade_text(new) if new != old else "",
+        upgrade_text(plan.report, proposed_version([plan.behavior])),
         largest_min_text(plan, workloads),
         # Measured usage is a better guide than the request.
         "" if plan.usage else least_room_text(plan, workloads),
@@ -214,8 +214,7 @@ def note_plan_state(plan: Plan, output: Output) -> None:
     unwrapped_state = " ".join(_plan_state_text(plan).split())
     text = clause(unwrapped_state) + "\n"
     if plan.behavior is not None:
-        old, new = plan.behavior.minor_versions
         behavior = behavior_text(plan.behavior, plan.node.runtime)
-        text = behavior + text + (upgrade_text(new) if new != old else "")
+        text = behavior + text + upgrade_text(plan.report, proposed_version([plan.behavior]))
     for line in text.splitlines():
         note(line)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from memqos.base.quantity import format_bytes
 from memqos.base.versions import Feature, kubelet_has
@@ -26,25 +26,37 @@ from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table
 
 
-# The file in --diff can be partial, and a node with drop-ins or k3s can refuse it. An edited
-# configz is complete, and can be checked against every node.
-_CHECKPOINT_HINT = (
-    f"For each node, save the output of {CONFIGZ_COMMAND} as FILE, edit it so that it is the "
-    "complete proposed configuration, and run 'memqos validate-checkpoint --kubelet-config FILE' "
-    "on that node, or with its snapshot in --root."
-)
 _MAX_ROWS = 10
 
 
-def preview_hints(report: Report) -> dict[MissingInput, str]:
-    """Return the hints that replace the usual ones if a change affects the nodes' checkpoints."""
+def preview_hints(report: Report, new_version: int | None) -> dict[MissingInput, str]:
+    """Return the hints that replace the usual ones if a change affects the nodes' checkpoints.
+
+    `new_version` is the result of `proposed_version`.
+    """
     if SKIPPED_CHECKPOINTS not in report.skipped:
         return {}
+    # The file in --diff can be partial, and a node with drop-ins or k3s can refuse it. An edited
+    # configz is complete, and can be checked against every node.
+    command = "memqos validate-checkpoint --kubelet-config FILE"
+    if new_version is not None:
+        command += f" --kubelet-version 1.{new_version}"
     return {
-        MissingInput.CHECKPOINT: _CHECKPOINT_HINT,
+        MissingInput.CHECKPOINT: f"For each node, save the output of {CONFIGZ_COMMAND} as FILE, "
+        f"edit it so that it is the complete proposed configuration, and run '{command}' on that "
+        "node, or with its snapshot in --root.",
         # The usual hint would have the reader check the node as it is, and get an OK.
         MissingInput.NUMA_TOPOLOGY: "Follow the steps for the checkpoints, which also check this.",
     }
+
+
+def proposed_version(changes: Iterable[BehaviorChange | None]) -> int | None:
+    """Return the minor version that a preview moves kubelet to, or None if no node's changes."""
+    for change in filter(None, changes):
+        old, new = change.minor_versions
+        if new != old:
+            return new
+    return None
 
 
 def behavior_text(change: BehaviorChange, runtime: str | None = None, indent: int = 0) -> str:
@@ -92,11 +104,22 @@ def _change_text(change: FeatureChange, before: str, after: str, runtime: str | 
     return f"changes from {before} to {after} {describe_event(change.when, runtime)}"
 
 
-def upgrade_text(minor_version: int) -> str:
-    """Name the command that checks what a preview of another kubelet version omits."""
+def upgrade_text(report: Report, new_version: int | None) -> str:
+    """Name the command that checks what a preview of another kubelet version omits, if any."""
+    if new_version is None:
+        return ""
+    instruction = "Check them on each node:"
+    if SKIPPED_CHECKPOINTS in report.skipped:
+        # Neither check replaces the other. This one does not see the change, and that of the
+        # edited configz misses a removed flag, or a removed feature gate that is only in a file.
+        instruction = (
+            "Each node needs two checks.\n"
+            'The check of your configuration change is described under "Not checked".\n'
+            "The other one checks only the upgrade, with the node's current files:"
+        )
     return (
-        "This preview does not cover kubelet's checkpoints. Check them on each node:\n  memqos "
-        f"validate-checkpoint --kubelet-version 1.{minor_version}\n"
+        f"This preview does not cover kubelet's checkpoints. {instruction}\n"
+        f"  memqos validate-checkpoint --kubelet-version 1.{new_version}\n"
     )
 
 
