@@ -75,6 +75,23 @@ def test_findings_point_to_the_source_of_rendered_manifests(repository: Path) ->
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
+def test_chart_that_refuses_the_default_version_of_helm_can_be_piped(repository: Path) -> None:
+    chart = repository / "charts/shop"
+    (chart / "Chart.yaml").write_text(
+        "{apiVersion: v2, name: shop, version: 1.0.0, kubeVersion: 1.37.x}"
+    )
+
+    direct = memqos("plan-cgroups", str(chart), "--kubelet-version=1.37", "-v")
+    piped = run_shell(snippet("docs/ci-reference.md", "--kube-version"), repository)
+
+    assert direct.code == 3
+    assert "kubeVersion" in direct.out
+    assert verdicts(piped) == ["OK"]
+    assert "3 pods" in piped
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
 def test_documented_settings_list_values_and_exclude_a_directory(repository: Path) -> None:
     settings = snippet("docs/ci.md", "capacity: 64Gi") + snippet("docs/ci.md", "charts:")
     (repository / ".memqos.yaml").write_text(settings)
