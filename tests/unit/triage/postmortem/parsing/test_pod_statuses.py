@@ -130,6 +130,19 @@ def test_row_without_a_namespace_joins_only_the_pod_that_has_its_message(
     assert [kill.pod for kill in explain(table, pods).kills] == victims
 
 
+def test_row_of_a_deleted_replica_stays_with_its_workload() -> None:
+    names = ["api-7c9b65d8f-x2k4q", "api-7c9b65d8f-m9zt7", "web"]
+    table = "".join(f"5m Warning Evicted pod/{name} {LOW_ON_MEMORY}\n" for name in names)
+    listed = EVICTED | {"metadata": {"name": names[0], "namespace": "shop", "uid": UID}}
+
+    groups = explain(table, [listed]).groups
+
+    assert [(item.example.workload, item.count) for item in groups] == [
+        ("shop/api", 2),
+        ("web", 1),
+    ]
+
+
 def test_row_about_a_killed_runtime_is_not_taken_for_the_eviction_of_its_pod() -> None:
     table = (
         "9m Warning Failed pod/db-0 container init was OOM-killed (memory limit too low?)\n"
