@@ -7,6 +7,8 @@ from collections.abc import Mapping
 
 #: The reason of the Event for a pod that kubelet evicted.
 EVICTED = "Evicted"
+#: How kubelet's message starts if it evicts a pod to relieve the node.
+LOW_ON_RESOURCE = "The node was low on resource: "
 #: The reason with which kubelet reports a kill by the kernel.
 SYSTEM_OOM = "SystemOOM"
 #: The reason with which node-problem-detector quotes the kernel's report of a kill.

@@ -119,6 +119,12 @@ def run(spec: Object, minute: int, phase: str, **facts: Any) -> Object:
     return pod(spec, minute, phase, owner=f"Job/web-299770{minute}", **facts)
 
 
+def ended_by_kubelet(message: str) -> Object:
+    """Return a pod with the new size whose containers exited with 0 when kubelet stopped them."""
+    condition = {"status": "True", "reason": "TerminationByKubelet", "message": message}
+    return pod(NEW, 50, "Succeeded", conditions=[{"type": "DisruptionTarget", **condition}])
+
+
 def killed_in(container: str) -> list[Object]:
     last_state = KILLED["status"]["containerStatuses"][0]["state"]
     return [{"name": container, "state": {"running": {}}, "lastState": last_state}]
@@ -155,6 +161,14 @@ KILLS = {
     "replica-is-resizing": ([ENDED, pod(NEW, **resizing_from("256Mi"))], "resizing"),
     "only-the-victim-is-resizing": ([pod(OLD), RESIZING], "resizing"),
     "resize-keeps-the-memory": ([ENDED, pod(NEW, **resizing_from("2Gi"))], "applied"),
+    "evicted-as-succeeded": (
+        [ENDED, ended_by_kubelet("The node was low on resource: ephemeral-storage. ")],
+        "not-running",
+    ),
+    "shut-down-as-succeeded": (
+        [ENDED, ended_by_kubelet("Pod was terminated in response to imminent node shutdown.")],
+        "applied",
+    ),
     "unknown-phase": ([ENDED, pod(NEW, 50, "Unknown")], "not-running"),
     "crash-loop": ([ENDED, pod(NEW, containerStatuses=CRASH_LOOP)], "not-running"),
     "victim-still-runs": ([RUNNING, pod(NEW)], "partly"),
