@@ -79,7 +79,13 @@ def test_pod_confirms_only_its_own_of_two_equal_numbers() -> None:
     [
         ("{{ toJson .Values.resources }}", False),
         ("{limits: {memory: {{ .Values.size }} }}", True),
+        (
+            "{limits: {memory: {{ .Values.size }} }}\n---\n"
+            + deployment("{{ .Values.resources.limits.memory }}Mi"),
+            True,
+        ),
     ],
+    ids=["same-key", "other-key", "both-keys-in-one-template"],
 )
 def test_custom_resource_confirms_only_the_number_that_its_template_reads(
     spec: str, has_condition: bool
