@@ -51,8 +51,10 @@ def preview_hints(report: Report, new_version: int | None) -> dict[MissingInput,
 
 
 def proposed_version(changes: Iterable[BehaviorChange | None]) -> int | None:
-    """Return the minor version that a preview moves kubelet to, or None if no node's changes."""
-    for change in filter(None, changes):
+    """Return kubelet's new minor version in a preview, or None if every node keeps its version."""
+    for change in changes:
+        if change is None:
+            continue
         old, new = change.minor_versions
         if new != old:
             return new
