@@ -300,29 +300,49 @@ def test_reserved_cgroup_without_hugetlb_stops_kubelet_until_it_has_its_own_slic
 ) -> None:
     add_drop_ins = snippet("docs/reserved-cgroup.md", "zz-slice.conf").replace("sudo ", "")
     restart = snippet("docs/reserved-cgroup.md", "daemon-reload").replace("sudo ", "")
-    keep_limit = snippet("docs/reserved-cgroup.md", "MemoryMax").replace("sudo ", "")
+    keep_limit = snippet("docs/reserved-cgroup.md", "MemoryMax=400M").replace("sudo ", "")
     show_slice = snippet("docs/reserved-cgroup.md", "systemd-cgls")
+    show_peaks = snippet("docs/reserved-cgroup.md", "pids.peak")
+    lift_threads = snippet("docs/reserved-cgroup.md", "slice TasksMax").replace("sudo ", "")
+    lift_all = snippet("docs/reserved-cgroup.md", "MemoryMin=0").replace("sudo ", "")
     # The guide's drop-in has to override this one.
     old_drop_in = "/etc/systemd/system/kubelet.service.d/slice.conf"
     node.shell(f"mkdir -p $(dirname {old_drop_in})")
     node.write(old_drop_in, "[Service]\nSlice=system.slice\n")
     node.write(CONFIG_FILE, kubelet_config(**enforced_on("/system.slice/kubelet.service")))
     db_cgroup = node.cgroup("db", "db")
+    in_slice = enforced_on("/kubereserved.slice")
+    with_pid = {"memory": "200Mi", "pid": "1000"}
+
+    def read_slice() -> dict[str, str]:
+        return dict(re.findall(r"^(\w+\.\w+):(\w+)$", node.shell(show_slice), re.MULTILINE))
+
     try:
+        peaks = node.shell(show_peaks)
         before = node.memqos("validate-checkpoint")
         log = restart_until_exit(node)
 
         node.shell(add_drop_ins)
-        node.write(CONFIG_FILE, kubelet_config(**enforced_on("/kubereserved.slice")))
+        node.write(CONFIG_FILE, kubelet_config(**in_slice, kubeReserved=with_pid))
         node.shell(restart)
         node.wait_for_pods()
-        kubelet_limit = node.shell(f"cat {MOUNT}/kubereserved.slice/memory.max")
+        enforced = read_slice()
+
+        node.write(CONFIG_FILE, kubelet_config(**in_slice))
+        node.shell(lift_threads)
+        node.wait_for_pods()
+        lifted = read_slice()
+
         node.shell(keep_limit.replace("400M", "200M"))
         node.shell("systemctl daemon-reload")
         # containerd moves only at the guide's reboot, which this guest cannot do.
         runtime_slice = node.shell("systemctl show --value -p Slice containerd")
-        kept_limit, _, processes = node.shell(show_slice).partition("\n")
+        reloaded, processes = read_slice(), node.shell(show_slice)
         after = node.memqos("validate-checkpoint")
+
+        node.shell(lift_all)
+        released = read_slice()
+        node.shell(keep_limit.replace("400M", "infinity"))
     finally:
         node.shell("systemctl stop kubelet && rm /etc/systemd/system/*.service.d/*slice.conf")
         node.shell("systemctl daemon-reload")
@@ -333,7 +353,13 @@ def test_reserved_cgroup_without_hugetlb_stops_kubelet_until_it_has_its_own_slic
     assert "hugetlb" in missing
     assert all(name in json.dumps(before["notes"]) for name in missing.split(", "))
     assert after["status"] == "OK"
-    assert kubelet_limit == kept_limit == str(200 * MIB)
+    assert re.findall(r"(\w+)\.service/(\w+)\.peak:[1-9]", peaks) == [
+        (unit, resource) for unit in ("containerd", "kubelet") for resource in ("memory", "pids")
+    ]
+    assert enforced["memory.max"] == reloaded["memory.max"] == str(200 * MIB)
+    assert 0 < int(enforced["pids.current"]) < int(enforced["pids.max"]) == 1000
+    assert (lifted["memory.max"], lifted["pids.max"]) == (str(200 * MIB), "max")
+    assert released["memory.max"] == "max"
     assert "/kubelet --config" in processes
     assert runtime_slice == "kubereserved.slice"
     assert node.cgroup("db", "db") == db_cgroup
