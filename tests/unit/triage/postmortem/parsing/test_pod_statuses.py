@@ -130,6 +130,34 @@ def test_row_without_a_namespace_joins_only_the_pod_that_has_its_message(
     assert [kill.pod for kill in explain(table, pods).kills] == victims
 
 
+@pytest.mark.parametrize(
+    "files", [[[HEALTHY, *EVICTIONS]], [[HEALTHY], EVICTIONS, EVICTIONS], [EVICTIONS, [EVICTED]]]
+)
+def test_rows_with_the_same_message_count_once_each(files: list[list[Any]]) -> None:
+    table = 3 * f"5m Warning Evicted pod/db-0 {LOW_ON_MEMORY}\n"
+
+    assert len(explain(table, *files).events) == 3
+
+
+@pytest.mark.parametrize(
+    ("rows", "sentence"),
+    [(["2Ki", "1Ki"], "threshold on node was"), (["1Ki", "2Ki"], "threshold was")],
+    ids=["last-is-listed", "first-is-listed"],
+)
+def test_threshold_of_a_row_names_only_the_node_that_reported_it(
+    rows: list[str], sentence: str
+) -> None:
+    def message(available: str) -> str:
+        return f"{low_on_memory(available)}Container app was using 2Mi, request is 1Mi. "
+
+    table = "".join(f"5m Warning Evicted pod/db-0 {message(size)}\n" for size in rows)
+    listed = EVICTED | {"status": {"phase": "Failed", "message": message("1Ki")}}
+
+    (finding,) = explain(table, [listed]).report.findings
+
+    assert f"{sentence} 100Mi, and {rows[-1]} was available" in finding.message
+
+
 def test_row_of_a_deleted_replica_stays_with_its_workload() -> None:
     names = ["api-7c9b65d8f-x2k4q", "api-7c9b65d8f-m9zt7", "web"]
     table = "".join(f"5m Warning Evicted pod/{name} {LOW_ON_MEMORY}\n" for name in names)
