@@ -158,6 +158,18 @@ def test_threshold_of_a_row_names_only_the_node_that_reported_it(
     assert f"{sentence} 100Mi, and {rows[-1]} was available" in finding.message
 
 
+def test_threshold_from_a_status_names_its_node_and_not_the_host_of_the_log() -> None:
+    log = (
+        'Jan 01 00:00:00 other kubelet[9]: "Eviction manager: attempting to reclaim" '
+        f'resourceName="memory"\nJan 01 00:00:01 other kubelet[9]: {KUBELET}'
+    )
+    listed = EVICTED | {"status": {"phase": "Failed", "message": low_on_memory("1Ki")}}
+
+    (finding,) = explain(log, [listed]).report.findings
+
+    assert "threshold on node was 100Mi" in finding.message
+
+
 def test_row_of_a_deleted_replica_stays_with_its_workload() -> None:
     names = ["api-7c9b65d8f-x2k4q", "api-7c9b65d8f-m9zt7", "web"]
     table = "".join(f"5m Warning Evicted pod/{name} {LOW_ON_MEMORY}\n" for name in names)
