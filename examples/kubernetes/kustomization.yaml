@@ -10,4 +10,4 @@ components:
 images:
   - name: memqos
     newName: registry.example.com/memqos
-    newTag: 0.16.1
+    newTag: 0.17.0
