@@ -8,7 +8,6 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from memqos.base._util import parse_int
 from memqos.base.wording import format_names
 from memqos.formats.timestamps import parse_timestamp
 from memqos.placement.logs import missing_log
@@ -17,21 +16,14 @@ from memqos.reporting.findings import Finding, Location, Note
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.causes.status_rules import describe_termination
 from memqos.triage.postmortem.events import OOMEvent, Termination
+from memqos.triage.postmortem.parsing.log_times import wall_time
 from memqos.triage.postmortem.parsing.parser import ParsedLog
 from memqos.triage.postmortem.parsing.pod_statuses import is_host_of
 
 
 # dmesg's time in the first second after a boot: "0.000000"
 _BOOT = re.compile(r"0\.[0-9]+")
-# "1767229000.192"
-_EPOCH = re.compile(r"[0-9]{10}\.[0-9]+")
 _MAX_SECONDS_BEHIND_UTC = 12 * 3600
-MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
-# The formats of syslog, journalctl and dmesg -T: "Dec 31 12:00:14", which a year can follow.
-_SYSLOG_TIME = re.compile(
-    rf"(?P<month>{'|'.join(MONTHS)}) +(?P<day>[0-9]{{1,2}}) (?P<clock>[0-9:]{{8}})"
-    r"(?:.* (?P<year>[0-9]{4}))?"
-)
 
 
 def describe_exit(event: OOMEvent, source: str) -> Finding:
@@ -78,30 +70,10 @@ def _is_covered(event: OOMEvent, log: ParsedLog) -> bool:
     moment = parse_timestamp(event.when)
     if moment is None:
         return False
-    year = event.when.partition("-")[0][-4:]  # A weekday can precede it.
-    first = _wall_time(start, year, moment)
+    first = wall_time(start, near=event.when)
     ends = [
         last + (0 if parse_timestamp(end) else _MAX_SECONDS_BEHIND_UTC)
         for end in log.kubelet_ends.get(host, ())
-        if (last := _wall_time(end, year, moment)) is not None
+        if (last := wall_time(end, near=event.when)) is not None
     ]
     return first is not None and first <= moment <= max(ends, default=moment)
-
-
-def _wall_time(when: str, year: str, near: float) -> float | None:
-    """Return a log's time in seconds since the epoch, or None for a time since boot.
-
-    A time without a zone is read as UTC. One without a year is the closest to `near`, whose year
-    is `year`.
-    """
-    if _EPOCH.fullmatch(when):
-        return float(when)
-    if (seconds := parse_timestamp(when, assume_utc=True)) is not None:
-        return int(seconds)  # The time of an exit has whole seconds.
-    syslog = _SYSLOG_TIME.search(when)
-    if syslog is None:
-        return None
-    rest = f"{MONTHS.index(syslog['month']) + 1:02}-{syslog['day']:0>2}T{syslog['clock']}Z"
-    years = [syslog["year"]] if syslog["year"] else [parse_int(year) + n for n in (-1, 0, 1)]
-    times = filter(None, (parse_timestamp(f"{candidate}-{rest}") for candidate in years))
-    return min(times, key=lambda time: abs(time - near), default=None)

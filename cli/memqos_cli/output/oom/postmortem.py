@@ -22,8 +22,8 @@ from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.causes.incident import is_certain, uncertainty_label
 from memqos.triage.postmortem.causes.remedies.evidence import COLLECT_LOG
 from memqos.triage.postmortem.events import KillCause, KillOutcome
-from memqos.triage.postmortem.exits import MONTHS
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
+from memqos.triage.postmortem.parsing.log_times import MONTHS
 from memqos.triage.postmortem.report import PRESSURE_WITHOUT_EVICTION
 from memqos.triage.postmortem.summaries import describe_outcome, victim_name
 from memqos_cli.output.advice import HINTS

@@ -6,11 +6,20 @@ import re
 from typing import NamedTuple
 
 from memqos.base._util import parse_int
+from memqos.formats.timestamps import parse_timestamp
 
 
 _SECONDS_PER_DAY = 24 * 3600
 # `12:00:00`, in `Dec 17 12:00:00` or `2026-12-17T12:00:00.1Z`.
 _TIME_OF_DAY = re.compile(r"([0-9]{2}):([0-9]{2}):([0-9]{2})")
+# "1767229000.192"
+_EPOCH = re.compile(r"[0-9]{10}\.[0-9]+")
+MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
+# The formats of syslog, journalctl and dmesg -T: "Dec 31 12:00:14", which a year can follow.
+_SYSLOG_TIME = re.compile(
+    rf"(?P<month>{'|'.join(MONTHS)}) +(?P<day>[0-9]{{1,2}}) (?P<clock>[0-9:]{{8}})"
+    r"(?:.* (?P<year>[0-9]{4}))?"
+)
 
 
 class _Timestamp(NamedTuple):
@@ -36,6 +45,26 @@ def min_seconds_between(earlier: str, later: str) -> float:
         return 0
     elapsed = end.seconds - start.seconds
     return elapsed if start.date == end.date else elapsed + _SECONDS_PER_DAY
+
+
+def wall_time(when: str, *, near: str) -> float | None:
+    """Return a log's time in seconds since the epoch, or None for a time since boot.
+
+    A time without a zone is read as UTC. One without a year is the closest to `near`, which is a
+    timestamp of the API server.
+    """
+    if _EPOCH.fullmatch(when):
+        return float(when)
+    if (seconds := parse_timestamp(when, assume_utc=True)) is not None:
+        return int(seconds)  # The API server's times have whole seconds.
+    syslog, moment = _SYSLOG_TIME.search(when), parse_timestamp(near)
+    if syslog is None or moment is None:
+        return None
+    rest = f"{MONTHS.index(syslog['month']) + 1:02}-{syslog['day']:0>2}T{syslog['clock']}Z"
+    year = near.partition("-")[0][-4:]  # A weekday can precede it.
+    years = [syslog["year"]] if syslog["year"] else [parse_int(year) + n for n in (-1, 0, 1)]
+    times = filter(None, (parse_timestamp(f"{candidate}-{rest}") for candidate in years))
+    return min(times, key=lambda time: abs(time - moment), default=None)
 
 
 def _split_timestamp(when: str) -> _Timestamp | None:
