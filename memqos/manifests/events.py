@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from memqos.formats.fields import lookup
+
 
 #: The reason of the Event for a pod that kubelet evicted.
 EVICTED = "Evicted"
+#: The command that prints those Events.
+GET_EVICTIONS = ("kubectl", "get", "events", "-A", "--field-selector=reason=Evicted", "-o", "json")
 #: How kubelet's message starts if it evicts a pod to relieve the node.
 LOW_ON_RESOURCE = "The node was low on resource: "
 #: The reason with which kubelet reports a kill by the kernel.
@@ -22,6 +26,12 @@ def may_concern_memory(event: Mapping[str, object]) -> bool:
     if event.get("reason") in (EVICTED, SYSTEM_OOM, OOM_KILLING):
         return True
     return RUNTIME_KILLED in message_of(event) or reports_pressure(event)
+
+
+def is_empty_list(data: object) -> bool:
+    """Return whether a document can be an empty list of Events. kubectl does not name the kind."""
+    is_list = isinstance(data, dict) and data.get("kind") in ("List", "EventList")
+    return is_list and lookup(data, "items") == []
 
 
 def reports_pressure(event: Mapping[str, object]) -> bool:

@@ -17,9 +17,10 @@ def explain_oom(log: str | None, pods: PodsInput = ()) -> OOMAnalysis:
     Args:
         log: The unfiltered kernel log of one or more nodes, or a log of kubelet, Talos or another
             OOM handler. With None, only the kills that `pods` record are explained.
-        pods: Pods and Events from the API server, as text, mappings or client objects, or the
+        pods: Pods, Events or both from the API server, as text, mappings or client objects, or the
             result of `parse_manifests`. They name the victims in `log`, and add the kills and
-            evictions on its nodes that it lacks.
+            evictions on its nodes that it lacks. An evicted pod that was deleted or replaced is
+            only in the Events.
 
     Returns:
         The kills and their causes. The status is FAIL if there are any. The report's findings are
@@ -34,5 +35,5 @@ def explain_oom(log: str | None, pods: PodsInput = ()) -> OOMAnalysis:
         return explain_text(pods_as_log(pods), source="pods")
     text = as_log(log, "log")
     pod_list = as_pod_list(pods)
-    running = pod_list.require_running("pods")
+    running = pod_list.require_running("pods", or_events=True)
     return explain_text(text, running, source="log", pod_objects=pod_list.pod_objects)

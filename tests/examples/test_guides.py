@@ -17,6 +17,7 @@ import pytest
 from memqos.adapters.node.kubelet import given_config
 from memqos.kubelet.sources.node.other_ways import NodeRoot
 from tests.support.archives import extract_archive
+from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.installations import (
     FIELD,
@@ -110,6 +111,18 @@ def test_kill_is_found_in_a_pod_list_without_the_kernel_log(tmp_path: Path) -> N
     output = run_shell(script, tmp_path, exit_code=1)
 
     assert pod["metadata"]["name"] in output
+
+
+def test_saved_pods_and_events_show_an_evicted_pod_that_was_replaced(tmp_path: Path) -> None:
+    case = CASES / "explain-oom/replaced-pod-is-only-in-events"
+    lists = [json.loads((case / name).read_text()) for name in ("pods.json", "events.json")]
+    both = lists[0] | {"items": lists[0]["items"] + lists[1]["items"]}
+    (tmp_path / "both.json").write_text(json.dumps(both))
+    script = snippet("docs/explain-oom.md", "> cluster.json")
+
+    output = run_shell("kubectl() { cat both.json; }\n" + script, tmp_path, exit_code=1)
+
+    assert "error[eviction] media/cache-0" in output
 
 
 def test_journal_is_explained_from_standard_input(tmp_path: Path) -> None:

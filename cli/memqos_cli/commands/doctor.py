@@ -42,7 +42,8 @@ from memqos_cli.output.terminal import note
 @filenames_option(
     metavar="FILE|DIR|-",
     help="The pods, from 'kubectl get pods -A -o json --field-selector spec.nodeName=NODE'. "
-    "memqos needs them to find evictions. Repeatable.",
+    "memqos needs them to find evictions, and also needs the Events if an evicted pod was deleted "
+    "or replaced. Repeatable.",
 )
 @file_option(
     "--kernel-log",

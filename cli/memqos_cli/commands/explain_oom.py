@@ -37,9 +37,9 @@ from memqos_cli.output.terminal import note
 @click.argument("log", type=click.Path(readable=False, allow_dash=True), required=False)
 @filenames_option(
     metavar="FILE|DIR|-",
-    help="The output of 'kubectl get pods -A -o json --field-selector spec.nodeName=NODE'. "
-    "memqos uses it to name pods, to find the kills and evictions in their statuses, and to "
-    "explain why Talos chose a victim. Repeatable.",
+    help="Pods or Events, such as the output of 'kubectl get pods,events -A -o json'. memqos uses "
+    "them to name pods, to find the kills and evictions that they record, and to explain why "
+    "Talos chose a victim. Repeatable.",
 )
 @report_options([CAUSES], "wide")
 @verbosity_options
@@ -73,7 +73,7 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
         with explaining_argument():
             content = shorten_log(read_log(log), lines_about_kills)
         subject = "standard input" if log == "-" else log
-    pods, pod_objects = load_pods(filenames, keep_objects=True)
+    pods, pod_objects = load_pods(filenames, keep_objects=True, or_events=True)
     try:
         analysis = explain_text(content, pods, source=log, pod_objects=pod_objects, node=node)
     except InputError as error:

@@ -28,7 +28,9 @@ class PodList(NamedTuple):
     objects: Mapping[str, Sequence[Mapping[str, object]]]
 
 
-def load_pods(filenames: Sequence[str], *, keep_objects: bool = False) -> PodList:
+def load_pods(
+    filenames: Sequence[str], *, keep_objects: bool = False, or_events: bool = False
+) -> PodList:
     """Read the running pods from PodList files and directories.
 
     Raises:
@@ -40,7 +42,7 @@ def load_pods(filenames: Sequence[str], *, keep_objects: bool = False) -> PodLis
     options = ReadOptions(validate=FieldValidation.IGNORE, keep_pods=keep_objects)
     manifests = load_manifests(filenames, options, in_use=in_use)
     files = [name for name in filenames if name not in in_use and not Path(name).is_dir()]
-    return PodList(manifests.require_running(*files), manifests.pod_objects)
+    return PodList(manifests.require_running(*files, or_events=or_events), manifests.pod_objects)
 
 
 def load_pod_names(filenames: Sequence[str], node: str | None = None) -> dict[str, str]:

@@ -68,7 +68,7 @@ class KillRecords(NamedTuple):
 class AnalyzedKills(NamedTuple):
     """The kills on a node, and its current state to compare them with."""
 
-    analysis: OOMAnalysis | None  # None if there is neither a log nor a pod of this node
+    analysis: OOMAnalysis | None  # None if there is neither a log nor an object to read
     current_node: CurrentNode | None  # None without an analysis, or without the cgroups
     gaps: Report
 
@@ -88,7 +88,7 @@ def analyze_kills(
     Args:
         records: The kernel log, and what identifies the pods in it.
         pods: The pod list, which can cover a whole cluster. None if the user passed none.
-        objects: The same pods as the API server returns them, with their statuses.
+        objects: The same pods as the API server returns them, and any Events.
         names: The names of the cgroups. Like `audit` and `tree`, None if they were not read.
         audit: The audit of the cgroups.
         tree: The cgroups.
@@ -103,7 +103,8 @@ def analyze_kills(
         node_pods = [pod for pod in pods if pod.node and pod.node == node_name]
         if not node_pods:
             gaps += Report(skipped=[NO_PODS_OF_NODE])
-    if records.log is None and not node_pods:
+    # The Events can be from this node, even if the pod list has none of its pods.
+    if records.log is None and not node_pods and not (node_name and objects):
         return AnalyzedKills(None, None, gaps)
 
     # These modules are slow to import.
@@ -113,8 +114,8 @@ def analyze_kills(
     from memqos.triage.postmortem.report import explain_log  # noqa: PLC0415
 
     log = records.log or ParsedLog(events=(), unparsed_lines=0)
-    if node_name and node_pods:
-        log = add_statuses(log, node_pods, objects, [node_name])
+    if node_name:
+        log = add_statuses(log, node_pods, objects, node_name)
     names_in_logs = name_cgroups((), logs=records.log_names)
     config = audit.config.kubelet if audit and audit.has_config else None
     site = site_of(config, records.distribution)
@@ -122,6 +123,7 @@ def analyze_kills(
         log,
         pods,
         source=records.source,
+        pod_objects=objects,
         min_equals_max=min_equals_max_fixes(audit) if audit else None,
         node=_known_node(site, names_in_logs, names, audit, tree),
     )

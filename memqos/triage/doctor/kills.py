@@ -87,7 +87,9 @@ def _area_with_findings(report: Report, gaps: Report, analysis: OOMAnalysis) -> 
     if not counts:
         result = f"no kill is listed, but {report.findings[0].summary}"
     elif NO_KERNEL_LOG in gaps.skipped:
-        result = f"the pod list shows {counts}"
+        has_events = all(item.needs is not MissingInput.EVENTS for item in report.skipped)
+        sources = "the pod list and the Events show" if has_events else "the pod list shows"
+        result = f"{sources} {counts}"
     else:
         result = f"memqos found {counts}"
     sentences = [sentence(result), *_describe_raised_limits(report), *_describe_log_error(gaps)]

@@ -42,7 +42,7 @@ def build_incidents(
     pods: Iterable[Pod] | None,
     node: KnownNode,
     min_equals_max: Mapping[str, Advice | None],
-    pods_in_log: Iterable[Pod],
+    pods_in_log: Sequence[Pod],
 ) -> list[Incident]:
     """Return one incident for each event, in the same order.
 
@@ -56,10 +56,13 @@ def build_incidents(
         if pod.uid:
             pods_by_id[pod.uid] = pod
         pods_by_id[f"{pod.namespace}/{pod.name}"] = pod
-    incidents = [
-        _build_incident(event, _next_kills(events, index), pods_by_id, node, min_equals_max)
-        for index, event in enumerate(events)
-    ]
+    # An Event has no spec, so its eviction needs the pod, also if the pod list is the log.
+    evicted_pods = {f"{pod.namespace}/{pod.name}": pod for pod in pods_in_log} | pods_by_id
+    incidents = []
+    for index, event in enumerate(events):
+        known_pods = evicted_pods if event.eviction else pods_by_id
+        next_kills = _next_kills(events, index)
+        incidents.append(_build_incident(event, next_kills, known_pods, node, min_equals_max))
 
     # First complete the facts about pods and nodes.
     incidents = list(add_unlimited_victims(incidents))

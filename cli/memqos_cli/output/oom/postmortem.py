@@ -35,7 +35,8 @@ from memqos_cli.output.terminal import table
 
 
 LOG_HINTS = HINTS | {
-    MissingInput.NODE_NAME: "Pass only the pods of the node that wrote the log with -f.",
+    MissingInput.NODE_NAME: "Pass only the pods of the node that wrote the log with -f, or pass "
+    "the Pods or Events in place of the log.",
 }
 _KERNEL_LOGS = (MissingInput.KERNEL_LOG, MissingInput.KERNEL_REPORT)
 # The causes that are a kind of memory. A headline can say that they filled a limit or the node.

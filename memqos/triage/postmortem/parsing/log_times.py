@@ -20,6 +20,8 @@ _SYSLOG_TIME = re.compile(
     rf"(?P<month>{'|'.join(MONTHS)}) +(?P<day>[0-9]{{1,2}}) (?P<clock>[0-9:]{{8}})"
     r"(?:.* (?P<year>[0-9]{4}))?"
 )
+# kubelet's own format, with the month and the day: "1231 12:00:14.551647"
+_KLOG_TIME = re.compile(r"(?P<month>[0-9]{2})(?P<day>[0-9]{2}) (?P<clock>[0-9:]{8})[0-9.]*")
 
 
 class _Timestamp(NamedTuple):
@@ -57,12 +59,18 @@ def wall_time(when: str, *, near: str) -> float | None:
         return float(when)
     if (seconds := parse_timestamp(when, assume_utc=True)) is not None:
         return int(seconds)  # The API server's times have whole seconds.
-    syslog, moment = _SYSLOG_TIME.search(when), parse_timestamp(near)
-    if syslog is None or moment is None:
+    if (moment := parse_timestamp(near)) is None:
         return None
-    rest = f"{MONTHS.index(syslog['month']) + 1:02}-{syslog['day']:0>2}T{syslog['clock']}Z"
-    year = near.partition("-")[0][-4:]  # A weekday can precede it.
-    years = [syslog["year"]] if syslog["year"] else [parse_int(year) + n for n in (-1, 0, 1)]
+    year = parse_int(near.partition("-")[0][-4:])  # A weekday can precede it.
+    years = [year - 1, year, year + 1]
+    if klog := _KLOG_TIME.fullmatch(when):
+        rest = f"{klog['month']}-{klog['day']}T{klog['clock']}Z"
+    elif syslog := _SYSLOG_TIME.search(when):
+        rest = f"{MONTHS.index(syslog['month']) + 1:02}-{syslog['day']:0>2}T{syslog['clock']}Z"
+        if syslog["year"]:
+            years = [parse_int(syslog["year"])]
+    else:
+        return None
     times = filter(None, (parse_timestamp(f"{candidate}-{rest}") for candidate in years))
     return min(times, key=lambda time: abs(time - moment), default=None)
 

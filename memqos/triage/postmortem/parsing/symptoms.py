@@ -81,7 +81,8 @@ def reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
         )
     if _EVICTION_NOTICE.search(text):
         raise InputError(
-            f"the input mentions an eviction in an unsupported format; {_USE_OBJECTS}"
+            "the input mentions an eviction in an unsupported format; pass the output of "
+            "'kubectl get pods,events -A -o json'"
         )
 
 

@@ -195,10 +195,10 @@ def test_evicted_pod_does_not_hide_an_oomkilled_one(statuses: str, dump: Any) ->
 
     analysis = explain_text(dump({"apiVersion": "v1", "kind": "List", "items": [*pods, *events]}))
 
-    assert [(kill.pod, kill.cause) for kill in analysis.events] == [
-        ("shop/web", "eviction"),
+    assert sorted((kill.pod, kill.cause) for kill in analysis.events) == [
         ("shop/db", "not-logged"),
         ("shop/deleted", "eviction"),
+        ("shop/web", "eviction"),
     ]
 
 
@@ -270,7 +270,7 @@ def test_talos_choice_is_explained_for_a_finished_pod(
     analysis = explain_text(TALOS_PREFIX + talos_kill_line(), [pod])
 
     assert evidence in analysis.events[0].diagnoses[0].message
-    assert analysis.report.skipped == ()
+    assert [item.check for item in analysis.report.skipped] == ["deleted-pods"]
 
 
 def test_talos_kill_without_pods_uses_the_class_and_skips_the_ranking() -> None:
@@ -290,7 +290,7 @@ def test_ranking_is_skipped_without_celpy(monkeypatch: pytest.MonkeyPatch) -> No
     monkeypatch.setattr("memqos.triage.postmortem.causes.userspace_rules._default_config", missing)
     pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID)
 
-    (skipped,) = explain_text(TALOS_PREFIX + talos_kill_line(), [pod]).report.skipped
+    skipped, _ = explain_text(TALOS_PREFIX + talos_kill_line(), [pod]).report.skipped
 
     assert (skipped.check, skipped.needs) == ("talos-ranking", "cel-engine")
 

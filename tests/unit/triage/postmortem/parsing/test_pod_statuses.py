@@ -159,11 +159,8 @@ def test_threshold_of_a_row_names_only_the_node_that_reported_it(
 
 
 def test_threshold_from_a_status_names_its_node_and_not_the_host_of_the_log() -> None:
-    log = (
-        'Jan 01 00:00:00 other kubelet[9]: "Eviction manager: attempting to reclaim" '
-        f'resourceName="memory"\nJan 01 00:00:01 other kubelet[9]: {KUBELET}'
-    )
-    listed = EVICTED | {"status": {"phase": "Failed", "message": low_on_memory("1Ki")}}
+    log = f"Jan 01 00:00:01 other kubelet[9]: {KUBELET.replace('db-0', 'web')}"
+    listed = killed_pod("web") | {"status": {"phase": "Failed", "message": low_on_memory("1Ki")}}
 
     (finding,) = explain(log, [listed]).report.findings
 
@@ -172,8 +169,11 @@ def test_threshold_from_a_status_names_its_node_and_not_the_host_of_the_log() ->
 
 def test_row_of_a_deleted_replica_stays_with_its_workload() -> None:
     names = ["api-7c9b65d8f-x2k4q", "api-7c9b65d8f-m9zt7", "web"]
-    table = "".join(f"5m Warning Evicted pod/{name} {LOW_ON_MEMORY}\n" for name in names)
-    listed = EVICTED | {"metadata": {"name": names[0], "namespace": "shop", "uid": UID}}
+    table = "".join(f"5m Warning Evicted pod/{name} {low_on_memory('1Ki')}\n" for name in names)
+    listed = EVICTED | {
+        "metadata": {"name": names[0], "namespace": "shop", "uid": UID},
+        "status": {"phase": "Failed", "message": low_on_memory("1Ki")},
+    }
 
     groups = explain(table, [listed]).groups
 
@@ -197,7 +197,9 @@ def test_row_about_a_killed_runtime_is_not_taken_for_the_eviction_of_its_pod() -
 def test_unrelated_events_are_not_kept() -> None:
     unrelated = [event("Pulled", "Pulled image"), event("Failed", "Error: ErrImagePull")]
 
-    assert read([*unrelated, SYSTEM_OOM]).pod_objects == {"0.json": [SYSTEM_OOM]}
+    assert read([*unrelated, SYSTEM_OOM]).pod_objects == {
+        "0.json": [{"kind": "EventList", "items": []}, SYSTEM_OOM]
+    }
 
 
 @pytest.mark.parametrize(
