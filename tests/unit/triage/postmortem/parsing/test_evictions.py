@@ -212,3 +212,19 @@ def test_event_does_not_replace_the_cause_in_the_status_of_its_pod() -> None:
 
     assert kill.event.eviction
     assert kill.event.eviction.available == "1Ki"
+
+
+@pytest.mark.parametrize(
+    ("usages", "is_said"), [(["7Mi"], True), (["7Mi", "33Mi"], False), ([], False)]
+)
+def test_victim_smaller_than_the_shortage_points_to_other_pods(
+    usages: list[str], is_said: bool
+) -> None:
+    message = memory("60Mi")
+    for number, usage in enumerate(usages):
+        message += f"Container c{number} was using {usage}, request is 0, has larger consumption. "
+
+    (finding,) = explain_oom(None, [event("08:00:00", message)]).report.findings
+
+    assert ("other pods or daemons" in finding.message) is is_said
+    assert finding.advice.raises_request is bool(usages)
