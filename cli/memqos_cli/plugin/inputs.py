@@ -38,12 +38,12 @@ _CONFIGZ_TIMEOUT_SECONDS: Final = 60
 
 def fetch_inputs(
     command: str, arguments: PluginArguments, directory: Path
-) -> tuple[dict[str, object], Source]:
+) -> tuple[list[tuple[str, object]], Source]:
     """Fetch a command's inputs from the cluster, and save them in `directory`.
 
     Returns:
-        The values for the command by option name, such as a `Host` for ``--root``, and what else
-        the command must know about them.
+        Pairs of an option and its value, such as ``--root`` and a `Host`, and what else the
+        command must know about them.
 
     Raises:
         HostIOError: A required input cannot be read.
@@ -55,20 +55,20 @@ def fetch_inputs(
     kubectl.connect()
     start_stage("Querying the cluster", waits=True)
 
-    def save(option: str | None, name: str, parts: Iterable[str]) -> dict[str, object]:
+    def save(option: str | None, name: str, parts: Iterable[str]) -> list[tuple[str, object]]:
         if option is None:
-            return {}
+            return []
         path = directory / f"{name}.json"
         with path.open("w", encoding="utf-8") as file:
             file.writelines(parts)
-        return {option: str(path)}
+        return [(option, str(path))]
 
     if command == "list-killable":  # has no node totals, so any selection of pods will do
         name = (
             _get_node(kubectl, arguments)["metadata"]["name"] if arguments.value("--node") else ""
         )
         selected = _require_pods(_selected_pods(kubectl, arguments, name))
-        return save(inputs.pods, "pods", _pod_list(selected)), Source.from_cluster()
+        return save(inputs.pods, "pods", _list_json(selected)), Source.from_cluster()
 
     node = _get_node(kubectl, arguments)
     name = node["metadata"]["name"]
@@ -84,15 +84,15 @@ def fetch_inputs(
         notes += map(Note, config.notes)
         # The running configuration already includes kubelet's flags and drop-ins. The key
         # "kubeletconfig" marks it as /configz output, so those in a snapshot are not reapplied.
-        values |= save(
+        values += save(
             inputs.config, "configz", [json.dumps({"kubeletconfig": config.document()})]
         )
     if inputs.version:
-        values[inputs.version] = facts.minor_version
+        values.append((inputs.version, facts.minor_version))
     if image and inputs.snapshot:
         snapshot, pods, hidden = _read_node(kubectl, command, arguments, name, image)
         # As if piped, so that results show the node's paths instead of a temporary file.
-        values[inputs.snapshot] = open_piped(snapshot)
+        values.append((inputs.snapshot, open_piped(snapshot)))
     else:
         pods = _pods_on_node(kubectl, name)
         note(f"the totals for {name} include {counted(len(pods), 'pod')} from all namespaces")
@@ -101,10 +101,10 @@ def fetch_inputs(
         hidden = _unselected(kubectl, arguments, name, pods)
         # A node can have no pods. Without this option, plan-cgroups would treat the empty list as
         # a mistake in its input, and the result would be UNKNOWN.
-        values["--allow-empty"] = True
+        values.append(("--allow-empty", True))
     elif arguments.forward(SELECTORS):
         note(f"{command} covers all pods on {name}, and uses the selectors only to find the node")
-    values |= save(inputs.pods, "pods", _pod_list(pods))
+    values += save(inputs.pods, "pods", _list_json(pods))
     return values, Source.from_cluster(hidden, notes)
 
 
@@ -244,9 +244,9 @@ def _require_pods(pods: Iterator[Any]) -> Iterator[Any]:
     return chain([first], pods)
 
 
-def _pod_list(pods: Iterable[Any]) -> Iterator[str]:
-    """Yield the JSON text of a list, one pod at a time."""
+def _list_json(objects: Iterable[Any]) -> Iterator[str]:
+    """Yield the JSON text of a list, one object at a time."""
     yield '{"apiVersion": "v1", "kind": "List", "items": ['
-    for index, pod in enumerate(pods):
-        yield (", " if index else "") + json.dumps(pod)
+    for index, item in enumerate(objects):
+        yield (", " if index else "") + json.dumps(item)
     yield "]}"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -161,13 +161,13 @@ def _check_own_inputs(context: click.Context) -> None:
         policy.require(values["output"])
 
 
-def _add_values(context: click.Context, values: Mapping[str, object]) -> None:
+def _add_values(context: click.Context, values: Iterable[tuple[str, object]]) -> None:
     """Set the command's options to the values that were fetched from the cluster.
 
     In a repeatable option, the user's values follow the cluster's. In any other, they replace it.
     """
     params = {param.opts[-1]: param for param in context.command.params}
-    for option, value in values.items():
+    for option, value in values:
         param = params[option]
         name = str(param.name)
         if param.multiple:
