@@ -1,5 +1,6 @@
 """Tests for the kubectl plugin against a real API server, with simulated kubelets."""
 
+import gzip
 import json
 import os
 import pty
@@ -7,10 +8,11 @@ import re
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from threading import Event
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import yaml
@@ -18,15 +20,18 @@ import yaml
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.errors import HostIOError
+from memqos_cli.plugin.main import run_plugin
 from tests.support.cluster import (
     TIERED,
     bind_shipped_roles,
     create_pod,
+    eviction_event,
     node_object,
     plugin,
     pod_object,
 )
 from tests.support.control_plane import ControlPlane, wait_for
+from tests.support.examples import EXAMPLES
 from tests.support.screens import PAGES, check_screens
 from tests.support.snippets import run_shell
 
@@ -371,6 +376,36 @@ def test_plan_treats_the_old_default_factor_as_unset(cluster: ControlPlane) -> N
 
     assert result.json["memoryThrottlingFactor"] is None
     assert "throttling-factor" in [note["needs"] for note in result.json["notes"]]
+
+
+def test_doctor_reads_the_events_of_its_node_if_it_has_permission(
+    cluster: ControlPlane, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    events = [
+        eviction_event("shop/db-0", "node-1"),
+        eviction_event("shop/db-1", "node-2"),
+        eviction_event("shop/db-2", ""),
+    ]
+    cluster.create_all("/api/v1/namespaces/shop/events", events)
+    for name, value in cluster.environment.items():
+        monkeypatch.setenv(name, value)
+    reader = Mock(uid="reader")  # This cluster has no kubelet to run the pod.
+    snapshot = gzip.decompress((EXAMPLES / "memory-qos.tar.gz").read_bytes())
+    reader.read_snapshot.return_value = snapshot
+    monkeypatch.setattr("memqos_cli.plugin.inputs.reader_pod", lambda *_: nullcontext(reader))
+
+    def doctor(user: str) -> str:
+        run_plugin(f"doctor --node node-1 -n memqos-reader --image x --context {user}".split())
+        return " ".join("".join(capsys.readouterr()).split())
+
+    permitted = doctor("viewer")
+    with restricted_to(cluster, "get,list", "nodes,pods"):
+        denied = doctor("restricted")
+
+    assert set(re.findall(r"shop/db-\d", permitted)) == {"shop/db-0"}
+    assert "list events" not in permitted
+    assert "shop/db-0" not in denied
+    assert denied.count("list events") == denied.count("permission to list events") == 1
 
 
 def test_list_killable_shows_nodes_and_a_total(cluster: ControlPlane) -> None:

@@ -42,6 +42,22 @@ def pod_object(
     return {"metadata": metadata, "spec": {"nodeName": node, "containers": [container]}}
 
 
+def eviction_event(path: str, node: str) -> dict[str, Any]:
+    """Return the Event with which a node reports that it evicted the pod ``namespace/name``."""
+    namespace, name = path.split("/")
+    return {
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": {"namespace": namespace, "name": f"{name}.1"},
+        "involvedObject": {"kind": "Pod", "namespace": namespace, "name": name, "uid": name},
+        "reason": "Evicted",
+        "message": "The node was low on resource: memory. Threshold quantity: 100Mi, available: "
+        "50Mi. Container app was using 900Mi, request is 32Mi, has larger consumption of memory. ",
+        "source": {"component": "kubelet", "host": node} if node else {},
+        "lastTimestamp": "2026-01-01T08:00:00Z",
+    }
+
+
 def create_pod(plane: ControlPlane, pod: dict[str, Any]) -> Any:
     """Create a pod, and its namespace if necessary."""
     namespace = pod["metadata"]["namespace"]

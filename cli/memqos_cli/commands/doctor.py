@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import click
+from attrs import evolve
 
 from memqos.adapters.doctor import GivenLog, examine_node
 from memqos.adapters.fs.files import read_log
 from memqos.adapters.fs.host import Host
 from memqos.errors import MemqosError
+from memqos.reporting.findings import Finding, expand_findings
 from memqos.reporting.rules.kubelet import PROCESS, REJECTED
 from memqos.reporting.rules.memory_manager import CHECKPOINT, REBOOT
 from memqos.reporting.rules.memory_qos import AUDIT, PLAN
 from memqos.reporting.rules.postmortem import CAUSES
 from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
 from memqos.triage.doctor.areas import AreaName
-from memqos.triage.doctor.diagnosis import summarize_deleted_pods
+from memqos.triage.doctor.diagnosis import NodeDiagnosis, summarize_deleted_pods
 from memqos_cli.installation import standalone_program
 from memqos_cli.options.common import (
     file_option,
@@ -31,7 +33,7 @@ from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source
 from memqos_cli.options.suppressions import load_suppressions
 from memqos_cli.options.wrong_files import refuse_wrong_files
-from memqos_cli.output.doctor import DOCTOR_HINTS, diagnosis_screen
+from memqos_cli.output.doctor import DOCTOR_HINTS, PLUGIN_HINTS, diagnosis_screen
 from memqos_cli.output.model import Output
 from memqos_cli.output.report import finish
 from memqos_cli.output.terminal import note
@@ -104,12 +106,29 @@ def command(
         refuse_wrong_files(click.get_current_context(), [*logs, *kubelet_config])
     if output.format == "text" and not output.verbose:
         diagnosis = summarize_deleted_pods(diagnosis)
+    if not source.has_files:
+        diagnosis = _without_locations(diagnosis, filenames)
     finish(
         diagnosis,
         output,
         lambda: diagnosis_screen(diagnosis, names, pods or (), output),
-        hints=DOCTOR_HINTS,
+        hints=DOCTOR_HINTS if source.has_files else PLUGIN_HINTS,
     )
+
+
+def _without_locations(diagnosis: NodeDiagnosis, files: tuple[str, ...]) -> NodeDiagnosis:
+    """Remove the locations in `files`. Those in the node's own files and its log remain."""
+
+    def clear(finding: Finding) -> Finding:
+        if finding.location and finding.location.file in files:
+            return evolve(finding, location=None)
+        return finding
+
+    areas = []
+    for area in diagnosis.areas:
+        findings = map(clear, expand_findings(area.report.findings))
+        areas.append(evolve(area, report=evolve(area.report, findings=findings)))
+    return evolve(diagnosis, areas=tuple(areas))
 
 
 def _load_ignore_rules() -> Suppressions:

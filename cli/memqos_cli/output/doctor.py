@@ -35,6 +35,10 @@ DOCTOR_HINTS = HINTS | {
     MissingInput.PAGE_SIZE: "Take a new snapshot to record it.",
     MissingInput.CGROUP_ROOT: "Pass a snapshot, or use audit-cgroups --cgroup-root.",
 }
+#: The kubectl plugin fetches the Events itself, so they are missing only if that request failed.
+PLUGIN_HINTS = DOCTOR_HINTS | {
+    MissingInput.EVENTS: "Needs permission to list events in all namespaces."
+}
 
 
 def diagnosis_screen(

@@ -19,7 +19,9 @@ from memqos.base.wording import counted
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.sources.settings.configz import parse_configz
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
+from memqos.manifests.events import EVICTED
 from memqos.manifests.node import NodeFacts, parse_node
+from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
 from memqos_cli.options.plugin import (
     COMMAND_INPUTS,
@@ -105,6 +107,13 @@ def fetch_inputs(
     elif arguments.forward(SELECTORS):
         note(f"{command} covers all pods on {name}, and uses the selectors only to find the node")
     values += save(inputs.pods, "pods", _list_json(pods))
+    if command == "doctor":
+        try:
+            values += save(inputs.pods, "events", _list_json(_eviction_events(kubectl, name)))
+        except MemqosError as error:
+            # Without Events, doctor reports a skipped check that names the permission.
+            message = f"cannot list events in all namespaces: {error}"
+            notes.append(Note(message, MissingInput.EVENTS, is_detail="(Forbidden)" in message))
     return values, Source.from_cluster(hidden, notes)
 
 
@@ -172,6 +181,12 @@ def _pods_on_node(kubectl: Kubectl, node: str) -> list[Any]:
     except HostIOError as error:
         message = f"cannot calculate node totals without listing pods in all namespaces: {error}"
         raise HostIOError(f"node {node}", message) from None
+
+
+def _eviction_events(kubectl: Kubectl, node: str) -> list[Any]:
+    """Return the Events of the pods that a node evicted. The API server cannot select by node."""
+    events = kubectl.items("events", "--all-namespaces", f"--field-selector=reason={EVICTED}")
+    return [event for event in events if event.get("source", {}).get("host") == node]
 
 
 def _selected_pods(kubectl: Kubectl, arguments: PluginArguments, node: str) -> Iterator[Any]:

@@ -11,7 +11,7 @@ from contextlib import nullcontext
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 import pytest
 import yaml
@@ -25,7 +25,7 @@ from memqos.memory_qos.cluster import Proposal, cluster_status
 from memqos_cli import kubectl
 from memqos_cli.options.plugin import COMMAND_INPUTS, CONNECTION_OPTIONS, parse_arguments
 from tests.support.cases import CASES
-from tests.support.cluster import TIERED, node_object, pod_object
+from tests.support.cluster import TIERED, eviction_event, node_object, pod_object
 from tests.support.examples import EXAMPLES
 from tests.support.installations import (
     HEALTHY,
@@ -284,6 +284,7 @@ def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
         "node-1": {"apiVersion": "v1", "kind": "Node"} | node_object("node-1"),
         "configz": {"kubeletconfig": TIERED},
         "pods": {"kind": "List", "items": [pod]},
+        "events": {"kind": "List", "items": []},
     }
 
     def run(_self: Kubectl, *words: str, **options: Any) -> CompletedProcess[bytes]:
@@ -313,20 +314,109 @@ def fake_reader(monkeypatch: pytest.MonkeyPatch, snapshot: bytes) -> None:
     monkeypatch.setattr("memqos_cli.plugin.inputs.reader_pod", lambda *_: nullcontext(reader))
 
 
-def test_doctor_finds_an_evicted_pod_that_ended_as_succeeded(
-    plugin: Plugin, monkeypatch: pytest.MonkeyPatch
-) -> None:
+DOCTOR = "doctor --node node --image memqos"
+
+
+@pytest.fixture
+def evicting_node(monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
+    """Simulate a node that evicted shop/mailer, and return the responses of its cluster."""
     case = CASES / "doctor/evicted-pod-exits-cleanly"
     fake_reader(monkeypatch, gzip.decompress((case / "node.tar.gz").read_bytes()))
     responses = fake_cluster(monkeypatch)
     responses["node"] = {"apiVersion": "v1", "kind": "Node"} | node_object("node", "v1.34.3")
     responses["configz"] = {"kubeletconfig": {}}
     responses["pods"] = (case / "pods.json").read_bytes()
+    return responses
 
-    result = plugin("doctor --node node --image memqos -o json")
+
+def evicted_pods(result: CommandResult) -> set[str]:
+    return {item["pod"] for item in result.json["findings"] if item["code"] == "eviction"}
+
+
+@pytest.mark.usefixtures("evicting_node")
+def test_doctor_finds_an_evicted_pod_that_ended_as_succeeded(plugin: Plugin) -> None:
+    result = plugin(f"{DOCTOR} -o json")
 
     errors = [item for item in result.json["findings"] if item["severity"] == "error"]
     assert [(item["code"], item["pod"]) for item in errors] == [("eviction", "Pod/shop/mailer")]
+
+
+def test_doctor_uses_only_the_events_of_its_node(
+    plugin: Plugin, evicting_node: dict[str, object]
+) -> None:
+    hosts = {"shop/db-0": "node", "shop/db-1": "other-node", "shop/db-2": ""}
+    events = [eviction_event(pod, host) for pod, host in hosts.items()]
+    evicting_node["events"] = {"kind": "List", "items": events}
+
+    assert evicted_pods(plugin(f"{DOCTOR} -o json")) == {"Pod/shop/mailer", "Pod/shop/db-0"}
+
+
+@pytest.mark.parametrize("events", [[], [eviction_event("shop/db-0", "other-node")]])
+def test_doctor_does_not_ask_for_events_if_its_node_has_none(
+    plugin: Plugin, evicting_node: dict[str, object], events: list[object]
+) -> None:
+    evicting_node["events"] = {"kind": "List", "items": events}
+
+    report = plugin(f"{DOCTOR} -o json").json
+
+    assert "events" not in [item["needs"] for item in report["skippedChecks"] + report["notes"]]
+
+
+@pytest.mark.parametrize(("response", "is_denied"), [(None, True), (b"", False), (b"{", False)])
+def test_doctor_works_without_events_and_names_the_permission_once(
+    plugin: Plugin, evicting_node: dict[str, object], response: object, is_denied: bool
+) -> None:
+    evicting_node["events"] = response
+
+    screen, report = plugin(DOCTOR), plugin(f"{DOCTOR} -o json")
+
+    text = " ".join((screen.out + screen.err).split())
+    assert (screen.code, evicted_pods(report)) == (1, {"Pod/shop/mailer"})
+    assert text.count("permission to list events") == 1
+    assert "kubectl get events" not in text
+    assert ("cannot list events" in screen.err) != is_denied  # The hint explains only a denial.
+    assert {"check": "deleted-pods", "needs": "events"} in report.json["skippedChecks"]
+    assert "events" in [note["needs"] for note in report.json["notes"]]
+
+
+@pytest.mark.parametrize("response", [None, {"kind": "List", "items": []}])
+def test_doctor_also_reads_the_events_that_the_user_passes(
+    plugin: Plugin, evicting_node: dict[str, object], tmp_path: Path, response: object
+) -> None:
+    evicting_node["events"] = response
+    (tmp_path / "saved.json").write_text(json.dumps(eviction_event("shop/db-0", "node")))
+
+    result = plugin(f"{DOCTOR} -o json -f {tmp_path / 'saved.json'}")
+
+    assert evicted_pods(result) == {"Pod/shop/mailer", "Pod/shop/db-0"}
+    assert "events" not in [item["needs"] for item in result.json["skippedChecks"]]
+
+
+@pytest.mark.parametrize("output", ["text", "wide", "json", "yaml"])
+def test_doctor_names_no_temporary_file(
+    plugin: Plugin, evicting_node: dict[str, object], output: str
+) -> None:
+    evicting_node["events"] = {"kind": "List", "items": [eviction_event("shop/db-0", "node")]}
+
+    result = plugin(f"{DOCTOR} -v -o {output}")
+
+    assert "shop/db-0" in result.out
+    assert not re.search(r"(pods|events)\.json", result.out + result.err)
+
+
+@pytest.mark.parametrize(
+    "command", ["plan-cgroups", "audit-cgroups --image memqos", "select-victim --image memqos"]
+)
+def test_other_commands_do_not_request_events(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    fake_reader(monkeypatch, gzip.decompress((EXAMPLES / "memory-qos.tar.gz").read_bytes()))
+    items = create_autospec(Kubectl.items, side_effect=Kubectl.items)
+    monkeypatch.setattr(Kubectl, "items", items)
+
+    plugin(f"{command} --node node-1")
+
+    assert [call.args[1] for call in items.call_args_list] == ["pods"]
 
 
 @pytest.mark.parametrize("command", ["validate-checkpoint", "doctor"])
