@@ -42,6 +42,11 @@ def require_literal(value: object, path: str | None = None, *, hint: str = "") -
         raise TemplateError(f"{problem}; {hint}" if hint else problem, path=path)
 
 
+def is_ciphertext(value: object) -> bool:
+    """Return whether SOPS has encrypted a value, as in ``ENC[AES256_GCM,data:...]``."""
+    return isinstance(value, str) and value.startswith("ENC[")
+
+
 def strings_in(value: object) -> Iterator[str]:
     """Yield every string in plain data, including the keys."""
     pending = [value]  # JSON can be nested deeper than Python's recursion limit.

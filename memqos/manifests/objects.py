@@ -98,7 +98,7 @@ def _looks_like_object(data: object) -> bool:
     # One key is not enough: Chart.yaml has an apiVersion, and a chart's values can have a kind.
     if not isinstance(data, dict):
         return False
-    if _is_ciphertext(data.get("kind")):
+    if fields.is_ciphertext(data.get("kind")):
         # kubectl applies the items of any kind, so a made-up ciphertext must not hide them.
         return "items" in data and is_manifest(data["items"])
     if isinstance(data.get("kind"), str):
@@ -106,11 +106,6 @@ def _looks_like_object(data: object) -> bool:
     if "apiVersion" in data:
         return "spec" in data or "items" in data
     return _infer_kind(data) is not None
-
-
-def _is_ciphertext(value: object) -> bool:
-    """Return whether SOPS has encrypted a value, as in ``ENC[AES256_GCM,data:...]``."""
-    return isinstance(value, str) and value.startswith("ENC[")
 
 
 def _children(data: object, path: str) -> dict[str, object] | None:
@@ -159,7 +154,7 @@ def _parse_object(data: object, path: str) -> APIObject:
         commands = (_RENDER_COMMANDS[key] for key in body if key in _RENDER_COMMANDS)
         fix = f"pass the output of '{next(commands, 'kubectl get -o yaml')}'"
         raise InputError(f"not a Kubernetes object: {problem}; {fix}", path=path)
-    if _is_ciphertext(kind):
+    if fields.is_ciphertext(kind):
         raise InputError("the object is encrypted; pass the output of 'sops -d'", path=path)
     kind = fields.string(kind, f"{path}.kind")
     version = body.get("apiVersion")
