@@ -16,7 +16,7 @@ from attrs import frozen
 
 from memqos.base.wording import nearest
 from memqos.errors import InputError
-from memqos.formats.fields import is_field_name, lookup
+from memqos.formats.fields import is_ciphertext, is_field_name, lookup
 from memqos.formats.talos import active_resources, installer_tag, is_machine_resource
 from memqos.oom.config_fields import KIND, POLICY_FIELDS
 from memqos.oom.config_text import (
@@ -41,6 +41,7 @@ _PATCH_OWNERS = re.compile(r"Talos\w+|Cluster|ControlPlane|Workers|Machine")
 # A reference to a patch: `a/oom.yaml`, or `@./a/oom.yaml` in talhelper.
 _OOM_FILE_NAME = re.compile(r"@?\S{0,255}oom\S{0,255}\.ya?ml", re.IGNORECASE)
 _VERSION = re.compile(r"v?1\.[0-9]+(?:\.[0-9]+)?(?:-.+)?")  # `v1.12.3`, but not `${version}`
+_DECRYPT_HINT = "pass the output of 'sops -d'"
 
 
 @frozen(kw_only=True)
@@ -65,7 +66,7 @@ def load_source(source: _Source) -> TalosFile:
 
     Raises:
         InputError: The input is not a Talos configuration, or its OOMConfig is malformed, is a
-            template, or differs between its nodes or patches.
+            template, is encrypted, or differs between its nodes or patches.
     """
     if isinstance(source, (str, bytes)):
         documents, skipped = parse_leniently(source)
@@ -101,7 +102,7 @@ def find_configs(source: _Source, *, is_machine_config: bool = False) -> list[Ma
     `is_machine_config` says that the input is one, although its main document was left out.
 
     Raises:
-        InputError: An OOMConfig is missing, or differs between the input's nodes or patches.
+        InputError: An OOMConfig is missing or encrypted, or differs between nodes or patches.
     """
     documents = _to_documents(source)
     top_level = [document for document in documents if not is_machine_resource(document)]
@@ -112,7 +113,7 @@ def find_configs(source: _Source, *, is_machine_config: bool = False) -> list[Ma
         if not isinstance(document, dict):
             continue
         if _is_oom_config(document):
-            configs.append(document)
+            configs.append(_without_sops_metadata(document))
         else:
             _reject_wrong_kind(document)
     if configs or is_machine_config or any(map(_is_machine_config, candidates)):
@@ -134,6 +135,18 @@ def _to_documents(source: _Source) -> list[object]:
 
 def _is_oom_config(document: object) -> bool:
     return isinstance(document, dict) and document.get("kind") == KIND
+
+
+def _without_sops_metadata(config: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return an OOMConfig as ``sops -d`` prints it, or raise InputError if that needs the key.
+
+    SOPS adds its metadata to every document of a file, even if it encrypts nothing in that one.
+    """
+    if any(map(is_ciphertext, config.values())):
+        raise InputError(f"the {KIND} has an encrypted value; {_DECRYPT_HINT}")
+    if isinstance(config.get("sops"), Mapping):
+        return {name: value for name, value in config.items() if name != "sops"}
+    return config
 
 
 def _is_machine_config(document: object) -> bool:
@@ -276,14 +289,22 @@ def _skipped_note(document: SkippedDocument) -> Note:
 def _reject_wrong_kind(document: Mapping[Any, Any]) -> None:
     """Raise InputError if a document was probably meant to be an OOMConfig."""
     kind = document.get("kind")
+    present = [name for name in POLICY_FIELDS if name in document]
+    if is_ciphertext(kind):
+        # By default, SOPS encrypts every value but no key, so only the keys show an OOMConfig.
+        if present:
+            raise InputError(f"the {KIND} is encrypted; {_DECRYPT_HINT}")
+        return
     spelling = str(kind).lower()
     if "oom" in spelling or nearest(spelling, [KIND.lower()], cutoff=0.8):
         raise InputError(f"found kind {kind!r}, expected {KIND}; check the spelling")
-    if kind is None and (present := [name for name in POLICY_FIELDS if name in document]):
+    if kind is None and present:
         raise InputError(f"{present[0]} is in a document without a kind; add kind: {KIND}")
 
 
 def _wrong_input_error(documents: Sequence[object]) -> InputError:
+    if any(is_ciphertext(lookup(document, "kind")) for document in documents):
+        return InputError(f"the input is encrypted; {_DECRYPT_HINT}")
     descriptions = [_describe(document) for document in documents if document is not None]
     contents = ", ".join(dict.fromkeys(descriptions)) or "nothing"
     return InputError(

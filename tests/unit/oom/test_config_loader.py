@@ -3,6 +3,7 @@
 import pytest
 
 from memqos.errors import InputError
+from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import check_config
 
 
@@ -11,6 +12,10 @@ DISABLED = (
     'triggerExpression: "false"\ncgroupRankingExpression: "0.0"\n'
 )
 MACHINE = "version: v1alpha1\nmachine:\n  {% if a %}\n  type: {{ b }}\n  {% endif %}\n"
+# Ciphertext can contain "oom" by chance, which must not pass for a misspelled kind.
+CIPHERTEXT = "ENC[AES256_GCM,data:AooM,iv:AAAA,tag:AAAA,type:str]"
+SOPS = f"sops:\n  mac: {CIPHERTEXT}\n  version: 3.13.1\n"
+ENCRYPTED_MACHINE = f"version: {CIPHERTEXT}\nmachine:\n  type: {CIPHERTEXT}\n{SOPS}"
 
 
 @pytest.mark.parametrize(
@@ -94,3 +99,41 @@ def test_handler_that_a_talos_bug_disables_is_a_warning() -> None:
 def test_stated_version_without_an_oom_handler_is_an_error() -> None:
     with pytest.raises(InputError, match=r"file states Talos v1\.9\.1"):
         check_config(f"{DISABLED}---\ntalosVersion: v1.9.1\n")
+
+
+def test_sops_metadata_is_ignored_in_a_configuration_and_a_patch() -> None:
+    text = DISABLED + SOPS
+
+    for config in (
+        parse_oom_config(text),
+        parse_oom_config(patches=[text]),
+        parse_oom_config({"triggerExpression": "false", "sops": {"mac": CIPHERTEXT}}),
+    ):
+        assert config.is_disabled
+
+
+def test_sops_key_without_metadata_is_an_unknown_field() -> None:
+    assert check_config(f"{DISABLED}sops: true\n").report.status() == "FAIL"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{DISABLED}sampleInterval: {CIPHERTEXT}\n{SOPS}",
+        f"{DISABLED}strictCgroupClassOrdering: {CIPHERTEXT}\n{SOPS}",
+        f"kind: {CIPHERTEXT}\n$patch: {CIPHERTEXT}\n{SOPS}",
+        f"{ENCRYPTED_MACHINE}---\nkind: {CIPHERTEXT}\ntriggerExpression: {CIPHERTEXT}\n{SOPS}",
+    ],
+    ids=["interval", "boolean", "deletion", "whole-file"],
+)
+def test_encrypted_oom_config_raises_and_names_sops(text: str) -> None:
+    with pytest.raises(InputError, match="sops -d"):
+        check_config(text)
+    with pytest.raises(InputError, match="sops -d"):
+        check_config(DISABLED, patches=[text])
+
+
+def test_encrypted_machine_config_without_an_oom_config_has_the_defaults() -> None:
+    text = f"{ENCRYPTED_MACHINE}---\nkind: {CIPHERTEXT}\nhostname: {CIPHERTEXT}\n{SOPS}"
+
+    assert not parse_oom_config(text).has_document
