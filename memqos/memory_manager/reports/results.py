@@ -17,6 +17,7 @@ from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.remedy import Remedy
+from memqos.memory_manager.startup.assumed_version import proposed_gate_uncertainty
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import OtherMachineError
 from memqos.reporting.findings import Finding, Note, Report
@@ -113,6 +114,17 @@ def scope_of(validation: CheckpointValidation) -> Scope:
     return Scope.CONFIG if validation.result.state_after is None else Scope.NODE
 
 
+def version_of(validation: CheckpointValidation) -> str | None:
+    """Return the kubelet version that a result is for, such as ``1.37``, if there is one."""
+    inputs = validation.inputs
+    if inputs is None:
+        return None
+    assumes_kep_6232 = validation.result.assumption or proposed_gate_uncertainty(inputs)
+    if inputs.version_assumed and assumes_kep_6232:
+        return None  # The release that memqos assumes lacks the KEP, so the result is not for it.
+    return f"1.{inputs.minor_version}"
+
+
 def allocation_of(validation: CheckpointValidation) -> Allocation:
     """Return the assignments and the free memory that the checkpoint records."""
     # The default output does not need this module.
@@ -151,7 +163,7 @@ def validation_fields(validation: CheckpointValidation) -> dict[str, Any]:
         "stateAfter": result.state_document,
         "whatIf": [pick(item, "option verdict reason") for item in validation.remedy.what_if],
         "allocation": allocation_of(validation).to_dict(),
-        "kubeletVersion": f"1.{inputs.minor_version}" if inputs else None,
+        "kubeletVersion": version_of(validation),
     }
 
 

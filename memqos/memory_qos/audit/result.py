@@ -88,7 +88,7 @@ class Audit:
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the CgroupAudit document. `fail_on` selects the findings that set its status."""
         fields = {
-            "kubeletVersion": f"1.{self.config.minor_version}",
+            "kubeletVersion": self.config.release,
             "kubeletVersionAssumed": self.version_assumed,
             "state": self.config.state(self.cgroup_version) if self.has_config else None,
             "cgroupVersion": self.cgroup_version,

@@ -7,6 +7,7 @@ import pytest
 
 from memqos import plan_cgroups
 from memqos.adapters import validate_node
+from tests.support.cgroups import capture
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
 
@@ -41,3 +42,42 @@ def test_other_error_is_not_attributed_to_a_release() -> None:
 
     assert finding.code == "factor-range"
     assert "1.37" not in finding.message
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "rebaseline-checkpoint"])
+def test_result_that_assumes_the_kep_names_only_a_known_version(command: str) -> None:
+    run = (command, "--root", EXAMPLES / "kep-6232", "-o", "json")
+    unknown = memqos(*run)
+
+    assert (unknown.code, unknown.json["kubeletVersion"]) == (0, None)
+    assert memqos(*run, "--kubelet-version", "1.99").json["kubeletVersion"] == "1.99"
+
+
+def test_details_of_a_result_that_assumes_the_kep_name_no_version() -> None:
+    screen = memqos("validate-checkpoint", "--root", EXAMPLES / "kep-6232", "-v").out
+
+    assert "Format" in screen
+    assert "1.37" not in screen
+
+
+@pytest.mark.parametrize(
+    ("settings", "version"),
+    [
+        ("featureGates: {MemoryManagerDriftTolerance: true}", None),
+        ("featureGates: {MemoryManagerDriftTolerance: false}\nport: text", None),
+        ("memoryManagerPolicyOptions: {memory-drift-tolerance: auto}", None),
+        ("maxPods: 200", "1.37"),
+    ],
+)
+def test_assumed_version_is_null_only_with_the_settings_of_the_kep(
+    settings: str, version: str | None, tmp_path: Path
+) -> None:
+    config = tmp_path / "config.yaml"
+    config.write_text(
+        f"apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n{settings}\n"
+    )
+    audit = ["audit-cgroups", "--cgroup-root", capture(tmp_path / "cgroup", "idle-systemd", "t0")]
+
+    for run in (["validate-checkpoint"], ["plan-cgroups"], audit):
+        result = memqos(*run, "--kubelet-config", config, "-o", "json")
+        assert result.json["kubeletVersion"] == version
