@@ -4,6 +4,7 @@ from io import BytesIO
 from typing import Any
 
 import pytest
+import yaml
 
 from memqos.errors import InputError
 from memqos.formats import goyaml, json_stream
@@ -127,6 +128,24 @@ def test_exponential_alias_expansion_raises() -> None:
     lines += [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 9)]
 
     assert parse_error("\n".join(lines)).document == 1
+
+
+@pytest.mark.parametrize("loader", [yaml.SafeLoader, yaml.CSafeLoader])
+def test_merge_keys_and_base_60_integers_have_a_bounded_cost(
+    loader: type, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The object loader of PyYAML 6.0.3 would collect 2**60 entries for `doubling`."""
+    monkeypatch.setattr(goyaml, "_LOADER", loader)
+    monkeypatch.setattr(goyaml, "_MAX_ALIAS_BYTES", 100_000)
+    doubling = "".join(f"- &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in range(60))
+    growing = "".join(f"- &a{n + 1} {{<<: *a{n}, k{n}: 1}}\n" for n in range(100))
+    empty = f"- &a [{'{}, ' * 100}]\n" + "- <<: *a\n" * 100
+    number = "1" + ":59" * 2000
+
+    assert data(f"- &a0 {{k: 1}}\n{doubling}") == [[{"k": 1}] * 61]
+    assert "aliases expand" in parse_error(f"- &a0 {{k: 1}}\n{growing}").message
+    assert "aliases expand" in parse_error(empty).message
+    assert data(f"[{number}, !!int {number}]") == [[number, number]]
 
 
 def test_alias_has_the_value_of_its_anchor() -> None:
