@@ -25,7 +25,7 @@ from memqos_cli.output.advice import advice_text, steps_text
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.replicas import group_by
 from memqos_cli.output.screen import file_location, finding_block, paragraph, sections
-from memqos_cli.output.shown_advice import AdviceFilter, AdviceHistory
+from memqos_cli.output.shown_advice import AdviceFilter, AdviceHistory, urgency
 from memqos_cli.output.terminal import printable
 
 
@@ -55,7 +55,7 @@ class FindingFormatter:
         """Format findings by code, starting with those that decide the result."""
         ranked = sorted(
             findings,
-            key=lambda finding: (self._filter.decides_result(finding), finding.severity),
+            key=lambda finding: (self._filter.decides_result(finding), urgency(finding)),
             reverse=True,
         )
         return sections(*map(self._section_text, group_by(ranked, self._section_key)))

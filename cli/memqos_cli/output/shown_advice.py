@@ -13,14 +13,23 @@ from attrs import evolve
 
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Report, Severity
+from memqos.reporting.rules.manifests import NOT_RENDERED
 from memqos_cli.output.advice import without_repeats
 from memqos_cli.output.model import Output, Screen
 
 
 def main_problem(report: Report, fail_on: Collection[str]) -> Finding | None:
-    """Return the finding for the headline: the worst failure, or else the first warning."""
+    """Return the finding for the headline: the most urgent failure, or else warning."""
     problems = report.failures(fail_on) or report.failures([Severity.WARNING])
-    return max(problems, key=lambda item: (item.prevents_startup, item.severity), default=None)
+    return max(problems, key=lambda item: (item.prevents_startup, urgency(item)), default=None)
+
+
+def urgency(finding: Finding) -> tuple[Severity, bool]:
+    """Rank a finding by its severity, and put ``not-rendered`` below the other warnings.
+
+    A correct repository can get that warning in every run, where it would hide a new mistake.
+    """
+    return finding.severity, finding.rule is not NOT_RENDERED
 
 
 class AdviceFilter:
