@@ -72,7 +72,7 @@ def _most_serious_error(kustomization: Kustomization) -> InputError:
 
 
 def _refusal_message(kustomization: Kustomization, problem: str) -> str:
-    build = build_command(kustomization.directory)
+    build = build_command(kustomization.directory, needs_helm=kustomization.needs_helm)
     return f"{problem}; if you trust it, run {build} and {PIPE_TO_SAME_COMMAND}"
 
 

@@ -26,7 +26,7 @@ from memqos.formats.documents import Document
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.patches import Patch
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
-from memqos.manifests.rendering import target_kind
+from memqos.manifests.rendering import RenderError, target_kind
 from memqos.manifests.scan_record import Failure, RenderTarget, ScanRecord, output_failure
 
 
@@ -86,6 +86,8 @@ class OutputReader:
                 entries(), self._options, source_files=source_names, on_error=on_invalid_object
             )
         except MemqosError as error:
+            if isinstance(error, RenderError) and isinstance(target, Kustomization):
+                error.needs_helm |= target.needs_helm
             self._record_failure(target, Failure(error, attempt))
             self.source_use.failed.update(sources)
             return False
