@@ -99,9 +99,10 @@ class Definitions:
 
 
 class LimitRanges:
-    """The LimitRanges that have been read."""
+    """The LimitRanges that have been read. One without a namespace counts as in ``default``."""
 
     def __init__(self) -> None:
+        self.names_without_namespace: set[str] = set()
         # The keys are the namespace, the name of the LimitRange, and the file that defines it.
         self._items: dict[str, dict[str, dict[str, tuple[LimitRangeItem, ...]]]] = {}
 
@@ -112,6 +113,8 @@ class LimitRanges:
         name = str(metadata.get("name") or f"#{len(by_name)}")  # An unnamed one replaces none.
         items = parse_limit_range(limit_range.body.get("spec"), f"{json_path}.spec")
         by_name.setdefault(name, {})[source] = items
+        if items and not metadata.get("namespace"):
+            self.names_without_namespace.add(name)
 
     def names_by_namespace(self) -> dict[str, list[str]]:
         """Return the names of the LimitRanges that have an item for pods or containers."""

@@ -19,7 +19,7 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Role, read_manifests
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted, admit, admit_valid
 from memqos.manifests.scan_record import Omissions
-from memqos.memory_qos.plan.target_report import unapplied_limit_range_notes
+from memqos.memory_qos.plan.target_report import unapplied_limit_ranges
 from memqos.oom.config import OOMConfig
 from memqos.oom.config_check import ConfigCheck
 from memqos.oom.killable import KillablePods, check_killable
@@ -45,7 +45,7 @@ def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> 
         for name, target in scan.targets.items()
     }
     inputs = sum((item.report for item in admitted.values()), scan.report)
-    inputs += Report(notes=unapplied_limit_range_notes(scan.targets, admitted))
+    inputs += unapplied_limit_ranges(scan.targets, admitted)
     # A target without pods needs no note.
     inputs = evolve(inputs, notes=(note for note in inputs.notes if note != NO_WORKLOADS))
 
@@ -125,9 +125,7 @@ def _component_manifests(inventory: Inventory) -> Iterator[ManifestSet]:
 
 
 def _paths_without_namespace(scan: Scan) -> Iterator[str]:
-    for name, target in scan.targets.items():
-        # memqos passes no namespace to Helm, which renders {{ .Release.Namespace }} as "default".
-        is_chart = target is not scan.plain and scan.record.targets[name].is_chart
+    for target in scan.targets.values():
         for path, workload in target.definitions.items():
-            if not workload.has_namespace or (is_chart and workload.pod.namespace == "default"):
+            if not workload.has_namespace:
                 yield path

@@ -145,7 +145,13 @@ class OutputReader:
             file: target.read_template(file, self._inventory.name_of, self._templates)
             for file in files
         }
-        return RenderedManifests(name, evolve(manifests, templates=templates), patches=())
+        # memqos passes no namespace to Helm, which renders {{ .Release.Namespace }} as "default".
+        definitions = {
+            path: evolve(item, has_namespace=item.pod.namespace != "default")
+            for path, item in manifests.definitions.items()
+        }
+        manifests = evolve(manifests, definitions=definitions, templates=templates)
+        return RenderedManifests(name, manifests, patches=())
 
     def _record_failure(self, target: Target, failure: Failure) -> None:
         """Record a failure, with a syntax error in the sources as its cause if there is one.

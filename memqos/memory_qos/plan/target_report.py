@@ -7,7 +7,7 @@ checked nothing at all must not look OK.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from attrs import evolve
 
@@ -15,7 +15,7 @@ from memqos.base.wording import counted, format_names
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.rendering import PIPE_TO_PLAN, PIPE_TO_SAME_COMMAND
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted
-from memqos.reporting.advice import MissingInput, fix
+from memqos.reporting.advice import MissingInput, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Note, Report
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 
@@ -70,18 +70,29 @@ def _without_no_workloads_note(report: Report) -> Report:
     return evolve(report, notes=(note for note in report.notes if note != NO_WORKLOADS))
 
 
-def unapplied_limit_range_notes(
+def unapplied_limit_ranges(
     targets: Mapping[str, ManifestSet], admitted: Mapping[str, Admitted]
-) -> Iterator[Note]:
-    """Yield a note if a target has new pods in the namespace of another target's LimitRange.
-
-    Such a LimitRange is not applied, because the other target can be for another cluster.
-    """
+) -> Report:
+    """Name the LimitRanges that `admit` did not apply to new pods, although a cluster might."""
     names_by_namespace: dict[str, set[str]] = {}
     for target in targets.values():
         for namespace, names in target.limit_range_names.items():
             names_by_namespace.setdefault(namespace, set()).update(names)
+    if not names_by_namespace:
+        return Report()
+    separate = _report_separate_targets(targets, admitted, names_by_namespace)
+    return separate + _report_missing_namespaces(targets, admitted, names_by_namespace)
 
+
+def _report_separate_targets(
+    targets: Mapping[str, ManifestSet],
+    admitted: Mapping[str, Admitted],
+    names_by_namespace: Mapping[str, set[str]],
+) -> Report:
+    """Add a note if a target has new pods in the namespace of another target's LimitRange.
+
+    Such a LimitRange is not applied, because the other target can be for another cluster.
+    """
     unapplied: set[str] = set()
     affected_targets = set()
     for target_name, target in targets.items():
@@ -92,10 +103,54 @@ def unapplied_limit_range_notes(
             for name in names_by_namespace[namespace].difference(own_names):
                 unapplied.add(f"{namespace}/{name}")
                 affected_targets.add(target_name or "the plain manifests")
-    if unapplied:
-        yield Note(
-            f"did not apply {counted(len(unapplied), 'LimitRange')} ({format_names(unapplied)}) "
-            f"to workloads that are rendered separately ({format_names(affected_targets)}). If "
-            f"they belong to the same cluster, render them together and {PIPE_TO_SAME_COMMAND}",
-            is_essential=True,
-        )
+    if not unapplied:
+        return Report()
+    message = (
+        f"did not apply {counted(len(unapplied), 'LimitRange')} ({format_names(unapplied)}) "
+        f"to workloads that are rendered separately ({format_names(affected_targets)}). If "
+        f"they belong to the same cluster, render them together and {PIPE_TO_SAME_COMMAND}"
+    )
+    return Report(notes=[Note(message, is_essential=True)])
+
+
+def _report_missing_namespaces(
+    targets: Mapping[str, ManifestSet],
+    admitted: Mapping[str, Admitted],
+    names_by_namespace: Mapping[str, set[str]],
+) -> Report:
+    """Add a skipped check if only one of a workload and a LimitRange states its namespace.
+
+    memqos puts the other in ``default``, but ``helm install -n shop`` would put it in ``shop``.
+    """
+    outside_default = {
+        f"{namespace}/{name}"
+        for namespace, names in names_by_namespace.items()
+        for name in names
+        if namespace != "default"
+    }
+    unapplied: set[str] = set()
+    workloads: set[str] = set()
+    for target_name, target in targets.items():
+        new_workloads = [item for item in admitted[target_name].workloads if not item.is_stored]
+        pods_without_namespace = [item.pod for item in new_workloads if not item.has_namespace]
+        pods_outside_default = [
+            item.pod for item in new_workloads if item.pod.namespace != "default"
+        ]
+        for pods, names in (
+            (pods_without_namespace, outside_default),
+            (pods_outside_default, target.limit_ranges_without_namespace),
+        ):
+            if pods and names:
+                unapplied.update(names)
+                workloads.update(f"{pod.kind} {pod.name}" for pod in pods)
+    if not unapplied:
+        return Report()
+    phrase = (
+        f"whether {format_names(workloads)} must satisfy "
+        f"{counted(len(unapplied), 'LimitRange')} ({format_names(unapplied)}), because a "
+        "namespace is missing"
+    )
+    return Report(
+        skipped=[SkippedCheck("limit-ranges", MissingInput.NAMESPACES, phrase=phrase)],
+        notes=[Note(f"did not check {phrase}", MissingInput.NAMESPACES, is_essential=True)],
+    )
