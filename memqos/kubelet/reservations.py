@@ -57,20 +57,19 @@ def allocatable_reservation(
 
 def _total_memory(config: KubeletConfig, capacity_bytes: int) -> Quantity:
     """Return the exact sum, which can have a fraction of a byte, as 1.1Gi does."""
-    nanos = 0  # billionths of a byte
-    notation = QuantityFormat.BINARY  # The sum is printed like the last reservation, in Mi or M.
+    terms = []
     reservations = {"systemReserved": config.system_reserved, "kubeReserved": config.kube_reserved}
     for name, amounts in reservations.items():
         if "memory" in amounts:
-            quantity = _parse_setting(f"{name}.memory", amounts["memory"])
-            nanos += quantity.nanos
-            notation = quantity.format
+            terms.append(_parse_setting(f"{name}.memory", amounts["memory"]))
     threshold = config.memory_available or "0"
     if threshold.endswith("%"):
-        nanos += bytes_quantity(eviction_threshold_bytes(threshold, capacity_bytes)).nanos
+        terms.append(bytes_quantity(eviction_threshold_bytes(threshold, capacity_bytes)))
     else:
-        nanos += parse_exact_quantity(threshold).nanos
-    return Quantity(nanos, notation)
+        terms.append(parse_exact_quantity(threshold))
+    # kubelet prints the sum like its first term that is not zero, such as in Mi or in M.
+    notation = next((term.format for term in terms if term.nanos), QuantityFormat.BINARY)
+    return Quantity(sum(term.nanos for term in terms), notation)
 
 
 def _parse_setting(name: str, text: str) -> Quantity:

@@ -43,7 +43,7 @@ class ManagerError(NamedTuple):
 def describe_invalid_policy(policy: str) -> str | None:
     """Return why kubelet on Linux rejects a ``memoryManagerPolicy``, or None."""
     if policy == "BestEffort":
-        return 'policy "BestEffort" is not available on this platform'
+        return 'policy "BestEffort" is not available for platform "linux"'
     return None if policy in MEMORY_POLICIES else f'unknown policy: "{redact(policy)}"'
 
 
@@ -132,9 +132,9 @@ def _find_mismatch(
     totals: dict[str, Quantity] = {}
     for entry in reserved_memory:
         for resource, quantity in entry.limits.items():
-            # As in Go's Quantity.Add, a sum keeps the notation of its first term.
-            total = totals.get(resource, Quantity(0, quantity.format))
-            totals[resource] = Quantity(total.nanos + quantity.nanos, total.format)
+            # kubelet adds the total so far to each entry, so the last one decides the notation.
+            total = totals.get(resource, Quantity(0))
+            totals[resource] = Quantity(total.nanos + quantity.nanos, quantity.format)
     reserved_resources = {resource for resource in reservation if _is_memory(resource)}
     for resource in sorted(reserved_resources | totals.keys()):
         listed = totals.get(resource, Quantity(0))

@@ -295,12 +295,11 @@ def _describe_cause(decision: ValidationResult, tolerance: int) -> str:
             text = f"the checkpoint is not valid JSON for kubelet: {cause.message}"
         return text + (f" ({cause.hint})" if cause.hint else "")
     if isinstance(cause, AssignmentFailure):
-        shortfall = (
-            f", short by {_format_size(cause.missing_bytes)}" if cause.missing_bytes else ""
-        )
-        detail = f" ({cause.resource}{shortfall})" if cause.resource is not None else ""
-        location = f" on NUMA node {cause.node}" if cause.node is not None else ""
-        return cause.message + detail + location
+        if cause.missing_bytes:
+            shortfall = _format_size(cause.missing_bytes)
+            return f"{cause.message} ({cause.resource}, short by {shortfall})"
+        resource = f"{cause.resource} on " if cause.resource is not None else ""
+        return f"{cause.message}. The machine lacks {resource}NUMA node {cause.node}"
     if isinstance(cause, Difference):
         return _describe_difference(cause, tolerance)
     # Only MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS has no cause. This is kubelet's message for it.

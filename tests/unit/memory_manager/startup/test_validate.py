@@ -266,7 +266,7 @@ def test_checks_run_in_kubelet_order(
         (
             "none",
             {"policy_name": "BestEffort"},
-            'policy "BestEffort" is not available on this platform',
+            'policy "BestEffort" is not available for platform "linux"',
         ),
         (
             "other policy",
