@@ -612,3 +612,25 @@ def test_success_of_an_earlier_process_is_not_the_last_start(failure: str, order
 
     assert "succeeded" not in raised.value.message
     assert ("[total-differs]" in raised.value.message) == (failure == TOTAL)
+
+
+@pytest.mark.parametrize(
+    ("cgroup", "reason", "needs_slice"),
+    [
+        ("/system.slice/k3s-agent.service/", "open /c/k3s.slice/k3s-agent.service.slice/x", True),
+        ("/a.service", "has some missing paths: /sys/fs/cgroup/cpu/a.service.slice", True),
+        ("/system.slice/a.service", "open /sys/fs/cgroup/system.slice/a.service/x", False),
+        ("/a.service.slice", "open /sys/fs/cgroup/a.service.slice/x", False),
+        ("/kube", "open /sys/fs/cgroup/kube.slice/x", False),
+    ],
+)
+def test_reserved_service_needs_a_slice_only_if_kubelet_looked_for_one(
+    cgroup: str, reason: str, needs_slice: bool
+) -> None:
+    line = f'Failed to enforce System Reserved Compressible Cgroup Limits on "{cgroup}": {reason}'
+
+    instruction = explain_startup_log(line, None).instruction
+
+    assert "remove system-reserved-compressible from" in instruction
+    assert ("name an existing slice" in instruction) is needs_slice
+    assert ("exists with all" in instruction) is not needs_slice
