@@ -45,7 +45,8 @@ def string_literals(directory: str) -> list[str]:
 def test_no_library_message_names_a_memqos_option() -> None:
     option = re.compile(r"(?<![\w-])--[a-z][a-z-]+")
     declarations = [part for text in string_literals("cli") for part in text.split("/")]
-    shared = (*FLAGS, "config", "debug", "field-selector", "raw")  # kubelet, Helm and kubectl
+    # These belong to kubelet, Helm, Kustomize and kubectl.
+    shared = (*FLAGS, "config", "debug", "enable-helm", "field-selector", "raw")
     other_programs = {f"--{name}" for name in shared}
     own_options = set(filter(option.fullmatch, declarations)) - other_programs
     assert {"--iomem", "--pod-running-timeout"} <= own_options

@@ -31,6 +31,12 @@ def root(tmp_path: Path) -> Path:
     return node
 
 
+def exact_sizes(screen: str) -> set[int]:
+    """Return the numbers on a screen, with those in Ki converted to bytes."""
+    numbers = re.findall(r"(\d+)(Ki)?", screen)
+    return {int(number) * (1024 if unit else 1) for number, unit in numbers}
+
+
 @pytest.mark.parametrize("sign", [-1, 1])
 @pytest.mark.parametrize(
     "command",
@@ -51,7 +57,7 @@ def test_one_page_beyond_the_tolerance_does_not_look_equal_to_it(
     result = memqos(*command.split(), "--root", root)
 
     assert result.code == 1
-    assert {str(TOLERANCE), str(TOLERANCE + PAGE)} <= set(re.findall(r"\d+", result.out))
+    assert {TOLERANCE, TOLERANCE + PAGE} <= exact_sizes(result.out)
     assert "108Mi" not in result.out
 
 
@@ -63,7 +69,7 @@ def test_tolerance_that_is_one_page_too_small_does_not_look_sufficient(root: Pat
 
     result = memqos("validate-checkpoint", "--root", root)
 
-    assert {str(TOLERANCE), str(TOLERANCE - PAGE)} <= set(re.findall(r"\d+", result.out))
+    assert {TOLERANCE, TOLERANCE - PAGE} <= exact_sizes(result.out)
 
 
 @pytest.mark.parametrize(

@@ -702,7 +702,8 @@ def test_count_says_which_evictions_were_for_memory(resources: list[str], expect
     [
         ("15Gi", "14680064Ki", ["15Gi", "14Gi"]),
         ("838860800", "0", ["800Mi", "0"]),  # kubelet converts a percentage to bytes.
-        ("2Gi", "2097148Ki", ["2147483648", "2147479552"]),
+        ("2Gi", "2097148Ki", ["2097152Ki", "2097148Ki"]),
+        ("2Gi", "2147483647", ["2147483648", "2147483647"]),
         ("100Mi", "much", []),
     ],
 )
