@@ -103,9 +103,9 @@ def possible_owners(pod_name: str) -> Iterator[Owner]:
             yield Owner(kind, pod_name[: match.start()])
 
 
-def may_reuse_name(pod: str) -> bool:
-    """Return whether a pod's name is like a StatefulSet's, whose next pod gets the same name."""
-    return any(owner.kind == "StatefulSet" for owner in possible_owners(pod))
+def has_random_name(pod: str) -> bool:
+    """Return whether a pod's name has a generated suffix, so that no later pod will have it."""
+    return any(owner.kind != "StatefulSet" for owner in possible_owners(pod))
 
 
 def workload_name(pod: str, owner: str | None = None) -> str:

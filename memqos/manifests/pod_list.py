@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup
 from memqos.manifests.amounts import LAST_APPLIED
+from memqos.manifests.events import is_empty_list
 from memqos.manifests.jvm import OPTION_FIELDS, max_ram_percentage
 from memqos.manifests.objects import iterate_objects
 from memqos.manifests.pod_spec import CONTAINER_FIELDS
@@ -21,8 +22,9 @@ from memqos.manifests.pod_spec import CONTAINER_FIELDS
 def encode_pod_list(documents: Iterable[Document], node_name: str | None = None) -> Iterator[str]:
     """Yield the pieces of a List of the Pods and Events, without the pods of other nodes."""
     yield '{"apiVersion": "v1", "items": ['
-    separator = ""
+    separator, has_empty_list = "", False
     for document in documents:
+        has_empty_list |= is_empty_list(document.data)
         for item in iterate_objects(document.data, document.path):
             node = lookup(item.body, "spec", "nodeName")
             is_elsewhere = node_name and node and node != node_name
@@ -32,6 +34,8 @@ def encode_pod_list(documents: Iterable[Document], node_name: str | None = None)
                 yield separator + json.dumps(body, default=str, skipkeys=True)
                 separator = ", "
     yield '], "kind": "List"}'
+    if has_empty_list:  # It shows that the caller has looked for Events.
+        yield '\n{"apiVersion": "v1", "items": [], "kind": "List"}'
 
 
 def compress_pod_list(documents: Iterable[Document], node_name: str | None) -> bytes:

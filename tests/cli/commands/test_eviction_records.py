@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from memqos import explain_oom
+from memqos import explain_oom, parse_manifests
 from memqos.adapters import diagnose_node
 from tests.support.cases import CASES
 from tests.support.program import memqos
@@ -118,12 +118,21 @@ def test_events_without_an_eviction_end_the_hint(
     assert before["findings"] == after["findings"]
 
 
+def test_empty_list_of_events_can_be_the_log_only_next_to_pods(tmp_path: Path) -> None:
+    events = write_list(tmp_path / "events.json", [])
+
+    assert explain(events, PODS)["kills"] == explain(PODS, events)["kills"]
+    assert not asks_for_events(explain(events, PODS))
+    assert explain(events)["status"] == "UNKNOWN"
+
+
 def test_large_pod_list_is_not_taken_for_an_empty_list_of_events(tmp_path: Path) -> None:
     pods = items_of(PODS)
     pods[0]["metadata"]["annotations"] = {"padding": "x" * (2 << 20)}
     large = write_list(tmp_path / "pods.json", pods)
 
     assert asks_for_events(memqos("doctor", NODE, "-f", large, "-o", "json").json)
+    assert asks_for_events(explain_oom(None, parse_manifests(large.read_text())).to_dict())
 
 
 @pytest.mark.parametrize(
@@ -194,5 +203,6 @@ def test_library_accepts_events_without_pods(log: Path) -> None:
 def test_library_says_whether_it_had_the_events(events: str, is_asked: bool) -> None:
     text = PODS.read_text() + events
 
-    assert asks_for_events(explain_oom(None, text).to_dict()) is is_asked
-    assert asks_for_events(diagnose_node(NODE, pods=text).to_dict()) is is_asked
+    for pods in (text, parse_manifests(text)):
+        assert asks_for_events(explain_oom(None, pods).to_dict()) is is_asked
+        assert asks_for_events(diagnose_node(NODE, pods=pods).to_dict()) is is_asked

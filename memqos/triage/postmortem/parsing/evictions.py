@@ -2,8 +2,8 @@
 
 A *record* is a pod's status or an Event. It has the pod's UID and node, and kubelet's whole
 message. An *entry* is a line of kubelet's log or a row of ``kubectl get events``. It has no UID,
-and a StatefulSet reuses the names of its pods, so an entry can fit the records of several
-evictions. If it is not clear which one an entry repeats, a record is reported in its place.
+and a later pod can have the same name, as in a StatefulSet, so an entry can fit the records of
+several evictions. If it is not clear which one it repeats, a record is reported in its place.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import NamedTuple
 from attrs import evolve
 
 from memqos.formats.timestamps import parse_log_time, parse_timestamp
-from memqos.manifests.owners import may_reuse_name, workload_name
+from memqos.manifests.owners import has_random_name, possible_owners, workload_name
 from memqos.triage.postmortem.events import Eviction, OOMEvent
 from memqos.triage.postmortem.parsing.log_times import wall_time
 
@@ -48,7 +48,7 @@ class _Group(NamedTuple):
     zone_seconds: int | None = None  # the offset of the entries' times from UTC, if it is known
 
 
-# The records, by the name of a pod and an `Eviction.measurement`.
+# The records, by the name of a pod and each of their `_facts`. All of a pod's are under None.
 _Index = dict[tuple[str, object], list[_Dated]]
 
 
@@ -69,7 +69,11 @@ def join_evictions(
 
     for group in groups:
         entries = [entry for entry in group.entries if entry.position not in joined]
-        others = [record for record in group.records if record.position not in taken]
+        others = [
+            record
+            for record in group.records
+            if record.position not in taken and _may_be_same(group.entries[0], record)
+        ]
         for entry, record in _possible_pairs(entries, others, group.zone_seconds):
             taken.add(record.position)
             if len(entries) == len(others) == 1 and _is_clear(entry, record):
@@ -124,7 +128,7 @@ def _complete(event: OOMEvent, record: OOMEvent) -> OOMEvent:
 def _find_groups(
     events: Sequence[OOMEvent], records: Sequence[OOMEvent], nodes: NodesByHost
 ) -> list[_Group]:
-    """Group the entries, and find the records that contradict none of their facts but the time."""
+    """Group the entries, and find the records that have their name, node and certain facts."""
     alike = defaultdict(list)
     for position, event in enumerate(events):
         if event.eviction:
@@ -136,11 +140,17 @@ def _find_groups(
     index = _index_records(records)
     by_clock = defaultdict(list)
     for (host, has_zone, pod, eviction), positions in alike.items():
+        first = events[positions[0]]
+        facts = _facts(first)
+        if not first.is_row:
+            # kubelet logs the resource on an earlier line. In a filtered log, that line can be
+            # from a shortage that had ended before the pod exceeded a storage limit.
+            facts.discard(eviction.resource)
         fitting = [
             record
-            for record in index.get((pod, eviction.measurement), ())
+            for record in min((index[pod, fact] for fact in (None, *facts)), key=len)
             if not record.event.node or record.event.node in nodes.get(host, ())
-            if _has_same_cause(events[positions[0]], record.event)
+            if facts <= _facts(record.event) and record.event.is_rejection == first.is_rejection
         ]
         if fitting:
             near = next((item.event.when for item in fitting if item.time), "")
@@ -158,16 +168,15 @@ def _find_groups(
 
 
 def _index_records(records: Iterable[OOMEvent]) -> _Index:
-    """Index the records by each name and measurement that an entry can have for them."""
     dated = [_Dated(n, record, parse_timestamp(record.when)) for n, record in enumerate(records)]
     # Only a status lacks its time, and the listed pod is the newest one with its name.
     dated.sort(key=lambda record: math.inf if record.time is None else record.time)
     index: _Index = defaultdict(list)
     for record in dated:
-        pod, eviction = record.event.pod or "", record.event.eviction or Eviction()
+        pod = record.event.pod or ""
         for name in (pod, pod.partition("/")[2]):  # A table has no namespaces without -A.
-            for measurement in {None, eviction.available, *eviction.containers}:
-                index[name, measurement].append(record)
+            for fact in (None, *_facts(record.event)):
+                index[name, fact].append(record)
     return index
 
 
@@ -179,17 +188,14 @@ def _facts(event: OOMEvent) -> set[object]:
     return facts - {None}
 
 
-def _has_same_cause(entry: OOMEvent, record: OOMEvent) -> bool:
-    if entry.is_rejection or record.is_rejection:
-        return entry.eviction == record.eviction
-    facts = _facts(entry)
-    # kubelet logs the resource on an earlier line. In a filtered log, that line can be from a
-    # shortage that had ended before the pod exceeded a storage limit.
-    is_for_storage = record.eviction and record.eviction.reason
-    is_same_pod = not (entry.is_row or may_reuse_name(entry.pod or ""))
-    if entry.eviction and is_for_storage and is_same_pod:
-        facts.discard(entry.eviction.resource)
-    return facts <= _facts(record)
+def _may_be_same(entry: _Dated, record: _Dated) -> bool:
+    """Return whether a record can be an entry's eviction, although it is not close in time."""
+    if _facts(entry.event) <= _facts(record.event):
+        return True
+    # The log names another resource. The status of a storage eviction has no time that could
+    # settle this, but the listed pod is the logged one, unless a StatefulSet has replaced that.
+    owners = {owner.kind for owner in possible_owners(entry.event.pod or "")}
+    return record.time is None and "StatefulSet" not in owners
 
 
 def _infer_zone(groups: Sequence[_Group]) -> int | None:
@@ -239,7 +245,7 @@ def _compare_times(record: _Dated, entry: _Dated, zone_seconds: int | None) -> i
     """Return -1 if a record is clearly older than an entry, 1 if it is clearly newer, or 0."""
     if record.time is None or entry.time is None:
         return 0
-    if zone_seconds is None:
+    if zone_seconds is None or has_random_name(entry.event.pod or ""):
         before = after = _DAY_SECONDS
     elif record.event.manifest:  # If a pod is slow to stop, kubelet logs before its status ends.
         before = after = _LONGEST_STOP_SECONDS
@@ -255,13 +261,13 @@ def _is_clear(entry: _Dated, record: _Dated) -> bool:
     """Return whether an entry repeats the only record that fits it, although it is not close."""
     pod = entry.event.pod or ""
     if entry.time is not None and record.time is not None:
-        return not may_reuse_name(pod)
+        return has_random_name(pod)
     # A row such as "db-0 exceeds the limit" can be from any namespace that has such a pod.
     return "/" in pod or _is_measured(entry.event)
 
 
 def _is_measured(event: OOMEvent) -> bool:
-    return bool(event.eviction and event.eviction.measurement)
+    return bool(event.eviction and (event.eviction.available or event.eviction.containers))
 
 
 def _with_namespaces(

@@ -108,7 +108,7 @@ def test_record_of_a_clearly_different_time_is_another_eviction(when: str) -> No
 @pytest.mark.parametrize(
     ("when", "date"),
     [
-        ("Jan 03 08:05:00", "2027-01-03"),
+        ("2027-01-03T09:05:00Z", "2027-01-03"),
         ("Jan 03 13:45:01", "2027-01-03"),
         ("Dec 31 23:00:01", "2027-01-01"),
         ("janv. 03 08:00:01", "2027-01-03"),
@@ -125,7 +125,7 @@ def test_name_that_is_not_reused_needs_no_close_time(when: str, date: str) -> No
     "objects",
     [
         [event("08:00:00", STORAGE, node="b")],
-        [event("08:00:00", STORAGE, node="b"), pod("db-0", "b")],
+        [event("08:10:00", STORAGE, node="b"), pod("db-0", "b")],
         [event("08:00:00", STORAGE, WEB, node="b")],
         [pod("db-0", "b", STORAGE)],
     ],
@@ -133,6 +133,20 @@ def test_name_that_is_not_reused_needs_no_close_time(when: str, date: str) -> No
 )
 def test_log_gets_nothing_from_another_node(objects: list[Any]) -> None:
     assert causes(evicted("Jan 03 08:00:01"), *objects) == [(1, None)]
+
+
+def test_listed_victim_that_was_evicted_at_the_same_time_shows_the_name_of_the_node() -> None:
+    objects = event("08:00:00", STORAGE, node="i-0abc"), pod("db-0", "i-0abc")
+
+    assert causes(evicted("Jan 03 08:00:01"), *objects) == [(1, "storage")]
+
+
+@pytest.mark.parametrize("name", ["db-0", "jupyter-alice"])
+def test_later_pod_with_the_same_name_gives_no_cause_to_an_entry(name: str) -> None:
+    log = line("Jan 03 03:40:00", RECLAIM) + evicted("Jan 03 03:40:01", name)
+
+    assert causes(log, event("09:53:00", STORAGE, name)) == [(2, "memory"), (None, "storage")]
+    assert causes(log, event("09:53:00", memory("1Ki"), name)) == [(None, "1Ki")]
 
 
 def test_log_gets_nothing_from_another_namespace() -> None:
@@ -179,12 +193,16 @@ def test_record_corrects_the_resource_in_a_filtered_log_only_for_the_same_pod(
     log = line("Jan 03 07:59:50", RECLAIM) + evicted("Jan 03 08:00:01", name)
 
     assert causes(log, pod(name, "a", STORAGE)) == expected
+    assert causes(log, event("08:00:00", STORAGE, name)) == [(2, "storage")]
 
 
 def test_row_without_sizes_counts_once_if_its_name_is_in_two_namespaces() -> None:
     pods = pod("db-0", "a", STORAGE), pod("db-0", "a", namespace="staging")
 
-    assert causes(f"5m Warning Evicted pod/db-0 {STORAGE}\n", *pods) == [(None, "storage")]
+    table = f"5m Warning Evicted pod/db-0 {STORAGE}\n"
+
+    assert causes(table, *pods) == [(None, "storage")]
+    assert explain_oom(table, pods).report.skipped == ()
 
 
 def test_row_takes_no_namespace_from_tables_of_two_namespaces() -> None:

@@ -44,7 +44,7 @@ def test_kill_notice_asks_for_the_kernel_log(text: str) -> None:
         ("container died 0201 (name=a, containerExitCode=137)\n", "any SIGKILL"),
         ("exited with exit code 137(SIGKILL, possible container OOM)\n", "any SIGKILL"),
         ('"OOMKilled": false,\n"ExitCode": 137\n', "any SIGKILL"),
-        ("shop   web-1   0/1   Evicted   0   5m\n", "kubectl get pods -o yaml"),
+        ("shop   web-1   0/1   Evicted   0   5m\n", "kubectl get pods,events"),
         ("5m  Warning  EvictionThresholdMet  node/a  Attempting to reclaim memory", "pressure"),
         ("java.lang.OutOfMemoryError: Java heap space\n\tat a.b(c.java:1)\n", "its own limit"),
         ("FATAL ERROR: Reached heap limit - JavaScript heap out of memory\n", "its own limit"),

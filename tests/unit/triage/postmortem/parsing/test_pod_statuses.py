@@ -159,8 +159,9 @@ def test_threshold_of_a_row_names_only_the_node_that_reported_it(
 
 
 def test_threshold_from_a_status_names_its_node_and_not_the_host_of_the_log() -> None:
-    log = f"Jan 01 00:00:01 other kubelet[9]: {KUBELET.replace('db-0', 'web')}"
-    listed = killed_pod("web") | {"status": {"phase": "Failed", "message": low_on_memory("1Ki")}}
+    name = "web-x2x7k"
+    log = f"Jan 01 00:00:01 other kubelet[9]: {KUBELET.replace('db-0', name)}"
+    listed = killed_pod(name) | {"status": {"phase": "Failed", "message": low_on_memory("1Ki")}}
 
     (finding,) = explain(log, [listed]).report.findings
 
