@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from memqos.base.quantity import Quantity, bytes_quantity, is_hugepages
+from memqos.base.quantity import Quantity, bytes_quantity, is_hugepages, shortest_text
 from memqos.base.wording import intended_name, sentence
 from memqos.errors import redact
 from memqos.kubelet.config import RESERVABLE, KubeletConfig, MemoryReservation
@@ -206,9 +206,9 @@ def _describe_doubt(
     if mismatch := _find_mismatch(config.reserved_memory, reservation):
         resource, listed, required = mismatch
         return (
-            f"its reservedMemory adds up to {listed} of {resource}, while systemReserved, "
-            f"kubeReserved and evictionHard add up to {required}. kubelet starts only if these "
-            "totals are equal"
+            f"its reservedMemory adds up to {shortest_text(listed)} of {resource}, while "
+            f"systemReserved, kubeReserved and evictionHard add up to {shortest_text(required)}. "
+            "kubelet starts only if these totals are equal"
         )
     if not reservation:
         return (

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from attrs import evolve
 
-from memqos.base.quantity import bytes_quantity
+from memqos.base.quantity import Quantity, bytes_quantity, shortest_text
 from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.memory_manager.checkpoint.cpu import is_cpu_checkpoint
@@ -218,7 +218,7 @@ def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
         name = "evictionHard memory.available"
         is_explicit = config.eviction_hard is not None and MEMORY_AVAILABLE in config.eviction_hard
         parts.append(f"{amount} {name}{'' if is_explicit else ' (kubelet default)'}")
-    total = node_reservation(config, machine).get(MEMORY, 0)
+    total = shortest_text(node_reservation(config, machine).get(MEMORY, Quantity(0)))
     text = f"reservedMemory must add up to {total}: {' + '.join(parts) or 'nothing is reserved'}"
     if config.has_relative_threshold:
         text += (

@@ -40,6 +40,28 @@ def test_rejected_setting_is_quoted_literally(fields: Any, text: str) -> None:
     assert f"kubelet reports: {text}" in first_message(fields)
 
 
+@pytest.mark.parametrize(
+    ("system", "kube", "threshold", "quoted", "explained"),
+    [
+        ("1073741824", "1Gi", "100Mi", "2252341248", "2148Mi"),
+        ("500M", "500M", "100M", "1100M", "1100M"),
+    ],
+)
+def test_only_the_quotation_needs_the_notation_of_kubelet(
+    system: str, kube: str, threshold: str, quoted: str, explained: str
+) -> None:
+    fields = {
+        "systemReserved": {"memory": system},
+        "kubeReserved": {"memory": kube},
+        "evictionHard": {"memory.available": threshold},
+    }
+
+    validation = validate_checkpoint(static_node(fields, checkpoint=None))
+
+    assert f'not equal to the value "{quoted}"' in validation.report.findings[0].message
+    assert f"must add up to {explained}:" in validation.remedy.explanation
+
+
 def test_missing_numa_node_is_named_after_the_quotation() -> None:
     state = checkpoint()
     state["entries"]["db"]["main"][0]["numaAffinity"] = [7]
