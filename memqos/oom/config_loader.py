@@ -104,7 +104,7 @@ def find_configs(source: _Source, *, is_machine_config: bool = False) -> list[Ma
     Raises:
         InputError: An OOMConfig is missing or encrypted, or differs between nodes or patches.
     """
-    documents = _to_documents(source)
+    documents = list(map(_without_sops_metadata, _to_documents(source)))
     top_level = [document for document in documents if not is_machine_resource(document)]
     candidates = top_level + _embedded_patches(documents) + _first_node_documents(documents)
 
@@ -113,7 +113,7 @@ def find_configs(source: _Source, *, is_machine_config: bool = False) -> list[Ma
         if not isinstance(document, dict):
             continue
         if _is_oom_config(document):
-            configs.append(_without_sops_metadata(document))
+            configs.append(document)
         else:
             _reject_wrong_kind(document)
     if configs or is_machine_config or any(map(_is_machine_config, candidates)):
@@ -137,16 +137,19 @@ def _is_oom_config(document: object) -> bool:
     return isinstance(document, dict) and document.get("kind") == KIND
 
 
-def _without_sops_metadata(config: Mapping[str, Any]) -> Mapping[str, Any]:
+def _without_sops_metadata(document: Any) -> Any:
     """Return an OOMConfig as ``sops -d`` prints it, or raise InputError if that needs the key.
 
     SOPS adds its metadata to every document of a file, even if it encrypts nothing in that one.
+    The metadata must be removed before copies of an OOMConfig are compared.
     """
-    if any(map(is_ciphertext, config.values())):
+    if not _is_oom_config(document):
+        return document
+    if any(map(is_ciphertext, document.values())):
         raise InputError(f"the {KIND} has an encrypted value; {_DECRYPT_HINT}")
-    if isinstance(config.get("sops"), Mapping):
-        return {name: value for name, value in config.items() if name != "sops"}
-    return config
+    if isinstance(document.get("sops"), Mapping):
+        return {name: value for name, value in document.items() if name != "sops"}
+    return document
 
 
 def _is_machine_config(document: object) -> bool:
@@ -175,7 +178,7 @@ def _embedded_patches(documents: Sequence[object]) -> list[object]:
         is_list_of_patches = isinstance(owner, list)
         found = _search_patches(owner, in_patch=is_list_of_patches)
         # The search also yields a top-level OOMConfig itself, which the caller already has.
-        patches += [patch for patch in found if patch is not owner]
+        patches += [_without_sops_metadata(patch) for patch in found if patch is not owner]
 
     # A file can repeat one OOMConfig for several nodes, or also have it at the top level. Two
     # OOMConfigs would be rejected as duplicates, so only one copy may remain in all.
@@ -243,7 +246,8 @@ def _documents_by_node(documents: Sequence[object]) -> dict[str, list[object]]:
     nodes = {}
     for node, index in active_resources(documents).items():
         spec = lookup(documents[index], "spec")
-        nodes[node] = parse_strictly(spec) if isinstance(spec, str) else [spec]
+        embedded = parse_strictly(spec) if isinstance(spec, str) else [spec]
+        nodes[node] = list(map(_without_sops_metadata, embedded))
     return nodes
 
 

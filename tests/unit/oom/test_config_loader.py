@@ -1,5 +1,7 @@
 """Tests for reading an OOMConfig from real Talos configuration files."""
 
+import json
+
 import pytest
 
 from memqos.errors import InputError
@@ -110,6 +112,18 @@ def test_sops_metadata_is_ignored_in_a_configuration_and_a_patch() -> None:
         parse_oom_config({"triggerExpression": "false", "sops": {"mac": CIPHERTEXT}}),
     ):
         assert config.is_disabled
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"patches: [{json.dumps(DISABLED)}]\n{SOPS}---\n{DISABLED}{SOPS}",
+        f"patches: {json.dumps([DISABLED, DISABLED + SOPS])}\n",
+    ],
+    ids=["top-level", "patches"],
+)
+def test_copies_that_differ_only_in_sops_metadata_count_once(text: str) -> None:
+    assert parse_oom_config(text).is_disabled
 
 
 def test_sops_key_without_metadata_is_an_unknown_field() -> None:
