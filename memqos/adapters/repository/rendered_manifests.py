@@ -87,7 +87,7 @@ class OutputReader:
             )
         except MemqosError as error:
             if isinstance(error, RenderError) and isinstance(target, Kustomization):
-                error.needs_helm |= target.needs_helm
+                error.needs_helm = target.needs_helm
             self._record_failure(target, Failure(error, attempt))
             self.source_use.failed.update(sources)
             return False

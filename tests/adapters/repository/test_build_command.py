@@ -62,6 +62,29 @@ def test_other_error_of_kustomize_does_not_hide_a_chart(resource: str, options: 
     assert "If you trust the kustomization" in " ".join(memqos("plan-cgroups", ".").out.split())
 
 
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize(
+    ("text", "options"),
+    [
+        (CHARTS, "--enable-helm "),
+        ("generators: [plugins]", "--enable-helm "),
+        (f"generators: ['{GENERATOR}']", "--enable-helm "),
+        ("resources: [must specify --enable-helm]", ""),
+    ],
+)
+def test_kustomization_decides_the_option_and_not_the_error(text: str, options: str) -> None:
+    write_files(
+        {
+            "app/kustomization.yaml": text,
+            "app/plugins/kustomization.yaml": "resources: [generator.yaml]",
+            "app/plugins/generator.yaml": GENERATOR,
+        }
+    )
+
+    assert printed_command() == f"kustomize build {options}app"
+
+
 def test_kustomizations_share_a_command_only_if_both_need_helm_or_neither_does() -> None:
     write_files({"a/kustomization.yaml": REMOTE, "b/kustomization.yaml": REMOTE + CHARTS})
 
