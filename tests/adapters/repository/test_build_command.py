@@ -92,3 +92,13 @@ def test_kustomizations_share_a_command_only_if_both_need_helm_or_neither_does()
 
     assert "kustomize build a\n" in screen
     assert "kustomize build --enable-helm b\n" in screen
+
+
+def test_general_hints_name_kustomize_build() -> None:
+    write_files({"kustomization.yaml": "resources: [web.yaml]", "web.yaml": deployment()})
+
+    refusal = memqos("plan-cgroups", "kustomization.yaml")
+    note = memqos("plan-cgroups", "kustomization.yaml", "web.yaml")
+
+    for result in (refusal, note):
+        assert "the output of 'kustomize build'" in " ".join((result.out + result.err).split())
