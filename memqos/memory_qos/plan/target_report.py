@@ -129,22 +129,20 @@ def _report_missing_namespaces(
         if namespace != "default"
     }
     unapplied: set[str] = set()
-    workloads: set[str] = set()
+    pods = []
     for target_name, target in targets.items():
         new_workloads = [item for item in admitted[target_name].workloads if not item.is_stored]
-        pods_without_namespace = [item.pod for item in new_workloads if not item.has_namespace]
-        pods_outside_default = [
-            item.pod for item in new_workloads if item.pod.namespace != "default"
-        ]
-        for pods, names in (
-            (pods_without_namespace, outside_default),
-            (pods_outside_default, target.limit_ranges_without_namespace),
-        ):
-            if pods and names:
-                unapplied.update(names)
-                workloads.update(f"{pod.kind} {pod.name}" for pod in pods)
+        without_namespace = [item.pod for item in new_workloads if not item.has_namespace]
+        if without_namespace and outside_default:
+            unapplied.update(outside_default)
+            pods += without_namespace
+        in_namespace = [item.pod for item in new_workloads if item.pod.namespace != "default"]
+        if in_namespace and target.limit_ranges_without_namespace:
+            unapplied.update(target.limit_ranges_without_namespace)
+            pods += in_namespace
     if not unapplied:
         return Report()
+    workloads = {f"{pod.kind} {pod.name}" for pod in pods}
     phrase = (
         f"whether {format_names(workloads)} must satisfy "
         f"{counted(len(unapplied), 'LimitRange')} ({format_names(unapplied)}), because a "
