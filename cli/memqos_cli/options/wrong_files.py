@@ -185,6 +185,8 @@ def _wrong_place_error(ctx: click.Context, kind: FileKind, name: str | None) -> 
     hint = _place_hint(ctx, kind, name)
     if kind in (FileKind.MANIFESTS, FileKind.POD_LIST):
         hint += _killable_hint(ctx)
+    if kind is FileKind.OOM_CONFIG and name in string_values(ctx.params.get("kubelet_config")):
+        hint += ". If it has no kubelet settings, leave it out of --kubelet-config"
     return InputError(f"this is {kind.value}; {hint}", source=name)
 
 

@@ -1,0 +1,8 @@
+cluster:
+  network:
+    cni:
+      name: none
+---
+apiVersion: v1alpha1
+kind: OOMConfig
+triggerExpression: "false"
