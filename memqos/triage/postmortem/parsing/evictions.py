@@ -16,7 +16,8 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.formats.timestamps import parse_log_time, parse_timestamp
+from memqos.base.quantity import NANO
+from memqos.formats.timestamps import format_timestamp, parse_log_time, parse_timestamp
 from memqos.manifests.owners import has_random_name, possible_owners, workload_name
 from memqos.triage.postmortem.events import Eviction, OOMEvent
 from memqos.triage.postmortem.parsing.log_times import wall_time
@@ -72,7 +73,7 @@ def join_evictions(
         others = [
             record
             for record in group.records
-            if record.position not in taken and _may_be_same(group.entries[0], record)
+            if record.position not in taken and _may_be_same(group.entries[-1], record)
         ]
         for entry, record in _possible_pairs(entries, others, group.zone_seconds):
             taken.add(record.position)
@@ -101,12 +102,17 @@ def merge_records(events: Iterable[OOMEvent]) -> list[OOMEvent]:
     return sorted(merged.values(), key=lambda record: record.when)
 
 
-def nodes_at_same_time(events: Sequence[OOMEvent], records: Sequence[OOMEvent]) -> set[str]:
-    """Return the nodes that, by their records, evicted a pod when a log says that it was."""
+def evicting_nodes(events: Sequence[OOMEvent], records: Sequence[OOMEvent]) -> NodesByHost:
+    """Return the nodes that, by their records, probably made the evictions that each host logs."""
     all_nodes = {record.node for record in records}
-    groups = _find_groups(events, records, {event.node: all_nodes for event in events})
-    pairs = (pair for group in groups for pair in _close_pairs(group, group.zone_seconds))
-    return {record.event.node for _, record in pairs} - {""}
+    nodes: dict[str, set[str]] = defaultdict(set)
+    for group in _find_groups(events, records, {event.node: all_nodes for event in events}):
+        zones = _ZONE_SECONDS if group.zone_seconds is None else [group.zone_seconds]
+        fitting = [record for zone in zones for _, record in _close_pairs(group, zone)]
+        last = group.entries[-1]
+        fitting += [record for record in group.records if _is_listed_victim(last, record)]
+        nodes[last.event.node].update(item.event.node for item in fitting if item.event.node)
+    return nodes
 
 
 def _complete(event: OOMEvent, record: OOMEvent) -> OOMEvent:
@@ -190,12 +196,22 @@ def _facts(event: OOMEvent) -> set[object]:
 
 def _may_be_same(entry: _Dated, record: _Dated) -> bool:
     """Return whether a record can be an entry's eviction, although it is not close in time."""
-    if _facts(entry.event) <= _facts(record.event):
-        return True
-    # The log names another resource. The status of a storage eviction has no time that could
-    # settle this, but the listed pod is the logged one, unless a StatefulSet has replaced that.
-    owners = {owner.kind for owner in possible_owners(entry.event.pod or "")}
-    return record.time is None and "StatefulSet" not in owners
+    return _facts(entry.event) <= _facts(record.event) or _is_listed_victim(entry, record)
+
+
+def _is_listed_victim(entry: _Dated, record: _Dated) -> bool:
+    """Return whether a status without a time, as for a storage eviction, is of an entry's pod.
+
+    It is, unless a StatefulSet or a user has since created another pod with that name.
+    """
+    pod = record.event.manifest
+    if record.time is not None or pod is None:
+        return False
+    if pod.created and not has_random_name(pod.name):
+        logged = wall_time(entry.event.when, near=format_timestamp(int(pod.created) * NANO))
+        if logged is not None and logged < pod.created:
+            return False
+    return all(owner.kind != "StatefulSet" for owner in possible_owners(pod.name))
 
 
 def _infer_zone(groups: Sequence[_Group]) -> int | None:

@@ -141,6 +141,33 @@ def test_listed_victim_that_was_evicted_at_the_same_time_shows_the_name_of_the_n
     assert causes(evicted("Jan 03 08:00:01"), *objects) == [(1, "storage")]
 
 
+@pytest.mark.parametrize(
+    ("when", "objects"),
+    [
+        ("Jan 03 10:00:01", [event("08:00:00", STORAGE, "hog", node="b"), pod("hog", "b")]),
+        ("Jan 03 08:00:01", [pod("hog", "b", STORAGE)]),
+    ],
+    ids=["other-zone", "status-without-time"],
+)
+def test_standalone_victim_shows_the_name_of_the_node(when: str, objects: list[Any]) -> None:
+    assert [cause for _, cause in causes(evicted(when, "hog"), *objects)] == ["storage"]
+
+
+def test_hosts_are_not_confused_if_their_victims_swap_nodes() -> None:
+    log = evicted("Jan 03 08:00:01") + evicted("Jan 03 08:05:01", "db-1").replace(" a ", " b ")
+    events = event("08:00:00", STORAGE, node="n1"), event("08:05:00", STORAGE, "db-1", node="n2")
+
+    assert len(causes(log, *events, pod("db-0", "n2"), pod("db-1", "n1"))) == 2
+
+
+def test_status_of_a_pod_that_was_created_later_does_not_correct_the_log() -> None:
+    log = line("Jan 03 08:00:00", RECLAIM) + evicted("Jan 03 08:00:01", "hog")
+    later = pod("hog", "a", STORAGE)
+    later["metadata"]["creationTimestamp"] = "2027-01-04T08:00:00Z"
+
+    assert causes(log, later) == [(2, "memory"), (None, "storage")]
+
+
 @pytest.mark.parametrize("name", ["db-0", "jupyter-alice"])
 def test_later_pod_with_the_same_name_gives_no_cause_to_an_entry(name: str) -> None:
     log = line("Jan 03 03:40:00", RECLAIM) + evicted("Jan 03 03:40:01", name)
