@@ -16,8 +16,7 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.base.quantity import NANO
-from memqos.formats.timestamps import format_timestamp, parse_log_time, parse_timestamp
+from memqos.formats.timestamps import parse_log_time, parse_timestamp
 from memqos.manifests.owners import has_random_name, possible_owners, workload_name
 from memqos.triage.postmortem.events import Eviction, OOMEvent
 from memqos.triage.postmortem.parsing.log_times import wall_time
@@ -107,10 +106,13 @@ def evicting_nodes(events: Sequence[OOMEvent], records: Sequence[OOMEvent]) -> N
     all_nodes = {record.node for record in records}
     nodes: dict[str, set[str]] = defaultdict(set)
     for group in _find_groups(events, records, {event.node: all_nodes for event in events}):
-        zones = _ZONE_SECONDS if group.zone_seconds is None else [group.zone_seconds]
-        fitting = [record for zone in zones for _, record in _close_pairs(group, zone)]
         last = group.entries[-1]
-        fitting += [record for record in group.records if _is_listed_victim(last, record)]
+        zones: Iterable[int | None] = [group.zone_seconds]
+        # A StatefulSet's pod moves so often that a match in just any zone can be a coincidence.
+        if group.zone_seconds is None and not _is_of_statefulset(last.event):
+            zones = _ZONE_SECONDS
+        fitting = [record for zone in zones for _, record in _close_pairs(group, zone)]
+        fitting += [record for record in group.records if _is_listed_victim(record)]
         nodes[last.event.node].update(item.event.node for item in fitting if item.event.node)
     return nodes
 
@@ -148,9 +150,7 @@ def _find_groups(
     for (host, has_zone, pod, eviction), positions in alike.items():
         first = events[positions[0]]
         facts = _facts(first)
-        if not first.is_row:
-            # kubelet logs the resource on an earlier line. In a filtered log, that line can be
-            # from a shortage that had ended before the pod exceeded a storage limit.
+        if eviction.is_presumed:  # A record of this eviction knows better.
             facts.discard(eviction.resource)
         fitting = [
             record
@@ -196,22 +196,19 @@ def _facts(event: OOMEvent) -> set[object]:
 
 def _may_be_same(entry: _Dated, record: _Dated) -> bool:
     """Return whether a record can be an entry's eviction, although it is not close in time."""
-    return _facts(entry.event) <= _facts(record.event) or _is_listed_victim(entry, record)
+    return _facts(entry.event) <= _facts(record.event) or _is_listed_victim(record)
 
 
-def _is_listed_victim(entry: _Dated, record: _Dated) -> bool:
-    """Return whether a status without a time, as for a storage eviction, is of an entry's pod.
+def _is_listed_victim(record: _Dated) -> bool:
+    """Return whether the name alone shows that a status is the one of a logged eviction.
 
-    It is, unless a StatefulSet or a user has since created another pod with that name.
+    The status of a storage eviction has no time to compare, and few pods are created again.
     """
-    pod = record.event.manifest
-    if record.time is not None or pod is None:
-        return False
-    if pod.created and not has_random_name(pod.name):
-        logged = wall_time(entry.event.when, near=format_timestamp(int(pod.created) * NANO))
-        if logged is not None and logged < pod.created:
-            return False
-    return all(owner.kind != "StatefulSet" for owner in possible_owners(pod.name))
+    return record.time is None and not _is_of_statefulset(record.event)
+
+
+def _is_of_statefulset(event: OOMEvent) -> bool:
+    return any(owner.kind == "StatefulSet" for owner in possible_owners(event.pod or ""))
 
 
 def _infer_zone(groups: Sequence[_Group]) -> int | None:

@@ -23,7 +23,7 @@ from memqos.triage.postmortem.parsing.log_period import CLOCK_MESSAGE
 # `oom_score_adj`, `Killing container` and `eviction_manager.go`.
 _WORDS = (
     *("OOM(?!Score)", "oom(?!_score)", "Kill(?!ing)", "SIGKILL", "killed due to"),
-    *("vict(?!ion)", "The node was low on", " to reclaim"),
+    *("vict(?!ion)", "The node was low on", " to reclaim", "pods ranked"),
     *("HasInsufficientMemory", "Memory(?:Pressure|Error)", "out of memory"),
     r"xit[ _]?(?:[Cc]ode|status)\W*137",
     "KB +[0-9]+KB",  # a row of slab caches

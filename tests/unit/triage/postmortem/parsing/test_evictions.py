@@ -125,7 +125,7 @@ def test_name_that_is_not_reused_needs_no_close_time(when: str, date: str) -> No
     "objects",
     [
         [event("08:00:00", STORAGE, node="b")],
-        [event("08:10:00", STORAGE, node="b"), pod("db-0", "b")],
+        [event("08:30:00", STORAGE, node="b"), pod("db-0", "b")],
         [event("08:00:00", STORAGE, WEB, node="b")],
         [pod("db-0", "b", STORAGE)],
     ],
@@ -160,12 +160,12 @@ def test_hosts_are_not_confused_if_their_victims_swap_nodes() -> None:
     assert len(causes(log, *events, pod("db-0", "n2"), pod("db-1", "n1"))) == 2
 
 
-def test_status_of_a_pod_that_was_created_later_does_not_correct_the_log() -> None:
-    log = line("Jan 03 08:00:00", RECLAIM) + evicted("Jan 03 08:00:01", "hog")
-    later = pod("hog", "a", STORAGE)
-    later["metadata"]["creationTimestamp"] = "2027-01-04T08:00:00Z"
+def test_status_of_a_later_pod_does_not_correct_a_complete_log() -> None:
+    ranked = '"Eviction manager: pods ranked for eviction" pods=["shop/hog"]'
+    log = line("Jan 03 08:00:00", RECLAIM) + line("Jan 03 08:00:00", ranked)
+    log += evicted("Jan 03 08:00:01", "hog")
 
-    assert causes(log, later) == [(2, "memory"), (None, "storage")]
+    assert causes(log, pod("hog", "a", STORAGE)) == [(3, "memory"), (None, "storage")]
 
 
 @pytest.mark.parametrize("name", ["db-0", "jupyter-alice"])
