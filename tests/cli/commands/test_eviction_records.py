@@ -126,6 +126,13 @@ def test_empty_list_of_events_can_be_the_log_only_next_to_pods(tmp_path: Path) -
     assert explain(events)["status"] == "UNKNOWN"
 
 
+def test_empty_list_cannot_be_the_log_next_to_pods_without_a_status(tmp_path: Path) -> None:
+    events = write_list(tmp_path / "events.json", [])
+    pods = write_list(tmp_path / "pods.json", [pod | {"status": {}} for pod in items_of(PODS)])
+
+    assert explain(events, pods)["status"] == "UNKNOWN"
+
+
 def test_large_pod_list_is_not_taken_for_an_empty_list_of_events(tmp_path: Path) -> None:
     pods = items_of(PODS)
     pods[0]["metadata"]["annotations"] = {"padding": "x" * (2 << 20)}
@@ -164,6 +171,66 @@ def test_eviction_by_an_autoscaler_does_not_make_the_objects_unusable(tmp_path: 
 
     assert explain(write_list(tmp_path / "a.json", [running, from_karpenter]))["status"] == "OK"
     assert explain(write_list(tmp_path / "b.json", [running, event]))["status"] == "UNKNOWN"
+
+
+def reworded(file: Path) -> Any:
+    """Return an evicted pod or its Event, with a message that no kubelet has written so far."""
+    for item in items_of(file):
+        record = item.get("status", item)
+        if record.get("reason") == "Evicted":
+            record.update(message="The pod had to go.", conditions=[], containerStatuses=[])
+            return item
+    raise AssertionError(file)
+
+
+@pytest.mark.parametrize("file", [EVENTS, PODS], ids=lambda file: file.name)
+def test_eviction_with_an_unknown_message_is_not_ok(file: Path, tmp_path: Path) -> None:
+    running = write_list(tmp_path / "running.json", items_of(PODS)[-1:])
+    nothing = write_list(tmp_path / "nothing.json", [])
+    unknown = write_list(tmp_path / "unknown.json", [reworded(file)])
+
+    assert explain(running, nothing)["status"] == explain(nothing, running)["status"] == "OK"
+    assert explain(running, unknown)["status"] == "UNKNOWN"
+    assert explain(nothing, running, unknown)["status"] == "UNKNOWN"
+    assert not explain_oom(running.read_text(), unknown.read_text()).report.is_conclusive
+
+
+def test_evicted_pod_without_a_message_is_not_ok(tmp_path: Path) -> None:
+    pod = reworded(PODS) | {"status": {"phase": "Failed", "reason": "Evicted"}}
+    nothing = write_list(tmp_path / "nothing.json", [])
+    pods = write_list(tmp_path / "pods.json", [items_of(PODS)[-1], pod])
+
+    assert explain(nothing, pods)["status"] == "UNKNOWN"
+
+
+@pytest.mark.parametrize(("host", "status"), [("worker-a", "UNKNOWN"), ("worker-b", "OK")])
+def test_unknown_message_counts_only_for_the_log_of_its_node(
+    host: str, status: str, tmp_path: Path
+) -> None:
+    log = tmp_path / "kubelet.log"
+    log.write_text(f'Jan 03 08:00:00 {host} kubelet[7]: "Started kubelet"\n')
+
+    assert explain(log, write_list(tmp_path / "a.json", [reworded(EVENTS)]))["status"] == status
+
+
+@pytest.mark.parametrize(
+    ("source", "is_listed"),
+    [
+        ({"host": "worker-a"}, True),
+        ({"host": "worker-b"}, False),
+        ({"component": "karpenter"}, False),
+    ],
+)
+def test_doctor_lists_an_unknown_message_only_from_the_kubelet_of_its_node(
+    source: dict[str, str], is_listed: bool, tmp_path: Path
+) -> None:
+    event = reworded(EVENTS) | {"source": source, "reportingComponent": ""}
+    running = write_list(tmp_path / "running.json", items_of(PODS)[-1:])
+    events = write_list(tmp_path / "events.json", [event])
+
+    screen = memqos("doctor", NODE, "-f", running, "-f", events).out
+
+    assert (event["involvedObject"]["name"] in screen) is is_listed
 
 
 def doctor_evictions(*files: Path) -> int:

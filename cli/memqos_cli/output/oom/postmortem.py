@@ -117,19 +117,22 @@ def _screen_without_events(analysis: OOMAnalysis, subject: str) -> Screen:
     nothing_found = f"memqos found no OOM kill or eviction in {subject}."
     if analysis.node_findings:  # By default, the most severe of these becomes the headline.
         return Screen(caveat=nothing_found)
-    if PRESSURE_WITHOUT_EVICTION in analysis.report.unchecked:
+    unchecked = analysis.report.unchecked
+    if PRESSURE_WITHOUT_EVICTION in unchecked:
         headline = "memqos cannot tell whether a pod was OOM-killed or evicted."
         return Screen(headline=headline, reason=PRESSURE_WITHOUT_EVICTION)
     if analysis.exits:
         exits = counted(len(analysis.exits), "container exit")
         # Code 137 can be any SIGKILL. If that leaves the result open, a note asks for the log.
-        note_asks_for_log = bool(analysis.report.unchecked)
+        note_asks_for_log = bool(unchecked)
         return Screen(
             headline=f"memqos found {exits} with code 137, but no OOM kill.",
             body=_exit_table(analysis.exits),
             findings=(),  # The table already lists them.
             requested=_KERNEL_LOGS if note_asks_for_log else (),
         )
+    if unchecked:
+        return Screen(headline="memqos could not read all of the input.", reason=unchecked[0])
     return Screen(headline=[nothing_found, "memqos found no OOM kill or eviction."])
 
 
