@@ -19,6 +19,8 @@ SYSTEM_OOM = "SystemOOM"
 OOM_KILLING = "OOMKilling"
 #: What runc reports if the kernel kills it while it creates a container.
 RUNTIME_KILLED = "container init was OOM-killed"
+#: What client-go puts before the last message if it merges many Events about one object.
+COMBINED = "(combined from similar events): "
 
 
 def may_concern_memory(event: Mapping[str, object]) -> bool:
@@ -42,6 +44,10 @@ def reports_pressure(event: Mapping[str, object]) -> bool:
 
 
 def message_of(event: Mapping[str, object]) -> str:
-    """Return the text of an Event of ``v1`` or ``events.k8s.io/v1``, or ""."""
+    """Return the text of an Event of ``v1`` or ``events.k8s.io/v1`` without `COMBINED`, or ""."""
+    return _whole_message(event).removeprefix(COMBINED)
+
+
+def _whole_message(event: Mapping[str, object]) -> str:
     message = event.get("message") or event.get("note")
     return message if isinstance(message, str) else ""

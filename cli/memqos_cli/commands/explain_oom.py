@@ -28,7 +28,7 @@ from memqos_cli.options.pod_names import load_pods
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.wrong_files import run_hint
 from memqos_cli.output.model import Output
-from memqos_cli.output.oom.postmortem import LOG_HINTS, analysis_screen
+from memqos_cli.output.oom.postmortem import analysis_screen
 from memqos_cli.output.report import finish
 from memqos_cli.output.terminal import note
 
@@ -79,12 +79,7 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
     except InputError as error:
         raise error.locate(source=log) from None
     analysis = evolve(analysis, report=_with_startup_hint(analysis.report, log))
-    finish(
-        analysis,
-        output,
-        lambda: analysis_screen(analysis, log, output, subject=subject),
-        hints=LOG_HINTS,
-    )
+    finish(analysis, output, lambda: analysis_screen(analysis, log, output, subject=subject))
 
 
 def _with_startup_hint(report: Report, log: str) -> Report:

@@ -114,8 +114,8 @@ def analyze_kills(
     from memqos.triage.postmortem.report import explain_log  # noqa: PLC0415
 
     log = records.log or ParsedLog(events=(), unparsed_lines=0)
-    if node_name:
-        log = add_statuses(log, node_pods, objects, node_name)
+    # Without the node's name, the records of a whole cluster would be reported as this node's.
+    log = add_statuses(log, node_pods, objects if node_name else {}, node_name)
     names_in_logs = name_cgroups((), logs=records.log_names)
     config = audit.config.kubelet if audit and audit.has_config else None
     site = site_of(config, records.distribution)

@@ -47,22 +47,19 @@ def build_incidents(
     """Return one incident for each event, in the same order.
 
     `pods` is None without a pod list. `pods_in_log` are the Pod objects in the log itself, which
-    can be a victim's replicas. `min_equals_max` has the node's audited cgroups by path, with the
-    audit's advice if memory.min equals the cgroup's limit, and otherwise None.
+    can be a victim or its replicas. `min_equals_max` has the node's audited cgroups by path, with
+    the audit's advice if memory.min equals the cgroup's limit, and otherwise None.
     """
     # The kernel identifies a pod by its UID, and kubelet by its name.
-    pods_by_id = {}
+    pods_by_id = {f"{pod.namespace}/{pod.name}": pod for pod in pods_in_log}
     for pod in pods or ():
         if pod.uid:
             pods_by_id[pod.uid] = pod
         pods_by_id[f"{pod.namespace}/{pod.name}"] = pod
-    # An Event has no spec, so its eviction needs the pod, also if the pod list is the log.
-    evicted_pods = {f"{pod.namespace}/{pod.name}": pod for pod in pods_in_log} | pods_by_id
     incidents = []
     for index, event in enumerate(events):
-        known_pods = evicted_pods if event.eviction else pods_by_id
         next_kills = _next_kills(events, index)
-        incidents.append(_build_incident(event, next_kills, known_pods, node, min_equals_max))
+        incidents.append(_build_incident(event, next_kills, pods_by_id, node, min_equals_max))
 
     # First complete the facts about pods and nodes.
     incidents = list(add_unlimited_victims(incidents))

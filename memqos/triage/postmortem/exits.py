@@ -64,6 +64,8 @@ def _is_covered(event: OOMEvent, log: ParsedLog) -> bool:
     that includes kubelet's shows when it was saved.
     """
     host = next((host for host in log.kernel_starts if is_host_of(host, event.node)), "")
+    if not host and log.may_be_of_other_node:
+        return False
     start = log.kernel_starts.get(host, "")
     if _BOOT.fullmatch(start):
         return True

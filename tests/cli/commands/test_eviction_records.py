@@ -209,8 +209,12 @@ def test_unknown_message_counts_only_for_the_log_of_its_node(
 ) -> None:
     log = tmp_path / "kubelet.log"
     log.write_text(f'Jan 03 08:00:00 {host} kubelet[7]: "Started kubelet"\n')
+    running = items_of(PODS)[-1]
+    running["spec"]["nodeName"] = "worker-b"
 
-    assert explain(log, write_list(tmp_path / "a.json", [reworded(EVENTS)]))["status"] == status
+    report = explain(log, write_list(tmp_path / "a.json", [running, reworded(EVENTS)]))
+
+    assert report["status"] == status
 
 
 @pytest.mark.parametrize(

@@ -292,12 +292,12 @@ def test_kill_in_a_status_is_added_unless_the_log_has_it(
     ("prefix", "nodes", "kills"),
     [
         ("[    0.000000] ", ["a"], ["a"]),
-        ("[    0.000000] ", ["a", "b"], []),
+        ("[    0.000000] ", ["a", "b"], ["a", "b"]),
         ("Jan 01 00:00:00 b kernel: ", ["a", "b.internal"], ["b.internal"]),
-        ("Jan 01 00:00:00 b kernel: ", ["a"], []),
+        ("Jan 01 00:00:00 b kernel: ", ["a"], ["a"]),
     ],
 )
-def test_only_the_statuses_of_the_node_of_the_log_count(
+def test_statuses_are_left_out_only_if_the_log_identifies_another_node(
     prefix: str, nodes: list[str], kills: list[str], tmp_path: Path
 ) -> None:
     items = [killed_pod(node, uid=node[0] * 32, node=node) for node in nodes]
@@ -308,9 +308,7 @@ def test_only_the_statuses_of_the_node_of_the_log_count(
     result = memqos("explain-oom", "-", "-f", pods, "-ojson", stdin=log)
 
     assert [kill["node"] for kill in result.json["kills"]] == kills
-    assert ({"check": "evictions", "needs": "node-name"} in result.json["skippedChecks"]) != bool(
-        kills
-    )
+    assert "node-name" not in [check["needs"] for check in result.json["skippedChecks"]]
 
 
 def test_pod_list_as_both_inputs_counts_each_kill_once(tmp_path: Path) -> None:

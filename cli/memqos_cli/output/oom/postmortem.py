@@ -26,7 +26,6 @@ from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 from memqos.triage.postmortem.parsing.log_times import MONTHS
 from memqos.triage.postmortem.report import PRESSURE_WITHOUT_EVICTION
 from memqos.triage.postmortem.summaries import describe_outcome, victim_name
-from memqos_cli.output.advice import HINTS
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.oom.postmortem_causes import cause_texts, event_text, further_causes
 from memqos_cli.output.oom.postmortem_talos import bursts_text, victim_label
@@ -34,10 +33,6 @@ from memqos_cli.output.screen import sections, sentence
 from memqos_cli.output.terminal import table
 
 
-LOG_HINTS = HINTS | {
-    MissingInput.NODE_NAME: "Pass only the pods of the node that wrote the log with -f, or pass "
-    "the Pods or Events in place of the log.",
-}
 _KERNEL_LOGS = (MissingInput.KERNEL_LOG, MissingInput.KERNEL_REPORT)
 # The causes that are a kind of memory. A headline can say that they filled a limit or the node.
 _MEMORY_CAUSES = {

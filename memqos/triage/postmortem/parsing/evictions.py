@@ -112,7 +112,8 @@ def evicting_nodes(events: Sequence[OOMEvent], records: Sequence[OOMEvent]) -> N
         if group.zone_seconds is None and not _is_of_statefulset(last.event):
             zones = _ZONE_SECONDS
         fitting = [record for zone in zones for _, record in _close_pairs(group, zone)]
-        fitting += [record for record in group.records if _is_listed_victim(record)]
+        is_unique = has_random_name(last.event.pod or "")
+        fitting += [record for record in group.records if is_unique or _is_listed_victim(record)]
         nodes[last.event.node].update(item.event.node for item in fitting if item.event.node)
     return nodes
 

@@ -132,7 +132,24 @@ def test_name_that_is_not_reused_needs_no_close_time(when: str, date: str) -> No
     ids=["event", "moved-pod", "other-pod", "status"],
 )
 def test_log_gets_nothing_from_another_node(objects: list[Any]) -> None:
-    assert causes(evicted("Jan 03 08:00:01"), *objects) == [(1, None)]
+    assert causes(evicted("Jan 03 08:00:01"), *objects) == [(1, None), (None, "storage")]
+
+
+@pytest.mark.parametrize("others", [[], [pod("db-0", "b")]], ids=["deleted", "replaced"])
+def test_log_without_a_host_gets_nothing_from_a_record_that_may_be_of_another_node(
+    others: list[Any],
+) -> None:
+    log = '"Eviction manager: pod is evicted successfully" pod="shop/db-0"\n'
+    record = event("08:00:00", STORAGE, node="b")
+
+    assert causes(log, record, pod("web", "a"), *others) == [(1, None), (None, "storage")]
+    assert causes(log, record, *others) == [(1, "storage")]
+
+
+def test_log_without_a_host_is_joined_with_the_event_of_a_name_that_is_not_reused() -> None:
+    log = f'"Eviction manager: pod is evicted successfully" pod="shop/{WEB}"\n'
+
+    assert causes(log, event("08:00:00", STORAGE, WEB), pod("web", "b")) == [(1, "storage")]
 
 
 def test_listed_victim_that_was_evicted_at_the_same_time_shows_the_name_of_the_node() -> None:
@@ -157,7 +174,9 @@ def test_hosts_are_not_confused_if_their_victims_swap_nodes() -> None:
     log = evicted("Jan 03 08:00:01") + evicted("Jan 03 08:05:01", "db-1").replace(" a ", " b ")
     events = event("08:00:00", STORAGE, node="n1"), event("08:05:00", STORAGE, "db-1", node="n2")
 
-    assert len(causes(log, *events, pod("db-0", "n2"), pod("db-1", "n1"))) == 2
+    found = causes(log, *events, pod("db-0", "n2"), pod("db-1", "n1"))
+
+    assert found == [(1, None), (2, None), (None, "storage"), (None, "storage")]
 
 
 def test_status_of_a_later_pod_does_not_correct_a_complete_log() -> None:

@@ -44,6 +44,10 @@ EVICTIONS = [
 SYSTEM_OOM = event("SystemOOM", "System OOM encountered, victim process: app, pid: 8")
 
 
+def journal(host: str) -> str:
+    return f"Jan 01 00:00:00 {host} kernel: eth0: link is up\n"
+
+
 def read(*files: list[Any]) -> ManifestSet:
     entries = (
         Entry(document, f"{number}.json")
@@ -96,7 +100,27 @@ def test_event_of_a_node_adds_only_a_kill_that_the_log_lacks(item: Any, count: i
     ],
 )
 def test_only_events_about_the_memory_of_this_node_count(item: Any, status: str) -> None:
-    assert explain(QUIET, [HEALTHY, item]).report.status() == status
+    assert explain(journal("node"), [HEALTHY, item]).report.status() == status
+
+
+@pytest.mark.parametrize(
+    ("hosts", "nodes"),
+    [
+        (["node"], ["node"]),
+        (["localhost", "node"], ["node"]),
+        (["node", "other"], ["node", "other"]),
+        (["renamed"], ["node", "other", "third"]),
+        (["node", "renamed"], ["node", "other", "third"]),
+    ],
+)
+def test_records_are_left_out_only_if_each_host_is_a_known_node(
+    hosts: list[str], nodes: list[str]
+) -> None:
+    pods = [killed_pod(name, uid=name, node=name) for name in ("node", "other", "third")]
+
+    kills = explain("".join(map(journal, hosts)), pods).kills
+
+    assert [kill.event.node for kill in kills] == nodes
 
 
 def low_on_memory(available: str) -> str:
