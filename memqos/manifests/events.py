@@ -9,14 +9,18 @@ from memqos.formats.fields import lookup
 
 #: The reason of the Event for a pod that kubelet evicted.
 EVICTED = "Evicted"
-#: The command that prints those Events.
-GET_EVICTIONS = ("kubectl", "get", "events", "-A", "--field-selector=reason=Evicted", "-o", "json")
 #: How kubelet's message starts if it evicts a pod to relieve the node.
 LOW_ON_RESOURCE = "The node was low on resource: "
 #: The reason with which kubelet reports a kill by the kernel.
 SYSTEM_OOM = "SystemOOM"
 #: The reason with which node-problem-detector quotes the kernel's report of a kill.
 OOM_KILLING = "OOMKilling"
+#: The reasons of the Events that report an eviction or a kill.
+KILL_REASONS = (EVICTED, SYSTEM_OOM, OOM_KILLING)
+#: All of those are warnings. A field selector cannot select several reasons.
+SELECT_WARNINGS = "--field-selector=type=Warning"
+#: The command that prints them.
+GET_WARNINGS = ("kubectl", "get", "events", "-A", SELECT_WARNINGS, "-o", "json")
 #: What runc reports if the kernel kills it while it creates a container.
 RUNTIME_KILLED = "container init was OOM-killed"
 #: What client-go puts before the last message if it merges many Events about one object.
@@ -25,7 +29,7 @@ COMBINED = "(combined from similar events): "
 
 def may_concern_memory(event: Mapping[str, object]) -> bool:
     """Return whether an Event could report a kill, an eviction or memory pressure."""
-    if event.get("reason") in (EVICTED, SYSTEM_OOM, OOM_KILLING):
+    if event.get("reason") in KILL_REASONS:
         return True
     return RUNTIME_KILLED in message_of(event) or reports_pressure(event)
 
@@ -46,6 +50,11 @@ def reports_pressure(event: Mapping[str, object]) -> bool:
 def message_of(event: Mapping[str, object]) -> str:
     """Return the text of an Event of ``v1`` or ``events.k8s.io/v1`` without `COMBINED`, or ""."""
     return _whole_message(event).removeprefix(COMBINED)
+
+
+def is_combined(event: Mapping[str, object]) -> bool:
+    """Return whether an Event counts others that had different messages."""
+    return _whole_message(event).startswith(COMBINED)
 
 
 def _whole_message(event: Mapping[str, object]) -> str:

@@ -7,7 +7,7 @@ import pty
 import re
 import signal
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from threading import Event
@@ -21,6 +21,7 @@ from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.errors import HostIOError
 from memqos_cli.plugin.main import run_plugin
+from tests.support.cases import CASES
 from tests.support.cluster import (
     TIERED,
     bind_shipped_roles,
@@ -378,8 +379,29 @@ def test_plan_treats_the_old_default_factor_as_unset(cluster: ControlPlane) -> N
     assert "throttling-factor" in [note["needs"] for note in result.json["notes"]]
 
 
-def test_doctor_reads_the_events_of_its_node_if_it_has_permission(
+Doctor = Callable[[str, str, Path], str]
+
+
+@pytest.fixture
+def doctor(
     cluster: ControlPlane, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Doctor:
+    """Return a function that runs doctor as a user, for a node whose files are in a snapshot."""
+    for name, value in cluster.environment.items():
+        monkeypatch.setenv(name, value)
+    reader = Mock(uid="reader")  # This cluster has no kubelet to run the pod.
+    monkeypatch.setattr("memqos_cli.plugin.inputs.reader_pod", lambda *_: nullcontext(reader))
+
+    def run(user: str, node: str, snapshot: Path) -> str:
+        reader.read_snapshot.return_value = gzip.decompress(snapshot.read_bytes())
+        run_plugin(f"doctor --node {node} -n memqos-reader --image x --context {user}".split())
+        return " ".join("".join(capsys.readouterr()).split())
+
+    return run
+
+
+def test_doctor_reads_the_events_of_its_node_if_it_has_permission(
+    cluster: ControlPlane, doctor: Doctor
 ) -> None:
     events = [
         eviction_event("shop/db-0", "node-1"),
@@ -387,25 +409,42 @@ def test_doctor_reads_the_events_of_its_node_if_it_has_permission(
         eviction_event("shop/db-2", ""),
     ]
     cluster.create_all("/api/v1/namespaces/shop/events", events)
-    for name, value in cluster.environment.items():
-        monkeypatch.setenv(name, value)
-    reader = Mock(uid="reader")  # This cluster has no kubelet to run the pod.
-    snapshot = gzip.decompress((EXAMPLES / "memory-qos.tar.gz").read_bytes())
-    reader.read_snapshot.return_value = snapshot
-    monkeypatch.setattr("memqos_cli.plugin.inputs.reader_pod", lambda *_: nullcontext(reader))
 
-    def doctor(user: str) -> str:
-        run_plugin(f"doctor --node node-1 -n memqos-reader --image x --context {user}".split())
-        return " ".join("".join(capsys.readouterr()).split())
-
-    permitted = doctor("viewer")
+    permitted = doctor("viewer", "node-1", EXAMPLES / "memory-qos.tar.gz")
     with restricted_to(cluster, "get,list", "nodes,pods"):
-        denied = doctor("restricted")
+        denied = doctor("restricted", "node-1", EXAMPLES / "memory-qos.tar.gz")
 
     assert set(re.findall(r"shop/db-\d", permitted)) == {"shop/db-0"}
     assert "list events" not in permitted
     assert "shop/db-0" not in denied
     assert denied.count("list events") == denied.count("permission to list events") == 1
+
+
+def test_doctor_blames_a_full_node_if_it_may_list_its_events(
+    cluster: ControlPlane, doctor: Doctor
+) -> None:
+    case = CASES / "doctor/node-wide-kill-of-a-job"
+    items = json.loads((case / "cluster.json").read_text())["items"]
+    for item in items:
+        del item["metadata"]["uid"], item["metadata"]["resourceVersion"]
+    (pod,) = (item for item in items if item["kind"] == "Pod")
+    (event,) = (item for item in items if item.get("reason") == "SystemOOM")
+    path = f"/api/v1/namespaces/shop/pods/{pod['metadata']['name']}"
+    cluster.call("PUT", f"{path}/status", create_pod(cluster, pod) | {"status": pod["status"]})
+    cluster.call("POST", "/api/v1/namespaces/default/events", event)
+
+    try:
+        permitted = doctor("viewer", "node-1", case / "node.tar.gz")
+        with restricted_to(cluster, "get,list", "nodes,pods"):
+            denied = doctor("restricted", "node-1", case / "node.tar.gz")
+    finally:
+        cluster.call("DELETE", f"{path}?gracePeriodSeconds=0")
+
+    assert "error[overcommitted] shop/report-hdth7" in permitted
+    assert "1 OOM kill" in permitted
+    assert "1536Mi" not in permitted
+    assert "error[process-memory] shop/report-hdth7" in denied
+    assert denied.count("permission to list events") == 1
 
 
 def test_list_killable_shows_nodes_and_a_total(cluster: ControlPlane) -> None:

@@ -99,20 +99,6 @@ def test_doctor_guide_finds_the_stalled_container(diagnose: str, tmp_path: Path)
     assert "error[livelock-suspected]" in output
 
 
-def test_kill_is_found_in_a_pod_list_without_the_kernel_log(tmp_path: Path) -> None:
-    pods = json.loads((NODE / "pods.json").read_text(encoding="utf-8"))
-    pod = pods["items"][0]
-    name = pod["spec"]["containers"][0]["name"]
-    killed = {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}
-    pod["status"]["containerStatuses"] = [{"name": name, "lastState": killed}]
-    (tmp_path / "pods.json").write_text(json.dumps(pods))
-    script = snippet("docs/explain-oom.md", "explain-oom pods.json")
-
-    output = run_shell(script, tmp_path, exit_code=1)
-
-    assert pod["metadata"]["name"] in output
-
-
 def test_saved_pods_and_events_show_an_evicted_pod_that_was_replaced(tmp_path: Path) -> None:
     case = CASES / "explain-oom/replaced-pod-is-only-in-events"
     lists = [json.loads((case / name).read_text()) for name in ("pods.json", "events.json")]

@@ -50,6 +50,7 @@ def eviction_event(path: str, node: str) -> dict[str, Any]:
         "kind": "Event",
         "metadata": {"namespace": namespace, "name": f"{name}.1"},
         "involvedObject": {"kind": "Pod", "namespace": namespace, "name": name, "uid": name},
+        "type": "Warning",
         "reason": "Evicted",
         "message": "The node was low on resource: memory. Threshold quantity: 100Mi, available: "
         "50Mi. Container app was using 900Mi, request is 32Mi, has larger consumption of memory. ",

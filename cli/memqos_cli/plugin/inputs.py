@@ -19,7 +19,7 @@ from memqos.base.wording import counted
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.sources.settings.configz import parse_configz
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
-from memqos.manifests.events import EVICTED
+from memqos.manifests.events import KILL_REASONS, SELECT_WARNINGS
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
@@ -109,7 +109,7 @@ def fetch_inputs(
     values += save(inputs.pods, "pods", _list_json(pods))
     if command == "doctor":
         try:
-            values += save(inputs.pods, "events", _list_json(_eviction_events(kubectl, name)))
+            values += save(inputs.pods, "events", _list_json(_kill_events(kubectl, name)))
         except MemqosError as error:
             # Without Events, doctor reports a skipped check that names the permission.
             message = f"cannot list events in all namespaces: {error}"
@@ -183,10 +183,13 @@ def _pods_on_node(kubectl: Kubectl, node: str) -> list[Any]:
         raise HostIOError(f"node {node}", message) from None
 
 
-def _eviction_events(kubectl: Kubectl, node: str) -> list[Any]:
-    """Return the Events of the pods that a node evicted. The API server cannot select by node."""
-    events = kubectl.items("events", "--all-namespaces", f"--field-selector=reason={EVICTED}")
-    return [event for event in events if event.get("source", {}).get("host") == node]
+def _kill_events(kubectl: Kubectl, node: str) -> list[Any]:
+    """Return the Events of a node's evictions and kills. The API server cannot select by node."""
+    return [
+        event
+        for event in kubectl.items("events", "--all-namespaces", SELECT_WARNINGS)
+        if event.get("reason") in KILL_REASONS and event.get("source", {}).get("host") == node
+    ]
 
 
 def _selected_pods(kubectl: Kubectl, arguments: PluginArguments, node: str) -> Iterator[Any]:

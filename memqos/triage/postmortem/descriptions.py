@@ -20,6 +20,11 @@ def describe_event(incident: Incident) -> str:
         return "kubelet did not admit the pod."
     if event.killer is Killer.KUBELET:
         return "kubelet evicted the pod."
+    if event.termination and event.termination.has_only_exit_code:
+        return (
+            f"{describe_termination(incident.subject, event.termination)} It is the likely victim "
+            "of an OOM kill that its node reported at that time."
+        )
     if event.termination:
         return describe_termination(incident.subject, event.termination)
     if event.killer is Killer.KERNEL:

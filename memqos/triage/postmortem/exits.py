@@ -28,11 +28,10 @@ _MAX_SECONDS_BEHIND_UTC = 12 * 3600
 
 def describe_exit(event: OOMEvent, source: str) -> Finding:
     """Report an exit with code 137, without a cause. `source` is the name of the log."""
-    end = f"exited with code 137 at {event.when}" if event.when else "exited with code 137"
     return Finding(
         rule=rules.EXIT_137,
         message=describe_termination(
-            f"container {event.container}", event.termination or Termination(), end
+            f"container {event.container}", event.termination or Termination(), event.when
         ),
         pod=f"Pod/{event.pod}",
         container=event.container,

@@ -88,9 +88,11 @@ def describe_outcome(group: KillGroup) -> str:
     event, count = group.example.event, _count(group)
     if event.eviction:
         return f"was {'rejected' if event.is_rejection else 'evicted'}{_times(count)}"
+    # Only the time links a pod to Talos' action, or an exit with code 137 to its node's Event.
+    is_exit = event.termination is not None and event.termination.has_only_exit_code
+    qualifier = "probably " if is_exit or (event.action and event.pod) else ""
     if event.killer is Killer.KERNEL:
-        return "was OOM-killed" if count == 1 else f"had {count} OOM kills"
-    qualifier = "probably " if event.action and event.pod else ""
+        return f"was {qualifier}OOM-killed" if count == 1 else f"{qualifier}had {count} OOM kills"
     return f"was {qualifier}OOM-killed{_times(count)} by {event.killer}"
 
 

@@ -1,7 +1,8 @@
-"""Pass the same Pods and Events as the log, in -f and in one file, and compare the answers."""
+"""Pass the records of real nodes in every mix and by every route, and compare the answers."""
 
 import json
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,12 @@ from tests.support.program import memqos
 pytestmark = pytest.mark.usefixtures("workstation")
 
 CAPTURES = CASES.parent / "inputs" / "real-records"
+MIXES = [
+    [log, *files]
+    for log in ("dmesg.txt", "kernel.log", "kubelet.log", "pods.json", "events.json")
+    for files in (["pods.json"], ["events.json"], ["pods.json", "events.json"])
+    if log not in files
+]
 Routes = Callable[[list[Any], list[Any]], Any]
 
 
@@ -49,6 +56,26 @@ def on_each_route(tmp_path: Path) -> Routes:
         return first
 
     return explain
+
+
+@cache
+def verdict(capture: str, log: str, *files: str) -> tuple[int, int]:
+    """Return the exit code, and the number of kills and evictions."""
+    options = [word for name in files for word in ("-f", CAPTURES / capture / name)]
+    result = memqos("explain-oom", CAPTURES / capture / log, *options, "-o", "json")
+    return result.code, len(result.json.get("kills", ()))
+
+
+@pytest.mark.parametrize("capture", ["healthy", "one-eviction", "node-out-of-memory"])
+@pytest.mark.parametrize("mix", MIXES, ids="+".join)
+def test_mix_loses_no_kill_of_its_files_and_invents_none(capture: str, mix: list[str]) -> None:
+    truth = json.loads((CAPTURES / capture / "truth.json").read_text())["count"]
+    codes, counts = zip(*(verdict(capture, name) for name in mix), strict=True)
+
+    code, count = verdict(capture, *mix)
+
+    assert max(counts) <= count <= truth
+    assert code == (1 if 1 in codes else 0)
 
 
 def eviction() -> Any:

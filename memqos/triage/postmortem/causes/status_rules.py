@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
@@ -20,13 +20,17 @@ from memqos.triage.postmortem.causes.remedies.evidence import collect_log
 from memqos.triage.postmortem.causes.remedies.files import recreate_pod
 from memqos.triage.postmortem.causes.remedies.processes import fit_runtime, resize_victim
 from memqos.triage.postmortem.causes.remedies.shortages import fit_pod_to_node
-from memqos.triage.postmortem.events import Killer, Termination
+from memqos.triage.postmortem.events import (
+    SAME_SHORTAGE_SECONDS,
+    KillCause,
+    Killer,
+    OOMEvent,
+    Termination,
+)
 
 
 # A runtime needs several MiB to start a container, so a limit above this leaves it ample room.
 _AMPLE_RUNTIME_BYTES = 32 << 20
-# Kills on one node that are at most this far apart probably have the same cause.
-_SAME_SHORTAGE_SECONDS = 5
 
 
 def diagnose_termination(incident: Incident) -> Finding | None:
@@ -35,17 +39,24 @@ def diagnose_termination(incident: Incident) -> Finding | None:
     if termination is None:
         return None
     advice: Advice | None
-    if incident.is_limit_above_node:
+    sign = incident.full_node_sign
+    if sign and sign.node_event_reason:
+        rule, advice = rules.OVERCOMMITTED, _investigate_full_node(incident)
+        evidence = (
+            f"The node ran out of memory. Within {SAME_SHORTAGE_SECONDS} seconds of this kill, "
+            f"the node reported a shortage in its {sign.node_event_reason} Event."
+        )
+    elif incident.is_limit_above_node:
         rule, advice = rules.OVERCOMMITTED, fit_pod_to_node(incident)
         evidence = "The node ran out of memory. The container's limit exceeds the node's size."
     elif incident.is_killed_from_outside and termination.has_limit is not False:
         advice = collect_log(incident)
         return diagnosis(rules.UNDETERMINED, rules.OUTSIDE_POD, advice, certain=False)
-    elif incident.unlimited_victim:
+    elif sign:
         rule, advice = rules.OVERCOMMITTED, fit_pod_to_node(incident)
         evidence = (
-            f"The node ran out of memory. Within {_SAME_SHORTAGE_SECONDS} seconds of this kill, a "
-            f"container of {incident.unlimited_victim} that has no memory limit was OOMKilled too."
+            f"The node ran out of memory. Within {SAME_SHORTAGE_SECONDS} seconds of this kill, a "
+            f"container of {sign.pod} that has no memory limit was OOMKilled too."
         )
     elif termination.is_during_start:
         rule, advice, evidence = _failed_start(incident)
@@ -54,8 +65,8 @@ def diagnose_termination(incident: Incident) -> Finding | None:
         if termination.may_be_resized:
             advice = only_if("Check whether the limit was raised after the kill. If not", advice)
         evidence = (
-            "The container or its pod reached its memory limit. The pod's status does not show "
-            "what used the memory."
+            "The container or its pod reached its memory limit. A node that runs out of memory "
+            "causes the same status."
         )
     elif termination.has_limit is False:
         rule, advice = rules.OVERCOMMITTED, fit_pod_to_node(incident)
@@ -73,31 +84,58 @@ def diagnose_termination(incident: Incident) -> Finding | None:
     return diagnosis(rule, evidence, advice, certain=False)
 
 
-def add_unlimited_victims(incidents: Sequence[Incident]) -> Iterator[Incident]:
-    """Link each kill of a container with a limit to a simultaneous kill of one without a limit.
+def diagnose_system_oom(incident: Incident) -> Finding | None:
+    """Return the likely cause of a kill that only kubelet's SystemOOM Event reports."""
+    if not incident.event.reports_full_node or incident.cause is not KillCause.NOT_LOGGED:
+        return None
+    evidence = "The node ran out of memory. kubelet reported the kill in a SystemOOM Event."
+    return diagnosis(rules.OVERCOMMITTED, evidence, collect_log(incident), certain=False)
+
+
+def add_full_node_signs(incidents: Sequence[Incident]) -> Iterator[Incident]:
+    """Link each kill in a status to a simultaneous record which suggests that its node was full.
 
     A status says OOMKilled whether a container reached its limit or the node ran out of memory.
-    Only the latter can kill a container that has neither its own limit nor a pod-level limit.
+    An Event of the node can show the latter. So can the kill of another container that has neither
+    its own limit nor a pod-level limit.
     """
-    victims = {}  # by node and second
+    records = [
+        record for item in incidents for record in (item.event, item.event.status) if record
+    ]
+    node_events = _by_nearby_second(record for record in records if record.reports_full_node)
+    unlimited_victims = _by_nearby_second(filter(_is_unlimited_victim, records))
     for incident in incidents:
-        status = incident.event.status or incident.event
-        is_unlimited = status.termination and status.termination.has_limit is False
-        if (
-            is_unlimited
-            and status.killer is Killer.KERNEL
-            and status.node
-            and (time := parse_timestamp(status.when))
-        ):
-            for offset in range(-_SAME_SHORTAGE_SECONDS, _SAME_SHORTAGE_SECONDS + 1):
-                victims[status.node, int(time) + offset] = status.pod
-    for incident in incidents:
-        event = incident.event
-        is_limited = event.termination and event.termination.has_limit
-        if is_limited and (time := parse_timestamp(event.when)):
-            yield evolve(incident, unlimited_victim=victims.get((event.node, int(time))))
-        else:
-            yield incident
+        event, sign = incident.event, None
+        if event.termination and (time := parse_timestamp(event.when)):
+            sign = node_events.get((event.node, int(time)))
+            if sign is None and event.termination.has_limit:
+                sign = unlimited_victims.get((event.node, int(time)))
+        yield evolve(incident, full_node_sign=sign) if sign else incident
+
+
+def _is_unlimited_victim(record: OOMEvent) -> bool:
+    is_unlimited = record.termination is not None and record.termination.has_limit is False
+    return is_unlimited and record.killer is Killer.KERNEL
+
+
+def _by_nearby_second(records: Iterable[OOMEvent]) -> dict[tuple[str, int], OOMEvent]:
+    """Index the records by their node, and by each second that is close to their time."""
+    index = {}
+    for record in records:
+        if record.node and (time := parse_timestamp(record.when)):
+            for offset in range(-SAME_SHORTAGE_SECONDS, SAME_SHORTAGE_SECONDS + 1):
+                index[record.node, int(time) + offset] = record
+    return index
+
+
+def _investigate_full_node(incident: Incident) -> Advice:
+    """Ask for the kernel log first, because a daemon can have filled the node."""
+    collect, resize = collect_log(incident), fit_pod_to_node(incident)
+    explanation = (
+        f"{collect.explanation} That log names what held the memory, which can be a daemon. "
+        f"{resize.explanation}"
+    )
+    return evolve(resize, explanation=explanation, steps=(*collect.steps, *resize.steps))
 
 
 def _failed_start(incident: Incident) -> tuple[Rule, Advice | None, str]:
@@ -127,12 +165,13 @@ def _lowest_limit(incident: Incident) -> int | None:
     return min((to_bytes(item.memory) for item in limits if item and item.memory), default=None)
 
 
-def describe_termination(
-    subject: str, termination: Termination, end: str = "was OOMKilled"
-) -> str:
+def describe_termination(subject: str, termination: Termination, when: str = "") -> str:
     """Describe a container's end in complete sentences. `subject` names the container."""
     if termination.is_during_start:
         return f"The container runtime was OOM-killed while it was starting {subject}."
+    end = "exited with code 137" if termination.has_only_exit_code else "was OOMKilled"
+    if when:
+        end += f" at {when}"
     if termination.lifetime_seconds is not None:
         end += f" after running for {describe_duration(termination.lifetime_seconds)}"
     text = f"{subject[:1].upper()}{subject[1:]} {end}."
