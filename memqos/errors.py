@@ -106,11 +106,18 @@ class RequestAboveDefaultLimitError(RequestAboveLimitError):
 
 
 class UnrenderedError(InputError):
-    """The input is a template or a patch, so it cannot be checked before it is rendered."""
+    """The input is a template, a patch or encrypted, so it cannot be checked as it is."""
 
 
 class TemplateError(UnrenderedError):
     """A value has an unexpanded variable or template."""
+
+
+class EncryptedError(UnrenderedError):
+    """SOPS has encrypted a value that memqos needs."""
+
+    def __init__(self, problem: str = "a value is encrypted", *, path: str | None = None) -> None:
+        super().__init__(f"{problem}; pass the output of 'sops -d'", path=path)
 
 
 class YAMLKeyError(InputError):

@@ -10,6 +10,7 @@ import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
+from typing import Any
 
 from memqos.base._util import parse_int
 from memqos.base.quantity import Quantity, parse_exact_quantity
@@ -45,6 +46,13 @@ def require_literal(value: object, path: str | None = None, *, hint: str = "") -
 def is_ciphertext(value: object) -> bool:
     """Return whether SOPS has encrypted a value, as in ``ENC[AES256_GCM,data:...]``."""
     return isinstance(value, str) and value.startswith("ENC[")
+
+
+def without_sops_metadata(document: Any) -> Any:
+    """Remove the key that SOPS adds to every document, even if it encrypts nothing in that one."""
+    if isinstance(lookup(document, "sops"), Mapping):
+        return {name: value for name, value in document.items() if name != "sops"}
+    return document
 
 
 def strings_in(value: object) -> Iterator[str]:

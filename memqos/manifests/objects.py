@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from memqos.errors import InputError
+from memqos.errors import EncryptedError, InputError
 from memqos.formats import fields
 
 
@@ -155,7 +155,7 @@ def _parse_object(data: object, path: str) -> APIObject:
         fix = f"pass the output of '{next(commands, 'kubectl get -o yaml')}'"
         raise InputError(f"not a Kubernetes object: {problem}; {fix}", path=path)
     if fields.is_ciphertext(kind):
-        raise InputError("the object is encrypted; pass the output of 'sops -d'", path=path)
+        raise EncryptedError("the object is encrypted", path=path)
     kind = fields.string(kind, f"{path}.kind")
     version = body.get("apiVersion")
     group = None

@@ -15,8 +15,8 @@ from typing import Any, Union
 from attrs import frozen
 
 from memqos.base.wording import nearest
-from memqos.errors import InputError
-from memqos.formats.fields import is_ciphertext, is_field_name, lookup
+from memqos.errors import EncryptedError, InputError
+from memqos.formats.fields import is_ciphertext, is_field_name, lookup, without_sops_metadata
 from memqos.formats.talos import active_resources, installer_tag, is_machine_resource
 from memqos.oom.config_fields import KIND, POLICY_FIELDS
 from memqos.oom.config_text import (
@@ -41,7 +41,6 @@ _PATCH_OWNERS = re.compile(r"Talos\w+|Cluster|ControlPlane|Workers|Machine")
 # A reference to a patch: `a/oom.yaml`, or `@./a/oom.yaml` in talhelper.
 _OOM_FILE_NAME = re.compile(r"@?\S{0,255}oom\S{0,255}\.ya?ml", re.IGNORECASE)
 _VERSION = re.compile(r"v?1\.[0-9]+(?:\.[0-9]+)?(?:-.+)?")  # `v1.12.3`, but not `${version}`
-_DECRYPT_HINT = "pass the output of 'sops -d'"
 
 
 @frozen(kw_only=True)
@@ -140,16 +139,13 @@ def _is_oom_config(document: object) -> bool:
 def _without_sops_metadata(document: Any) -> Any:
     """Return an OOMConfig as ``sops -d`` prints it, or raise InputError if that needs the key.
 
-    SOPS adds its metadata to every document of a file, even if it encrypts nothing in that one.
     The metadata must be removed before copies of an OOMConfig are compared.
     """
     if not _is_oom_config(document):
         return document
     if any(map(is_ciphertext, document.values())):
-        raise InputError(f"the {KIND} has an encrypted value; {_DECRYPT_HINT}")
-    if isinstance(document.get("sops"), Mapping):
-        return {name: value for name, value in document.items() if name != "sops"}
-    return document
+        raise EncryptedError(f"the {KIND} has an encrypted value")
+    return without_sops_metadata(document)
 
 
 def _is_machine_config(document: object) -> bool:
@@ -297,7 +293,7 @@ def _reject_wrong_kind(document: Mapping[Any, Any]) -> None:
     if is_ciphertext(kind):
         # By default, SOPS encrypts every value but no key, so only the keys show an OOMConfig.
         if present:
-            raise InputError(f"the {KIND} is encrypted; {_DECRYPT_HINT}")
+            raise EncryptedError(f"the {KIND} is encrypted")
         return
     spelling = str(kind).lower()
     if "oom" in spelling or nearest(spelling, [KIND.lower()], cutoff=0.8):
@@ -308,7 +304,7 @@ def _reject_wrong_kind(document: Mapping[Any, Any]) -> None:
 
 def _wrong_input_error(documents: Sequence[object]) -> InputError:
     if any(is_ciphertext(lookup(document, "kind")) for document in documents):
-        return InputError(f"the input is encrypted; {_DECRYPT_HINT}")
+        return EncryptedError("the input is encrypted")
     descriptions = [_describe(document) for document in documents if document is not None]
     contents = ", ".join(dict.fromkeys(descriptions)) or "nothing"
     return InputError(
