@@ -14,7 +14,7 @@ from typing import Any
 
 from memqos.base._util import parse_int
 from memqos.base.quantity import Quantity, parse_exact_quantity
-from memqos.errors import InputError, QuantityError, TemplateError
+from memqos.errors import EncryptedError, InputError, QuantityError, TemplateError
 
 
 #: The deepest nesting that a document may have.
@@ -37,7 +37,8 @@ def is_template(text: str) -> bool:
 
 
 def require_literal(value: object, path: str | None = None, *, hint: str = "") -> None:
-    """Raise InputError if any string in plain data contains a variable or template action."""
+    """Raise InputError if any string in plain data is encrypted, or has a variable or action."""
+    require_decrypted(value, path)
     if any(map(is_template, strings_in(value))):
         problem = "the value contains an unexpanded variable or template"
         raise TemplateError(f"{problem}; {hint}" if hint else problem, path=path)
@@ -46,6 +47,12 @@ def require_literal(value: object, path: str | None = None, *, hint: str = "") -
 def is_ciphertext(value: object) -> bool:
     """Return whether SOPS has encrypted a value, as in ``ENC[AES256_GCM,data:...]``."""
     return isinstance(value, str) and value.startswith("ENC[")
+
+
+def require_decrypted(value: object, path: str | None = None) -> None:
+    """Raise EncryptedError if SOPS has encrypted any string in plain data."""
+    if any(map(is_ciphertext, strings_in(value))):
+        raise EncryptedError(path=path)
 
 
 def without_sops_metadata(document: Any) -> Any:
@@ -187,6 +194,8 @@ def number_text(value: float) -> str:
 
 
 def _mismatch(value: object, expected: str, path: str, hint: str = "") -> InputError:
+    if is_ciphertext(value):
+        return EncryptedError(path=path)
     if isinstance(value, str) and is_template(value):
         return TemplateError(f"expected {expected}, got a string; {HELM_HINT}", path=path)
     return InputError(f"expected {expected}, got {_describe(value)}{hint}", path=path)

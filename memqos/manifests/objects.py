@@ -150,6 +150,7 @@ def _parse_object(data: object, path: str) -> APIObject:
     body = data if isinstance(data, dict) else {}
     kind = body.get("kind") or _infer_kind(body)
     if kind is None:
+        fields.require_decrypted(body, path)  # Once decrypted, a values file can be checked.
         problem = "missing kind" if isinstance(data, dict) else "expected a mapping"
         commands = (_RENDER_COMMANDS[key] for key in body if key in _RENDER_COMMANDS)
         fix = f"pass the output of '{next(commands, 'kubectl get -o yaml')}'"

@@ -21,7 +21,7 @@ from memqos.adapters.fs.files import (
     read_pieces,
     standard_input_head,
 )
-from memqos.errors import FileKind, MemqosError
+from memqos.errors import EncryptedError, FileKind, MemqosError
 from memqos.formats.compression import is_tar
 from memqos.formats.long_logs import shorten_log
 from memqos.kubelet.sources.files.loader import parse_fragment
@@ -138,6 +138,8 @@ def _recognize_text(text: bytes, name: str) -> tuple[FileKind, ...]:
     oom_config = (FileKind.OOM_CONFIG,) if b"OOMConfig" in kinds else ()
     try:
         config = parse_fragment(text, name)
+    except EncryptedError:
+        return ()  # It can have kubelet settings too, so do not advise leaving it out.
     except MemqosError:
         return oom_config
     # A Talos machine configuration is both.

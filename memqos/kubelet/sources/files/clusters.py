@@ -11,7 +11,7 @@ from attrs import evolve
 
 from memqos.base.versions import parse_kubelet_version
 from memqos.errors import InputError
-from memqos.formats.fields import lookup
+from memqos.formats.fields import lookup, require_decrypted
 from memqos.kubelet.sources.files.distribution_formats import (
     EKS_RESERVATIONS,
     is_foreign,
@@ -69,6 +69,7 @@ def stated_version(objects: Sequence[Field]) -> int | None:
     for item in objects:
         text = lookup(item.value, *_VERSION_FIELDS.get(str(item.value.get("kind")), ()))
         if isinstance(text, str):
+            require_decrypted(text)
             tag = text.partition("@")[0].rpartition(":")[2].removeprefix("stable-")
             with suppress(InputError):  # a variable, or a label such as "stable"
                 versions.add(parse_kubelet_version(tag))

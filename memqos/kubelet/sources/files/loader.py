@@ -115,7 +115,7 @@ def _read_argument(
     if not isinstance(config, Mapping):
         raise TypeError(f"{name} is of type {type(config).__name__}; expected text or a mapping")
     document = wrap_mapping(config, name)
-    documents = unwrap_talosctl([document])
+    documents = _unwrap([document])
     fragment = extract_settings(documents, follows_talos=follows_talos)
     if fragment is None and "kind" in config:
         raise InputError(f"{describe_unsupported([document])}. {CONFIGZ_HINT}")
@@ -187,7 +187,7 @@ def _parse_any_format(
     data: bytes, source: str, *, is_drop_in: bool, follows_talos: bool
 ) -> ConfigFragment:
     try:
-        documents = unwrap_talosctl(parse_documents(data, source))
+        documents = _unwrap(parse_documents(data, source))
     except InputError as error:
         return _parse_invalid_yaml(data, source, error, is_drop_in=is_drop_in)
     if config := extract_settings(documents, follows_talos=follows_talos):
@@ -197,6 +197,12 @@ def _parse_any_format(
     if config := _parse_text(data):  # A command line is also a valid YAML string.
         return config
     raise unsupported_file(documents, data)
+
+
+def _unwrap(documents: Sequence[Document]) -> list[Document]:
+    """Remove what SOPS and talosctl put around a configuration."""
+    plain = [evolve(item, data=fields.without_sops_metadata(item.data)) for item in documents]
+    return unwrap_talosctl(plain)
 
 
 def _parse_invalid_yaml(

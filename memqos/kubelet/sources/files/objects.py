@@ -94,6 +94,7 @@ def _objects_in(document: Document) -> list[Field]:
         return []
     root = Field(document.data, "$", document.locate)
     kind = document.data.get("kind")
+    fields.require_decrypted([kind, document.data.get("apiVersion")])  # They select the format.
     for key, name in _UNSUPPORTED_KEYS.items():
         if kind is None and key in document.data:
             raise InputError(f"{name} is not supported")
@@ -128,7 +129,7 @@ def _with_config_maps(
         keys = _KUBELET_KEYS if configs else _KUBELET_KEYS + _GENERIC_KEYS
         embedded = [config for item in config_maps for config in _extract_config_map(item, keys)]
         return configs + embedded
-    if any(item.get("data", "kubelet").value for item in config_maps):
+    if any(fields.lookup(item.value, "data", "kubelet") for item in config_maps):
         note = (
             "a ConfigMap with a kubelet key was ignored, "
             "because the file contains another kubelet configuration"

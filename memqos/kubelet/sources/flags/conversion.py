@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 
 from memqos.base.versions import REMOVED_FLAGS
 from memqos.base.wording import nearest
-from memqos.errors import InputError, UnrenderedError
+from memqos.errors import EncryptedError, InputError, UnrenderedError
 from memqos.formats.fields import is_field_name, is_template, require_literal
 from memqos.kubelet.config import FIELDS
 from memqos.kubelet.sources.field_names import flag_spelling, spelled_field
@@ -106,6 +106,8 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
             continue
         try:
             fields |= parse_flag(name, values)
+        except EncryptedError:
+            raise EncryptedError(f"the value of --{name} is encrypted") from None
         except UnrenderedError as error:  # The value may be valid once its template is rendered.
             raise InputError(f"--{name}: {error.message}") from None
         except InputError as error:

@@ -227,10 +227,12 @@ def _form_of(go_type: str) -> _Form | None:
 
 
 def _is_placeholder(value: object) -> bool:
-    """Return whether a value is a template, a patch directive or an object that is not JSON."""
+    """Return whether a value is a template, encrypted, a patch directive, or not JSON."""
+    if isinstance(value, str):
+        return fields.is_template(value) or fields.is_ciphertext(value)
     if isinstance(value, dict):
         return value.keys() == {"$patch"}
-    return type(value) not in _JSON_TYPES or (isinstance(value, str) and fields.is_template(value))
+    return type(value) not in _JSON_TYPES
 
 
 def _json_path(keys: tuple[object, ...]) -> str:
