@@ -150,7 +150,12 @@ class OutputReader:
             path: evolve(item, has_namespace=item.pod.namespace != "default")
             for path, item in manifests.definitions.items()
         }
-        manifests = evolve(manifests, definitions=definitions, templates=templates)
+        manifests = evolve(
+            manifests,
+            definitions=definitions,
+            limit_ranges_without_namespace=manifests.limit_range_names.get("default", ()),
+            templates=templates,
+        )
         return RenderedManifests(name, manifests, patches=())
 
     def _record_failure(self, target: Target, failure: Failure) -> None:

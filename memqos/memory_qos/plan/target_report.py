@@ -7,13 +7,13 @@ checked nothing at all must not look OK.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import evolve
 
 from memqos.base.wording import counted, format_names
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.manifests.rendering import PIPE_TO_PLAN, PIPE_TO_SAME_COMMAND
+from memqos.manifests.rendering import PIPE_TO_PLAN
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted
 from memqos.reporting.advice import MissingInput, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Note, Report
@@ -73,82 +73,44 @@ def _without_no_workloads_note(report: Report) -> Report:
 def unapplied_limit_ranges(
     targets: Mapping[str, ManifestSet], admitted: Mapping[str, Admitted]
 ) -> Report:
-    """Name the LimitRanges that `admit` did not apply to new pods, although a cluster might."""
-    names_by_namespace: dict[str, set[str]] = {}
-    for target in targets.values():
-        for namespace, names in target.limit_range_names.items():
-            names_by_namespace.setdefault(namespace, set()).update(names)
-    if not names_by_namespace:
-        return Report()
-    separate = _report_separate_targets(targets, admitted, names_by_namespace)
-    return separate + _report_missing_namespaces(targets, admitted, names_by_namespace)
+    """List the LimitRanges that `admit` did not apply to new pods, although a cluster might.
 
-
-def _report_separate_targets(
-    targets: Mapping[str, ManifestSet],
-    admitted: Mapping[str, Admitted],
-    names_by_namespace: Mapping[str, set[str]],
-) -> Report:
-    """Add a note if a target has new pods in the namespace of another target's LimitRange.
-
-    Such a LimitRange is not applied, because the other target can be for another cluster.
+    `admit` uses only a target's own LimitRanges, because another target can be for another
+    cluster. It also puts an object without a namespace in ``default``, whereas
+    ``helm install -n shop`` would put it in ``shop``.
     """
-    unapplied: set[str] = set()
-    affected_targets = set()
+    limit_ranges = {item for target in targets.values() for item in _limit_ranges(target)}
+    unapplied, workloads = set(), set()
     for target_name, target in targets.items():
-        workloads = admitted[target_name].workloads
-        namespaces = {item.pod.namespace for item in workloads if not item.is_stored}
-        for namespace in namespaces & names_by_namespace.keys():
-            own_names = target.limit_range_names.get(namespace, ())
-            for name in names_by_namespace[namespace].difference(own_names):
-                unapplied.add(f"{namespace}/{name}")
-                affected_targets.add(target_name or "the plain manifests")
+        for workload in admitted[target_name].workloads:
+            if workload.is_stored:
+                continue
+            pod = workload.pod
+            applied_names = target.limit_range_names.get(pod.namespace, ())
+            for namespace, name in limit_ranges:
+                if namespace in (None, pod.namespace):
+                    is_missed = name not in applied_names
+                else:
+                    is_missed = not workload.has_namespace
+                if is_missed:
+                    unapplied.add(f"{namespace}/{name}" if namespace else name)
+                    workloads.add(f"{pod.kind} {pod.name}")
     if not unapplied:
         return Report()
-    message = (
-        f"did not apply {counted(len(unapplied), 'LimitRange')} ({format_names(unapplied)}) "
-        f"to workloads that are rendered separately ({format_names(affected_targets)}). If "
-        f"they belong to the same cluster, render them together and {PIPE_TO_SAME_COMMAND}"
-    )
-    return Report(notes=[Note(message, is_essential=True)])
-
-
-def _report_missing_namespaces(
-    targets: Mapping[str, ManifestSet],
-    admitted: Mapping[str, Admitted],
-    names_by_namespace: Mapping[str, set[str]],
-) -> Report:
-    """Add a skipped check if only one of a workload and a LimitRange states its namespace.
-
-    memqos puts the other in ``default``, but ``helm install -n shop`` would put it in ``shop``.
-    """
-    outside_default = {
-        f"{namespace}/{name}"
-        for namespace, names in names_by_namespace.items()
-        for name in names
-        if namespace != "default"
-    }
-    unapplied: set[str] = set()
-    pods = []
-    for target_name, target in targets.items():
-        new_workloads = [item for item in admitted[target_name].workloads if not item.is_stored]
-        without_namespace = [item.pod for item in new_workloads if not item.has_namespace]
-        if without_namespace and outside_default:
-            unapplied.update(outside_default)
-            pods += without_namespace
-        in_namespace = [item.pod for item in new_workloads if item.pod.namespace != "default"]
-        if in_namespace and target.limit_ranges_without_namespace:
-            unapplied.update(target.limit_ranges_without_namespace)
-            pods += in_namespace
-    if not unapplied:
-        return Report()
-    workloads = {f"{pod.kind} {pod.name}" for pod in pods}
     phrase = (
         f"whether {format_names(workloads)} must satisfy "
-        f"{counted(len(unapplied), 'LimitRange')} ({format_names(unapplied)}), because a "
-        "namespace is missing"
+        f"{counted(len(unapplied), 'LimitRange')} ({format_names(unapplied)}), because they are "
+        "rendered separately or a namespace is missing"
     )
     return Report(
         skipped=[SkippedCheck("limit-ranges", MissingInput.NAMESPACES, phrase=phrase)],
         notes=[Note(f"did not check {phrase}", MissingInput.NAMESPACES, is_essential=True)],
     )
+
+
+def _limit_ranges(target: ManifestSet) -> Iterator[tuple[str | None, str]]:
+    """Yield the namespace that each LimitRange states, if any, and its name."""
+    for namespace, names in target.limit_range_names.items():
+        for name in names:
+            is_unstated = namespace == "default" and name in target.limit_ranges_without_namespace
+            yield None if is_unstated else namespace, name

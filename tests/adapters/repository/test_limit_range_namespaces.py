@@ -1,4 +1,4 @@
-"""A LimitRange is listed as not checked if a missing namespace keeps it from a workload."""
+"""A LimitRange is listed as not checked until it is applied, or is for another namespace."""
 
 from pathlib import Path
 
@@ -66,3 +66,51 @@ def test_following_the_hint_for_a_chart_applies_the_limit_range() -> None:
     result = memqos("plan-cgroups", "-", "ceiling.yaml", stdin=Path("../rendered.yaml"))
 
     assert (result.code, "LimitRange's max" in " ".join(result.out.split())) == (1, True)
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize(
+    ("workload", "limit_range", "expected"),
+    [
+        (web("shop"), ceiling("shop"), True),
+        (web("shop"), ceiling(""), True),
+        (web("shop"), ceiling("{{.Release.Namespace}}"), True),
+        (web(), ceiling(""), True),
+        (web("shop"), ceiling("billing"), False),
+    ],
+)
+def test_limit_range_of_a_separate_chart_is_listed_unless_it_is_for_another_namespace(
+    workload: str, limit_range: str, expected: bool
+) -> None:
+    write_files(
+        {"web.yaml": workload, "chart/Chart.yaml": CHART, "chart/templates/max.yaml": limit_range}
+    )
+
+    result = plan()
+
+    assert (result.code, is_listed(result)) == (0, expected)
+    assert is_listed(memqos("list-killable", ".", "-o", "json")) == expected
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_one_line_remains_until_the_last_step_of_the_hint() -> None:
+    write_files(
+        {
+            "shop/kustomization.yaml": "resources: [web.yaml]",
+            "platform/kustomization.yaml": "resources: [ceiling.yaml]",
+        }
+    )
+    for workload, limit_range in [("", ""), ("shop", ""), ("shop", "shop")]:
+        write_files(
+            {"shop/web.yaml": web(workload), "platform/ceiling.yaml": ceiling(limit_range)}
+        )
+        result = memqos("plan-cgroups", ".")
+        assert (result.code, result.out.count("must satisfy")) == (0, 1)
+        assert "LimitRange" not in result.err
+
+    run_shell("kustomize build shop > a.yaml; kustomize build platform > b.yaml", Path.cwd())
+    result = memqos("plan-cgroups", "a.yaml", "b.yaml", "-o", "json")
+
+    assert (result.code, is_listed(result)) == (1, False)
