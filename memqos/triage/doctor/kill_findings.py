@@ -133,8 +133,12 @@ def _update_further_cause(finding: Finding, group: _DatedGroup, audit: Audit | N
 
 
 def _with_merge_key(finding: Finding, kill: KillExplanation) -> Finding:
-    """Set `Finding.cause`, so that a report merges the findings with the same pod and code."""
-    return evolve(finding, cause=(kill.pod, finding.code) if kill.pod else None)
+    """Set `Finding.cause`, so that a report merges the findings with the same pod and cause."""
+    cause = str(finding.code)
+    if eviction := kill.event.eviction:
+        # Evictions share a code, but a full emptyDir and a lack of memory need different fixes.
+        cause += f" {eviction.reason or eviction.resource}"
+    return evolve(finding, cause=(kill.pod, cause) if kill.pod else None)
 
 
 def _with_enforced_reservation(

@@ -1,9 +1,11 @@
 """Tests for the severity and the order of a node's findings, as docs/doctor.md describes them."""
 
+import json
+
 import pytest
 from attrs import evolve
 
-from memqos import audit_cgroups
+from memqos import audit_cgroups, explain_oom
 from memqos.base.distributions import UPSTREAM
 from memqos.manifests.pod_spec import parse_pod
 from memqos.reporting.findings import Finding, Report, Rule, Severity
@@ -16,6 +18,7 @@ from memqos.triage.doctor.kill_analysis import NO_PODS_OF_NODE, KillRecords, ana
 from memqos.triage.doctor.kills import oom_area
 from memqos.triage.postmortem.report import explain_text
 from tests.support.audit_trees import tree
+from tests.support.cluster import eviction_event
 from tests.support.oom_logs import POD, cgroup_report, log_text, talos_kill_line
 
 
@@ -185,3 +188,29 @@ def test_summary_without_kills_names_both_sources_that_were_read() -> None:
     area = oom_area(analysis, Report(), None, node=None, names=None, now=None, uptime=600)
 
     assert "the kernel log or the pod list" in area.summary
+
+
+@pytest.mark.parametrize(
+    ("earlier", "count"),
+    [
+        ('Usage of EmptyDir volume "data" exceeds the limit "20Mi". ', 2),
+        ("The node was low on resource: ephemeral-storage. ", 2),
+        ("The node was low on resource: memory. ", 1),
+    ],
+)
+def test_evictions_of_one_pod_are_merged_only_if_they_have_the_same_cause(
+    earlier: str, count: int
+) -> None:
+    later = (
+        "The node was low on resource: memory. "
+        "Container db was using 800Mi, request is 128Mi, has larger consumption of memory. "
+    )
+    events = [eviction_event("shop/db-0", "node-1") for _ in range(2)]
+    for number, (event, message) in enumerate(zip(events, (earlier, later), strict=True)):
+        event["involvedObject"]["uid"] = f"uid-{number}"
+        event["message"] = message
+    analysis = explain_oom(json.dumps({"apiVersion": "v1", "kind": "List", "items": events}))
+
+    area = oom_area(analysis, Report(), None, node=None, names=None, now=None, uptime=0)
+
+    assert [item.code for item in area.report.findings] == ["eviction"] * count
