@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
+from memqos.base.distributions import TALOS
 from memqos.base.wording import format_names
 from memqos.formats.timestamps import parse_timestamp
 from memqos.placement.logs import missing_log
@@ -49,11 +50,21 @@ def unchecked_exits(log: ParsedLog, site: Site) -> Iterator[Note]:
             is_covered=_is_covered(event, log),
             has_kernel_log=bool(log.kernel_starts),
         ):
+            if _has_only_other_hosts(log, event.node) and site.distribution != TALOS:
+                request += (
+                    ". If the log that you passed is from that node under another host name, pass "
+                    "the output of dmesg instead, with only that node's pods"
+                )
             pods[event.node, request].add(event.pod or "")
     for (_, request), names in pods.items():
         yield Note(
             f"memqos cannot tell why {format_names(names, 3)} exited with code 137. {request}"
         )
+
+
+def _has_only_other_hosts(log: ParsedLog, node: str) -> bool:
+    hosts = log.kernel_starts
+    return bool(hosts) and all(host and not is_host_of(host, node) for host in hosts)
 
 
 def _is_covered(event: OOMEvent, log: ParsedLog) -> bool:

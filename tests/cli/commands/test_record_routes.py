@@ -155,3 +155,29 @@ def test_kill_of_the_runtime_in_an_event_gets_the_limit_of_its_pod(on_each_route
     pod["spec"]["containers"][0]["resources"] = {"limits": {"memory": "1Gi"}}
 
     assert [item["code"] for item in on_each_route([pod], [event])["findings"]] == ["tmpfs"]
+
+
+def test_kill_of_the_runtime_counts_after_an_earlier_run(on_each_route: Routes) -> None:
+    pod = items_of("healthy/pods.json")[0]
+    message = "container init was OOM-killed (memory limit too low?)"
+    pod["status"]["containerStatuses"][0].update(
+        state={"waiting": {"reason": "CreateContainerError", "message": message}},
+        lastState={"terminated": {"reason": "Error", "exitCode": 1}},
+    )
+
+    assert len(on_each_route([pod], items_of("healthy/events.json"))["kills"]) == 1
+
+
+def test_hint_for_an_exit_works_if_the_host_is_not_named_like_its_node() -> None:
+    pod = items_of("healthy/pods.json")[0]
+    pod["spec"]["nodeName"] = "i-0a1b2c3d"
+    ended = {"reason": "Error", "exitCode": 137, "finishedAt": "2027-01-03T23:00:00Z"}
+    pod["status"]["containerStatuses"][0]["lastState"] = {"terminated": ended}
+
+    journal, dmesg = (
+        explain_oom((CAPTURES / "healthy" / name).read_text(), [pod]).report
+        for name in ("kernel.log", "dmesg.txt")
+    )
+
+    assert (journal.status(), dmesg.status()) == ("UNKNOWN", "OK")
+    assert "dmesg" in journal.unchecked[0].message

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
 from memqos.base.duration import describe_duration
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted
-from memqos.formats.timestamps import parse_timestamp
 from memqos.manifests.pod import to_bytes
 from memqos.memory_qos.sizing import only_if
 from memqos.reporting.advice import Advice
@@ -24,9 +23,9 @@ from memqos.triage.postmortem.events import (
     SAME_SHORTAGE_SECONDS,
     KillCause,
     Killer,
-    OOMEvent,
     Termination,
 )
+from memqos.triage.postmortem.parsing.timeline import Timeline
 
 
 # A runtime needs several MiB to start a container, so a limit above this leaves it ample room.
@@ -99,33 +98,23 @@ def add_full_node_signs(incidents: Sequence[Incident]) -> Iterator[Incident]:
     An Event of the node can show the latter. So can the kill of another container that has neither
     its own limit nor a pod-level limit.
     """
-    records = [
-        record for item in incidents for record in (item.event, item.event.status) if record
-    ]
-    node_events = _by_nearby_second(record for record in records if record.reports_full_node)
-    unlimited_victims = _by_nearby_second(filter(_is_unlimited_victim, records))
+    node_events, unlimited_victims = Timeline(), Timeline()
+    for incident in incidents:
+        for record in filter(None, (incident.event, incident.event.status)):
+            is_unlimited = record.termination and record.termination.has_limit is False
+            if record.reports_full_node:
+                node_events.add(record, key=record.node)
+            elif is_unlimited and record.killer is Killer.KERNEL:
+                unlimited_victims.add(record, key=record.node)
     for incident in incidents:
         event, sign = incident.event, None
-        if event.termination and (time := parse_timestamp(event.when)):
-            sign = node_events.get((event.node, int(time)))
+        if event.termination and event.node:
+            sign = next(node_events.around(event, SAME_SHORTAGE_SECONDS, event.node), None)
             if sign is None and event.termination.has_limit:
-                sign = unlimited_victims.get((event.node, int(time)))
+                sign = next(
+                    unlimited_victims.around(event, SAME_SHORTAGE_SECONDS, event.node), None
+                )
         yield evolve(incident, full_node_sign=sign) if sign else incident
-
-
-def _is_unlimited_victim(record: OOMEvent) -> bool:
-    is_unlimited = record.termination is not None and record.termination.has_limit is False
-    return is_unlimited and record.killer is Killer.KERNEL
-
-
-def _by_nearby_second(records: Iterable[OOMEvent]) -> dict[tuple[str, int], OOMEvent]:
-    """Index the records by their node, and by each second that is close to their time."""
-    index = {}
-    for record in records:
-        if record.node and (time := parse_timestamp(record.when)):
-            for offset in range(-SAME_SHORTAGE_SECONDS, SAME_SHORTAGE_SECONDS + 1):
-                index[record.node, int(time) + offset] = record
-    return index
 
 
 def _investigate_full_node(incident: Incident) -> Advice:

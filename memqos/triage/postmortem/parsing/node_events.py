@@ -7,25 +7,23 @@ node and time.
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
 from memqos.manifests.events import OOM_KILLING, SYSTEM_OOM
+from memqos.manifests.owners import workload_name
 from memqos.triage.postmortem.events import SAME_SHORTAGE_SECONDS, Killer, OOMEvent
 from memqos.triage.postmortem.parsing.evictions import NodesByHost
-from memqos.triage.postmortem.parsing.log_times import seconds_between
-from memqos.triage.postmortem.parsing.timeline import Timeline
+from memqos.triage.postmortem.parsing.timeline import Timeline, nearest_first
 
 
 _NO_PID = 0
-
-
-class _Pair(NamedTuple):
-    end: OOMEvent  # from a container's status
-    node_event: OOMEvent
+# The kernel kills all processes of a container at once, but the detector can lag behind.
+_GROUP_KILL_SECONDS = 2
+# The labels of a node Event, apart from the name of its process.
+_ANY_VICTIM, _POSSIBLE_GROUP_MEMBER = object(), object()
 
 
 def merge_node_events(records: Iterable[OOMEvent]) -> list[OOMEvent]:
@@ -37,8 +35,7 @@ def merge_node_events(records: Iterable[OOMEvent]) -> list[OOMEvent]:
     for event in records:
         if not event.node_event_reason:
             continue
-        victim = event.victim
-        key = event.node, (victim.pid, victim.name) if victim else event.when
+        key = event.node, _process_of(event) or event.when
         first = merged.setdefault(key, event)
         if first.node_event_reason != event.node_event_reason:
             # The detector's Event has the kernel's words, and kubelet's marks the chosen victim.
@@ -47,8 +44,13 @@ def merge_node_events(records: Iterable[OOMEvent]) -> list[OOMEvent]:
     return list(merged.values())
 
 
+def _process_of(node_event: OOMEvent) -> tuple[int, str] | None:
+    victim = node_event.victim
+    return (victim.pid, victim.name) if victim else None
+
+
 def join_logged_kills(
-    logged: Sequence[OOMEvent], node_events: Iterable[OOMEvent], nodes: NodesByHost
+    logged: Sequence[OOMEvent], node_events: Sequence[OOMEvent], nodes: NodesByHost
 ) -> tuple[list[OOMEvent], list[OOMEvent]]:
     """Return a log's events, each with its node Event, and the node Events that the log lacks."""
     positions_by_pid = defaultdict(list)
@@ -61,9 +63,15 @@ def join_logged_kills(
                 positions_by_pid[_NO_PID].append(position)
 
     events, unlogged = list(logged), []
+    nodes_per_process = Counter(map(_process_of, node_events))
     for node_event in node_events:
         positions = positions_by_pid[node_event.victim.pid if node_event.victim else _NO_PID]
-        same = (n for n in reversed(positions) if _may_report(node_event, events[n], nodes))
+        is_unique = nodes_per_process[_process_of(node_event)] == 1
+        same = (
+            position
+            for position in reversed(positions)
+            if _may_report(node_event, logged[position], nodes, is_unique=is_unique)
+        )
         if (latest := next(same, None)) is None:
             unlogged.append(node_event)
         else:
@@ -71,14 +79,15 @@ def join_logged_kills(
     return events, unlogged
 
 
-def _may_report(node_event: OOMEvent, logged: OOMEvent, nodes: NodesByHost) -> bool:
+def _may_report(
+    node_event: OOMEvent, logged: OOMEvent, nodes: NodesByHost, *, is_unique: bool
+) -> bool:
     """Return whether a node Event can be from the node of a logged kill that has its PID."""
     if known_nodes := nodes.get(logged.node):
         return node_event.node in known_nodes
-    # The log's node is unknown, so the process must match too, and only one node can have it.
+    # The log's node is unknown, so the process must match too, and no other node may report it.
     names = {process.name for process in logged.processes}
-    has_same_victim = node_event.victim is not None and node_event.victim.name in names
-    return has_same_victim and (logged.status is None or logged.status.node == node_event.node)
+    return is_unique and node_event.victim is not None and node_event.victim.name in names
 
 
 def join_terminations(
@@ -90,51 +99,66 @@ def join_terminations(
     because containerd can miss the kernel's kill and record only ``Error``. So do the node Events
     without a container, such as that of a daemon which was killed in the same shortage.
     """
-    by_node = defaultdict(list)
+    if not node_events:
+        return list(events), list(exits)
+    candidates = Timeline()
     for node_event in node_events:
-        by_node[node_event.node].append(node_event)
-    timelines = {node: Timeline(items) for node, items in by_node.items()}
-    pairs = [
-        _Pair(end, node_event)
-        for end in (*events, *exits)
-        if end.termination and end.node in timelines
-        for node_event in timelines[end.node].around(end, SAME_SHORTAGE_SECONDS)
-    ]
-
-    joined = {}
+        for label in _labels(node_event):
+            candidates.add(node_event, key=(node_event.node, label))
     unpaired = {id(node_event): node_event.count for node_event in node_events}
-    for end, node_event in sorted(pairs, key=_likeliest_first):
-        if id(end) in joined or not unpaired[id(node_event)]:
+
+    joined, paired = {}, Timeline()
+    for end, label, offset in _likeliest_first(events, exits):
+        if id(end) in joined:
             continue
-        joined[id(end)] = evolve(end, killer=Killer.KERNEL, status=node_event)
-        unpaired[id(node_event)] -= 1
-        for other in timelines[end.node].around(end, SAME_SHORTAGE_SECONDS):
-            if _is_of_same_container(other, node_event):
-                unpaired[id(other)] = 0
+        waiting = candidates.at(end, offset, key=(end.node, label))
+        while waiting and not unpaired[id(waiting[-1])]:
+            waiting.pop()
+        if waiting:
+            node_event = waiting[-1]
+            unpaired[id(node_event)] -= 1
+            joined[id(end)] = evolve(end, killer=Killer.KERNEL, status=node_event)
+            paired.add(node_event, key=_container_key(node_event))
 
     kills = [joined.get(id(event), event) for event in events]
     kills += [joined[id(end)] for end in exits if id(end) in joined]
-    kills += [evolve(item, count=unpaired[id(item)]) for item in node_events if unpaired[id(item)]]
+    for node_event in node_events:
+        # The detector writes an Event for each process of a group kill.
+        same_container = paired.around(node_event, _GROUP_KILL_SECONDS, _container_key(node_event))
+        is_group_member = node_event.node_event_reason == OOM_KILLING and any(same_container)
+        if unpaired[id(node_event)] and not is_group_member:
+            kills.append(evolve(node_event, count=unpaired[id(node_event)]))
     return kills, [end for end in exits if id(end) not in joined]
 
 
-def _likeliest_first(pair: _Pair) -> tuple[bool, bool, bool, float]:
-    """Return a sort key for the containers and the node Events of one shortage."""
-    end, node_event = pair
-    may_be_no_victim = end.killer is Killer.UNKNOWN
+def _labels(node_event: OOMEvent) -> tuple[object, ...]:
+    """Return the labels by which `_likeliest_first` can ask for a node Event."""
     # On a full node, kubelet reports the chosen victim, and the detector all of its container.
-    may_be_group_member = node_event.node_event_reason == OOM_KILLING and not node_event.by_limit
-    has_other_name = not node_event.victim or node_event.victim.name != end.container
-    seconds_apart = abs(seconds_between(node_event.when, end.when) or 0)
-    return may_be_no_victim, may_be_group_member, has_other_name, seconds_apart
+    if node_event.node_event_reason == OOM_KILLING and not node_event.by_limit:
+        return (_POSSIBLE_GROUP_MEMBER,)
+    return (node_event.victim.name, _ANY_VICTIM) if node_event.victim else (_ANY_VICTIM,)
 
 
-def _is_of_same_container(other: OOMEvent, paired: OOMEvent) -> bool:
-    """Return whether the detector's Event is for another process of a paired Event's container.
+def _likeliest_first(
+    events: Sequence[OOMEvent], exits: Sequence[OOMEvent]
+) -> Iterator[tuple[OOMEvent, object, int]]:
+    """Yield each container with the label and the offset in seconds of an Event that would fit.
 
-    It writes one for each process of a group kill, and kubelet gives those the same score.
+    A shortage can have several victims, and an exit with code 137 need not be one of them.
     """
-    if other.node_event_reason != OOM_KILLING or not (other.victim and paired.victim):
-        return False
-    has_same_score = other.victim.oom_score_adj == paired.victim.oom_score_adj
-    return has_same_score and other.by_limit == paired.by_limit
+    for ends in ([event for event in events if event.termination], exits):
+        for labels in (
+            [end.container for end in ends],  # A program is often named like one of these two.
+            [workload_name(end.pod or "", end.owner).partition("/")[2] for end in ends],
+            [_ANY_VICTIM] * len(ends),
+            [_POSSIBLE_GROUP_MEMBER] * len(ends),
+        ):
+            for offset in nearest_first(SAME_SHORTAGE_SECONDS):
+                for end, label in zip(ends, labels):
+                    yield end, label, offset
+
+
+def _container_key(node_event: OOMEvent) -> Hashable:
+    """Return what the Events for all processes of a container have in common."""
+    score = node_event.victim.oom_score_adj if node_event.victim else None
+    return node_event.node, node_event.by_limit, score

@@ -2,10 +2,12 @@
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from memqos import explain_oom
+from memqos.formats.timestamps import parse_timestamp
 from memqos.triage.postmortem.parsing import node_events
 from tests.support.oom_logs import killed_pod, log_text, node_report
 
@@ -101,9 +103,11 @@ def test_event_that_quotes_a_limit_changes_no_advice(others: list[Any]) -> None:
     [
         [system_oom(-3, 7, "agent"), system_oom(-1)],
         [system_oom(0, 7, "agent"), system_oom(-1, name="app")],
+        [system_oom(0, 7, "agent"), system_oom(-1, name="web")],
         [detected(FULL, 7, "agent", score=0), system_oom(), detected(FULL)],
+        [detected(AT_LIMIT), detected(AT_LIMIT, 7, "agent") | {"lastTimestamp": at(3)}],
     ],
-    ids=["nearest", "name-of-container", "other-score"],
+    ids=["nearest", "name-of-container", "name-of-workload", "other-score", "later"],
 )
 def test_daemon_that_was_killed_in_the_same_shortage_is_reported(events: list[Any]) -> None:
     assert {name for name, _ in causes(ended(), *events)} == {"agent", "default/web"}
@@ -114,6 +118,14 @@ def test_one_event_explains_the_marked_container_and_not_an_exit_next_to_it() ->
 
     assert [kill.pod for kill in analysis.kills] == ["default/web"]
     assert [finding.pod for finding in analysis.exits] == ["Pod/default/probed"]
+
+
+def test_replicas_with_the_same_score_each_get_their_event() -> None:
+    exits = ended("a", "Error"), ended("b", "Error")
+
+    found = causes(*exits, detected(FULL, 7), detected(FULL, 8))
+
+    assert found == [("default/a", "overcommitted"), ("default/b", "overcommitted")]
 
 
 def test_no_victim_of_a_shortage_gets_a_higher_limit_if_an_event_is_missing() -> None:
@@ -159,7 +171,7 @@ def test_name_of_a_process_cannot_forge_its_pid() -> None:
     [
         ([system_oom(name="app")], 1),
         ([system_oom(name="other")], 2),
-        ([system_oom(name="app"), system_oom(name="app", node="other")], 2),
+        ([system_oom(name="app"), system_oom(name="app", node="other")], 3),
         ([event("SystemOOM", "System OOM encountered", 0, node) for node in "ab"], 3),
     ],
     ids=["same-process", "other-process", "two-nodes", "no-pid"],
@@ -174,8 +186,21 @@ def test_log_of_an_unknown_node_stands_only_for_its_own_victim(
 
 def test_events_are_not_compared_with_each_other(monkeypatch: pytest.MonkeyPatch) -> None:
     compared = []
-    monkeypatch.setattr(node_events, "_may_report", lambda *pair: compared.append(pair))
+    monkeypatch.setattr(node_events, "_may_report", lambda *pair, **_: compared.append(pair))
     events = [system_oom(pid=pid) for pid in range(1, 301)]
 
     assert len(causes(*events, log=log_text(node_report(7000)))) == 301
     assert len(compared) == 1
+
+
+def test_containers_are_not_compared_with_each_event(monkeypatch: pytest.MonkeyPatch) -> None:
+    parse = Mock(wraps=parse_timestamp)
+    monkeypatch.setattr("memqos.triage.postmortem.parsing.timeline.parse_timestamp", parse)
+
+    def lookups(count: int) -> int:
+        parse.reset_mock()
+        pods = [ended(f"web{number}") for number in range(count)]
+        assert len(causes(*pods, *(system_oom(pid=pid + 1) for pid in range(count)))) == count
+        return parse.call_count
+
+    assert 0 < lookups(100) <= 2 * lookups(50)
