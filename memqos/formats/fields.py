@@ -39,6 +39,11 @@ def is_template(text: str) -> bool:
 def require_literal(value: object, path: str | None = None, *, hint: str = "") -> None:
     """Raise InputError if any string in plain data is encrypted, or has a variable or action."""
     require_decrypted(value, path)
+    require_expanded(value, path, hint=hint)
+
+
+def require_expanded(value: object, path: str | None = None, *, hint: str = "") -> None:
+    """Raise TemplateError if any string in plain data contains a variable or template action."""
     if any(map(is_template, strings_in(value))):
         problem = "the value contains an unexpanded variable or template"
         raise TemplateError(f"{problem}; {hint}" if hint else problem, path=path)

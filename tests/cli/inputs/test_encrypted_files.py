@@ -5,13 +5,15 @@ from pathlib import Path
 
 import pytest
 
+from memqos import parse_kubelet
+from memqos.errors import InputError
 from tests.support.program import memqos
 from tests.support.repositories import deployment, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")
 
-NODE = Path(__file__).parents[3] / "examples" / "worker-1"
+NODE = Path(__file__).parents[3] / "examples" / "worker-1" / "rebooted"
 SECRET = '"ENC[AES256_GCM,data:k/u8L9c=,iv:ZeR85tnK,tag:fDIybDCc,type:str]"'
 SOPS = f"\nsops: {{mac: {SECRET}, version: 3.13.1}}\n"
 KUBELET = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
@@ -50,12 +52,23 @@ def test_kubelet_configuration_with_a_needed_value_encrypted_is_refused(text: st
     assert result.err.endswith("is encrypted; pass the output of 'sops -d'\n")
 
 
-def test_encrypted_variable_that_can_hold_flags_is_refused() -> None:
-    write_files({"a.env": f"KUBELET_ARGS=--max-pods=9\nKUBELET_OPTIONS={SECRET}\n"})
+def test_mapping_with_an_encrypted_setting_is_refused() -> None:
+    with pytest.raises(InputError, match="sops -d"):
+        parse_kubelet({"kubeReserved": {"memory": SECRET.strip('"')}})
+
+
+def test_encrypted_variable_whose_name_promises_flags_is_refused() -> None:
+    write_files({"a.env": f"KUBELET_ARGS=--max-pods=9\nKUBELET_OPTS={SECRET}\n"})
 
     result = memqos("plan-cgroups", "--kubelet-config", "a.env")
 
     assert (result.code, "sops -d" in result.err) == (3, True)
+
+
+def test_other_encrypted_variable_is_ignored() -> None:
+    write_files({"a.env": f"KUBELET_ARGS=--max-pods=9\nKUBELET_TOKEN={SECRET}\n"})
+
+    assert memqos("plan-cgroups", "--kubelet-config", "a.env").code == 0
 
 
 @pytest.mark.parametrize(
@@ -84,11 +97,30 @@ def test_encrypted_number_is_refused_against_a_node() -> None:
     assert (result.code, "sops -d" in result.out + result.err) == (3, True)
 
 
-def test_file_that_is_still_encrypted_on_the_node_fails() -> None:
-    shutil.copytree(NODE, "node", symlinks=True)
-    save("node/var/lib/kubelet/config.yaml", "apiVersion: @\nkind: @\nkubeReserved: {memory: @}")
+def test_plain_mistake_beside_an_encrypted_string_fails_against_a_node() -> None:
+    file = save("a.yaml", KUBELET + "maxPods: ten\nproviderID: @")
 
-    assert memqos("validate-checkpoint", "--root", "node").code == 1
+    result = memqos("validate-checkpoint", "--root", NODE, "--kubelet-config", file)
+
+    assert (result.code, "maxPods is a string" in result.out) == (1, True)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "apiVersion: @\nkind: @\nkubeReserved: {memory: @}",
+        KUBELET + "kubeReserved: {memory: @}",
+        KUBELET + "evictionHard: {memory.available: @}",
+        KUBELET + "memoryManagerPolicy: @",
+    ],
+)
+def test_file_that_is_still_encrypted_on_the_node_fails(text: str) -> None:
+    shutil.copytree(NODE, "node", symlinks=True)
+    save("node/var/lib/kubelet/config.yaml", text)
+
+    result = memqos("validate-checkpoint", "--root", "node")
+
+    assert (result.code, "config.yaml:" in result.out) == (1, True)
 
 
 @pytest.mark.parametrize(

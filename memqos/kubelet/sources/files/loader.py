@@ -18,7 +18,7 @@ from attrs import evolve
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
-from memqos.kubelet.config import KubeletConfig, with_source
+from memqos.kubelet.config import FIELDS, KubeletConfig, with_source
 from memqos.kubelet.sources.files.objects import extract_settings
 from memqos.kubelet.sources.files.refusals import (
     describe_unsupported,
@@ -120,6 +120,7 @@ def _read_argument(
     if fragment is None and "kind" in config:
         raise InputError(f"{describe_unsupported([document])}. {CONFIGZ_HINT}")
     if fragment is None:  # The mapping holds the fields themselves.
+        fields.require_decrypted([document.data.get(field) for field in FIELDS])
         fragment = ConfigFragment(fields=document.data)
     return _with_unread(fragment, documents), "mapping"
 

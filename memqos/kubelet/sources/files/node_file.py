@@ -39,7 +39,7 @@ _KUBELET_REJECTIONS: Final = (DuplicateKeyError, JSONSyntaxError, YAMLKeyError, 
 
 
 def parse_node_file(
-    data: bytes, file: str, *, is_drop_in: bool, is_guessed: bool = False
+    data: bytes, file: str, *, is_drop_in: bool, is_guessed: bool = False, is_passed: bool = False
 ) -> ConfigFragment:
     """Return the settings in a file that kubelet loads, and the faults that make kubelet exit.
 
@@ -49,6 +49,7 @@ def parse_node_file(
         is_drop_in: Whether kubelet reads the file as a drop-in.
         is_guessed: Whether only the file's location suggests that kubelet loads it. A kubeconfig
             or a saved configz is then read like a file that the user passed.
+        is_passed: Whether the user passed the file, which can still be decrypted for the node.
 
     Raises:
         InputError: memqos cannot read the file, although kubelet might.
@@ -76,7 +77,9 @@ def parse_node_file(
     # kubelet decodes a main JSON file directly, so it rejects 110.0 for an integer. YAML and
     # drop-ins are first written out as JSON, which turns that number into 110.
     keeps_decimals = is_json and not is_drop_in
-    decoding = Decoding(is_patch=is_drop_in, is_on_node=True, keeps_decimals=keeps_decimals)
+    decoding = Decoding(
+        is_patch=is_drop_in, is_on_node=True, keeps_decimals=keeps_decimals, is_passed=is_passed
+    )
     config = check_types(config, file, decoding)
     if config.fatal_faults:
         return config

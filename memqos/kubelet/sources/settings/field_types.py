@@ -15,7 +15,7 @@ from attrs import Factory, define, evolve
 from memqos.base._util import parse_int
 from memqos.base.duration import parse_duration
 from memqos.base.quantity import parse_exact_quantity
-from memqos.errors import InputError
+from memqos.errors import EncryptedError, InputError
 from memqos.formats import fields
 from memqos.kubelet.config import FIELDS
 from memqos.kubelet.faults import OLDEST_DECODER, DecodeFault
@@ -118,11 +118,14 @@ class Decoding(NamedTuple):
         is_on_node: Whether kubelet reads the file as it is. Other files can hold templates and
             patch directives, which a tool replaces.
         keeps_decimals: Whether a number such as ``1.0`` is decoded as written, instead of as 1.
+        is_passed: Whether the user passed the file in place of the node's own. An encrypted number
+            is then a string only until the file is decrypted, so it raises EncryptedError.
     """
 
     is_patch: bool
     is_on_node: bool = False
     keeps_decimals: bool = False
+    is_passed: bool = False
 
 
 @cache
@@ -164,7 +167,10 @@ class _Walker:
         if isinstance(value, float) and value.is_integer() and not self.decoding.keeps_decimals:
             value = value if float in form.json_types else int(value)
         if type(value) not in form.json_types or not form.accepts(value):
-            self.faults.append(self._fault(value, form, keys, minor))
+            fault = self._fault(value, form, keys, minor)
+            if self.decoding.is_passed and fields.is_ciphertext(value):
+                raise EncryptedError().locate(source=self.file, line=fault.line)
+            self.faults.append(fault)
             # The value becomes null, so that memqos can still parse the other settings. Inside a
             # field that older kubelets lack, the fault is not reported for those versions. Keep
             # the value there, so that any error from parsing it describes what the user wrote.
