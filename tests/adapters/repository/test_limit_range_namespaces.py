@@ -68,6 +68,15 @@ def test_following_the_hint_for_a_chart_applies_the_limit_range() -> None:
     assert (result.code, "LimitRange's max" in " ".join(result.out.split())) == (1, True)
 
 
+def test_hint_says_what_to_render_and_with_which_values_files() -> None:
+    write_files({"web.yaml": web(), "ceiling.yaml": ceiling("shop")})
+
+    screen = " ".join(memqos("plan-cgroups", ".").out.split())
+
+    assert "render everything that you deploy to one cluster" in screen
+    assert "the values files that each chart is deployed with" in screen
+
+
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 @pytest.mark.parametrize(
