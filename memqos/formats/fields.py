@@ -54,9 +54,14 @@ def is_ciphertext(value: object) -> bool:
     return isinstance(value, str) and value.startswith("ENC[")
 
 
+def has_ciphertext(value: object) -> bool:
+    """Return whether SOPS has encrypted any string in plain data."""
+    return any(map(is_ciphertext, strings_in(value)))
+
+
 def require_decrypted(value: object, path: str | None = None) -> None:
     """Raise EncryptedError if SOPS has encrypted any string in plain data."""
-    if any(map(is_ciphertext, strings_in(value))):
+    if has_ciphertext(value):
         raise EncryptedError(path=path)
 
 

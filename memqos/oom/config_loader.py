@@ -103,7 +103,7 @@ def find_configs(source: _Source, *, is_machine_config: bool = False) -> list[Ma
     Raises:
         InputError: An OOMConfig is missing or encrypted, or differs between nodes or patches.
     """
-    documents = list(map(_without_sops_metadata, _to_documents(source)))
+    documents = list(map(_require_plain_oom_config, _to_documents(source)))
     top_level = [document for document in documents if not is_machine_resource(document)]
     candidates = top_level + _embedded_patches(documents) + _first_node_documents(documents)
 
@@ -136,7 +136,7 @@ def _is_oom_config(document: object) -> bool:
     return isinstance(document, dict) and document.get("kind") == KIND
 
 
-def _without_sops_metadata(document: Any) -> Any:
+def _require_plain_oom_config(document: Any) -> Any:
     """Return an OOMConfig as ``sops -d`` prints it, or raise InputError if that needs the key.
 
     The metadata must be removed before copies of an OOMConfig are compared.
@@ -174,7 +174,7 @@ def _embedded_patches(documents: Sequence[object]) -> list[object]:
         is_list_of_patches = isinstance(owner, list)
         found = _search_patches(owner, in_patch=is_list_of_patches)
         # The search also yields a top-level OOMConfig itself, which the caller already has.
-        patches += [_without_sops_metadata(patch) for patch in found if patch is not owner]
+        patches += [_require_plain_oom_config(patch) for patch in found if patch is not owner]
 
     # A file can repeat one OOMConfig for several nodes, or also have it at the top level. Two
     # OOMConfigs would be rejected as duplicates, so only one copy may remain in all.
@@ -243,7 +243,7 @@ def _documents_by_node(documents: Sequence[object]) -> dict[str, list[object]]:
     for node, index in active_resources(documents).items():
         spec = lookup(documents[index], "spec")
         embedded = parse_strictly(spec) if isinstance(spec, str) else [spec]
-        nodes[node] = list(map(_without_sops_metadata, embedded))
+        nodes[node] = list(map(_require_plain_oom_config, embedded))
     return nodes
 
 

@@ -89,6 +89,8 @@ def unapplied_limit_ranges(
             applied_names = target.limit_range_names.get(pod.namespace, ())
             for namespace, name in limit_ranges:
                 if namespace in (None, pod.namespace):
+                    # Overlays often each have a copy of one LimitRange. If the target has its
+                    # own of this name, that one was applied, so the copies are not listed.
                     is_missed = name not in applied_names
                 else:
                     is_missed = not workload.has_namespace
