@@ -122,6 +122,21 @@ def test_kill_in_a_pod_with_a_masked_name_is_not_ok(name: str) -> None:
     assert memqos("explain-oom", "-", stdin=text.encode()).code == 3
 
 
+@pytest.mark.parametrize(
+    "other",
+    [
+        "web-1   0/1   OOMKilled   0   5m",
+        '{"message": "container died", "status": "OOMKilled"}',
+        '[{"message": "hello"}, {"reason": "Evicted", "message": "The pod had to go."}]',
+    ],
+    ids=["table", "record", "array"],
+)
+def test_healthy_pods_hide_no_sign_of_a_kill_in_the_rest_of_the_file(other: str) -> None:
+    text = f"{json.dumps(as_list(items_of('healthy/pods.json')))}\n{other}\n"
+
+    assert memqos("explain-oom", "-", stdin=text.encode()).code == 3
+
+
 def test_eviction_with_an_unknown_message_is_named(on_each_route: Routes) -> None:
     unknown = eviction() | {"message": "The pod had to go."}
 
