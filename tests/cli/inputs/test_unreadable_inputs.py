@@ -157,6 +157,8 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
         "talos-patch-appends-lists",
     ):
         return  # Without one of the files, the command checks another, valid configuration.
+    if directory.name in ("events-alone-beside-dmesg", "moved-pod-hides-its-eviction"):
+        return  # Without -f, the OK is only about the log, which its first line says.
     for index, option in enumerate(arguments[:-1]):
         # Without --root, a command reads this machine. --diff asks a different question.
         if (

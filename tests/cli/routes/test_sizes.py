@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from memqos.base.quantity import NANO, parse_exact_quantity
+from memqos.manifests.owners import workload_name
 from tests.support.case_objects import as_list, objects_in
 from tests.support.cases import case_directories, load_case
 from tests.support.program import memqos
@@ -93,7 +94,8 @@ def after_rollout(objects: list[Any], field: EditedField, advised: int) -> Itera
         "limits": {"memory": str(3 * advised)},
     }
     generated = DEPLOYMENT_POD.fullmatch(field.pod)
-    deployment = generated[1] if generated else field.pod
+    # An Event has no owner, so memqos takes db-0 for a pod of the workload db.
+    deployment = generated[1] if generated else workload_name(field.pod)
     metadata = {
         "namespace": field.namespace,
         "name": f"{deployment}-zzzzzzzzz-zzzzz",
