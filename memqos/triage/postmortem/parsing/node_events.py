@@ -20,7 +20,7 @@ from memqos.triage.postmortem.parsing.timeline import Timeline, nearest_first
 
 
 _NO_PID = 0
-# The kernel kills all processes of a container at once, but the detector can lag behind.
+# The kernel kills all processes of a container at once. This margin is not a measured delay.
 _GROUP_KILL_SECONDS = 2
 # The labels of a node Event, apart from the name of its process.
 _ANY_VICTIM, _POSSIBLE_GROUP_MEMBER = object(), object()
@@ -111,6 +111,7 @@ def join_terminations(
     for end, label, offset in _likeliest_first(events, exits):
         if id(end) in joined:
             continue
+        # Removing the used Events from the index keeps this linear if many have the same time.
         waiting = candidates.at(end, offset, key=(end.node, label))
         while waiting and not unpaired[id(waiting[-1])]:
             waiting.pop()
@@ -159,6 +160,6 @@ def _likeliest_first(
 
 
 def _container_key(node_event: OOMEvent) -> Hashable:
-    """Return what the Events for all processes of a container have in common."""
+    """Return what the Events for the processes of one container normally have in common."""
     score = node_event.victim.oom_score_adj if node_event.victim else None
     return node_event.node, node_event.by_limit, score
