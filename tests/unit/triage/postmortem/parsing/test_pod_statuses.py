@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from memqos.errors import InputError
 from memqos.manifests.clients import as_documents
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Entry, ReadOptions, read_manifests
@@ -42,6 +43,10 @@ EVICTIONS = [
     for minute, uid in enumerate(["a", "b", UID])
 ]
 SYSTEM_OOM = event("SystemOOM", "System OOM encountered, victim process: app, pid: 8")
+WORKFLOW_KILL = event("WorkflowNodeFailed", "OOMKilled (exit code 137)", name="etl") | {
+    "type": "Warning",
+    "reportingComponent": "workflow-controller",
+}
 
 
 def journal(host: str) -> str:
@@ -101,6 +106,22 @@ def test_event_of_a_node_adds_only_a_kill_that_the_log_lacks(item: Any, count: i
 )
 def test_only_events_about_the_memory_of_this_node_count(item: Any, status: str) -> None:
     assert explain(journal("node"), [HEALTHY, item]).report.status() == status
+
+
+def test_warning_of_another_component_about_a_kill_prevents_an_ok() -> None:
+    with pytest.raises(InputError, match="default/etl"):
+        explain(json.dumps(WORKFLOW_KILL), [HEALTHY])
+
+
+def test_warning_of_another_component_does_not_hide_a_kill_in_the_pod_list() -> None:
+    analysis = explain(json.dumps(WORKFLOW_KILL), [killed_pod("etl")])
+
+    assert [kill.pod for kill in analysis.events] == ["default/etl"]
+
+
+@pytest.mark.parametrize("change", [{"type": "Normal"}, {"reportingComponent": "kubelet"}])
+def test_normal_event_or_output_of_a_probe_reports_no_kill(change: dict[str, str]) -> None:
+    assert explain(json.dumps(WORKFLOW_KILL | change), [HEALTHY]).report.status() == "OK"
 
 
 @pytest.mark.parametrize(
