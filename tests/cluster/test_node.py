@@ -225,3 +225,24 @@ def test_rollback_check_lists_the_values_of_a_running_pod(control_plane: Control
     }
     assert result.code == 1
     assert ("memory.min", str(32 * MIB)) in stale
+
+
+def test_debug_pod_saves_the_whole_kernel_log(
+    control_plane: ControlPlane, node: GuestNode, tmp_path: Path
+) -> None:
+    # The node cannot pull images, and under emulation a pod can outlast kubectl's default timeout.
+    script = (
+        snippet("docs/explain-oom.md", "kubectl debug")
+        .replace("NODE", "node-1")
+        .replace("busybox:1.37 -- ", "memqos.example/busybox:1 -- /busybox ")
+        .replace("kubectl wait", f"kubectl wait --timeout={NODE_TIMEOUT_SECONDS}s")
+    )
+    save_objects = snippet("docs/explain-oom.md", "> cluster.json")
+    log_before = node.shell("busybox dmesg")
+
+    output = run_shell(save_objects + script, tmp_path, control_plane.environment)
+
+    assert "Linux version" in log_before
+    assert (tmp_path / "dmesg.txt").read_text().startswith(log_before)
+    assert verdicts(output) == ["OK", "OK"]
+    assert control_plane.call("GET", "/api/v1/namespaces/kube-system/pods")["items"] == []
