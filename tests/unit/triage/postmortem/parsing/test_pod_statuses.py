@@ -119,6 +119,16 @@ def test_warning_of_another_component_does_not_hide_a_kill_in_the_pod_list() -> 
     assert [kill.pod for kill in analysis.events] == ["default/etl"]
 
 
+def test_warning_of_another_component_does_not_hide_an_exit_with_code_137() -> None:
+    pod = killed_pod("etl")
+    pod["status"]["containerStatuses"][0]["lastState"]["terminated"]["reason"] = "Error"
+
+    report = explain(json.dumps(WORKFLOW_KILL), [pod]).report
+
+    assert report.status() == "UNKNOWN"
+    assert [finding.code for finding in report.findings] == ["exit-137"]
+
+
 @pytest.mark.parametrize("change", [{"type": "Normal"}, {"reportingComponent": "kubelet"}])
 def test_normal_event_or_output_of_a_probe_reports_no_kill(change: dict[str, str]) -> None:
     assert explain(json.dumps(WORKFLOW_KILL | change), [HEALTHY]).report.status() == "OK"
