@@ -214,7 +214,7 @@ def test_limit_is_not_doubled_below_the_earlier_usage_of_its_workload(
     assert ("2.0Gi" in kill.diagnoses[0].advice.explanation) is (is_certain is not None)
 
 
-@pytest.mark.parametrize("name", ["java", "python3.12"])
+@pytest.mark.parametrize("name", ["java", "python3.12", "exe", "gvisor_sentry"])
 @pytest.mark.parametrize(("pod_names", "groups"), [({}, 2), ({B: "a/web"}, 2), (REPLICAS, 1)])
 def test_name_of_a_runtime_alone_does_not_make_two_pods_one_leak(
     name: str, pod_names: dict[str, str], groups: int
