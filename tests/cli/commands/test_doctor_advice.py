@@ -16,6 +16,8 @@ from memqos.memory_qos.canary.report import measure_events
 from memqos.memory_qos.inputs import pods_to_audit
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
+from tests.support.kubelet_files import make_node, static_config
+from tests.support.nodes import write_files
 from tests.support.program import memqos
 
 
@@ -541,3 +543,18 @@ def test_stall_gets_no_limit_above_the_memory_of_all_pods() -> None:
     advice = findings("doctor", "node", "-f", PODS)["livelock-suspected"]["advice"]
 
     assert "257Mi" not in advice["explanation"]
+
+
+def test_switch_to_cgroup_v2_warns_about_old_versions_of_java_and_node_js() -> None:
+    """The versions are from Kubernetes' page "About cgroup v2"."""
+    make_node(Path("node"), [static_config()])
+    cgroup_v1 = {
+        "proc/1/mounts": "cgroup /sys/fs/cgroup/memory cgroup rw,memory 0 0\n",
+        "sys/fs/cgroup/memory/memory.limit_in_bytes": "1\n",
+    }
+    write_files(Path("node"), cgroup_v1)
+
+    cautions = " ".join(findings("doctor", "node")["cgroup-v1"]["advice"]["sideEffects"])
+
+    assert memqos("doctor", "node").code == 0
+    assert re.search(r"Java 8u372.*11\.0\.16.*15.*Node\.js 20\.3", cautions)
