@@ -1,5 +1,6 @@
 """An unknown field of a kubelet configuration is a finding if it resembles a modeled one."""
 
+import json
 import shutil
 from pathlib import Path
 
@@ -8,6 +9,8 @@ import pytest
 from memqos.base.versions import NEWEST_KUBELET
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
+from tests.support.kubelet_files import make_node, static_config
+from tests.support.nodes import validate
 from tests.support.program import memqos
 
 
@@ -125,6 +128,21 @@ def test_checkpoint_of_a_node_only_warns(config: Path) -> None:
     config.rename(root / "var/lib/kubelet/config.yaml")
 
     assert severities("validate-checkpoint", "--root", root) == ["warning"]
+
+
+def test_fix_asks_for_a_check_because_the_corrected_field_can_stop_kubelet(tmp_path: Path) -> None:
+    """Once kubeReserved takes effect, reservedMemory no longer adds up to the reservations."""
+    root, reservation = tmp_path / "node", {"memory": "500Mi"}
+    settings = json.loads(static_config())
+    config = make_node(root, [json.dumps(settings | {"kubeReserve": reservation})])
+
+    misspelled = validate(root)
+    config.write_text(json.dumps(settings | {"kubeReserved": reservation}))
+    corrected = validate(root)
+
+    (advice,) = (item["advice"] for item in misspelled.json["findings"] if item["code"] == CODE)
+    assert (misspelled.code, corrected.code) == (0, 1)
+    assert "validate-checkpoint on a node before kubelet restarts" in advice["explanation"]
 
 
 def test_proposal_for_a_node_is_an_error(config: Path) -> None:
