@@ -92,6 +92,17 @@ def test_advice_for_talos_has_no_shell_command_or_unit(node: Path, evidence: str
     assert ".service" not in json.dumps(findings)
 
 
+def test_upgrade_of_talos_before_a_repair_keeps_the_extensions(node: Path) -> None:
+    """Without --image, talosctl upgrade installs the stock image, which has no extensions."""
+    (node / "proc/sys/kernel/osrelease").write_text("6.18.9-talos\n")
+
+    result = memqos("validate-checkpoint", node, "-o", "json")
+
+    (finding,) = result.json["findings"]
+    assert (result.code, finding["code"]) == (1, "total-differs")
+    assert "schematic" in finding["advice"]["steps"][0]["description"]
+
+
 @pytest.mark.parametrize("reason", ["UnexpectedAdmissionError", "TopologyAffinityError"])
 def test_log_with_a_rejected_pod_names_the_command(reason: str) -> None:
     log = f'I1021 22:44:38.101202 2001 kubelet.go:2400] "Pod admission denied" reason="{reason}"\n'
