@@ -17,6 +17,7 @@ from memqos.cgroup.paths import find_pod
 from memqos.cgroup.values import MAX
 from memqos.reporting.advice import Advice, fix, no_action
 from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.rules.oom import LIMIT_BECOMES_REQUEST, LIMIT_KILLS
 from memqos.triage.postmortem.causes.remedies.processes import raise_limit_unless
 from memqos.triage.postmortem.descriptions import UNLISTED
 from memqos.triage.postmortem.events import KillCause
@@ -79,7 +80,8 @@ CAUSE_GONE = ChangeSinceKill(
     sentence="The pod that used the memory is no longer on this node, but that does not "
     "prove that the cause was fixed.",
     advice=fix(
-        "Check that the workload that used the memory now has a limit that fits on the node."
+        "Check that the workload that used the memory now has a limit that fits on the node.",
+        side_effects=[LIMIT_KILLS, LIMIT_BECOMES_REQUEST],
     ),
 )
 REQUEST_CHANGED = ChangeSinceKill(

@@ -21,6 +21,7 @@ from memqos.kubelet.config import FIELDS, parse_kubelet_config
 from memqos.manifests.pod import owner_path
 from memqos.memory_qos.inputs import pods_to_audit
 from memqos.reporting.advice import KUBELET_CONFIGURATION
+from memqos.reporting.rules.oom import LIMIT_BECOMES_REQUEST, LIMIT_KILLS
 from tests.support.cases import CASES, case_directories, load_case
 from tests.support.examples import EXAMPLES, check_command
 from tests.support.program import memqos
@@ -55,6 +56,13 @@ RESERVE = re.compile(
     re.IGNORECASE,
 )
 RESIZE = re.compile(r"resources\.(requests|limits)\.memory|requests and limits")
+#: Advice to add or lower a pod's limit, such as "lower its 150Gi limit". It does not match a
+#: warning that starts with "If you set", or the fix for page cache, which says how low to go.
+LIMIT = re.compile(
+    r"(?<!you )(?<!only )\b(set|give it|give them|now has) (a |its )?(memory |resources\.)?limit"
+    r"|requests and limits on|lower its \S+ limit|limit the memory",
+    re.IGNORECASE,
+)
 #: The commands that give advice for a node that is running.
 INCIDENT_COMMANDS = ("doctor", "audit-cgroups", "explain-oom", "measure-events")
 
@@ -147,6 +155,9 @@ def check_cautions(advice: Any, *, may_be_static: bool, controlled: set[str]) ->
         if step["place"] in controlled:
             assert "pod template" in step["description"], text
             kinds.add("resources")
+    if LIMIT.search(text):
+        assert LIMIT_KILLS in cautions, text
+        kinds.add("limit")
     if "MemoryMax=" in text:
         assert "current usage" in cautions, text
         assert "set-property UNIT MemoryMax=" in cautions, text
@@ -228,6 +239,7 @@ def test_advice_is_safe_to_follow(directory: Path, monkeypatch: pytest.MonkeyPat
     [
         ("service-fills-tmpfs", "reservation"),
         ("request-fix-targets-the-template", "resources"),
+        ("limit-above-the-node", "limit"),
         ("leaking-daemon", "daemon"),
         ("enabling-the-unit-reloads-systemd", "boot-service"),
         ("drain-caution-first", "drain"),
@@ -253,6 +265,11 @@ def test_check_recognizes_each_kind_of_change(
         ("overcommitted", "reservedMemory and the checkpoint"),
         ("other-limit", "reservedMemory and the checkpoint"),
         ("bystander", "below the daemon's current usage"),
+        ("bystander", f"{LIMIT_KILLS} {LIMIT_BECOMES_REQUEST}"),
+        ("eligible", f"{LIMIT_KILLS} {LIMIT_BECOMES_REQUEST}"),
+        ("killable-pod", f"{LIMIT_KILLS} {LIMIT_BECOMES_REQUEST}"),
+        ("protected-pod-killable", f"{LIMIT_KILLS} {LIMIT_BECOMES_REQUEST}"),
+        ("eviction", LIMIT_KILLS),
     ],
 )
 def test_explanation_of_a_code_has_the_caution_of_its_change(code: str, caution: str) -> None:
