@@ -100,7 +100,9 @@ def test_upgrade_of_talos_before_a_repair_keeps_the_extensions(node: Path) -> No
 
     (finding,) = result.json["findings"]
     assert (result.code, finding["code"]) == (1, "total-differs")
-    assert "schematic" in finding["advice"]["steps"][0]["description"]
+    upgrade = finding["advice"]["steps"][0]["description"]
+    assert "talosctl upgrade" in upgrade
+    assert "schematic" in upgrade
 
 
 @pytest.mark.parametrize("reason", ["UnexpectedAdmissionError", "TopologyAffinityError"])
