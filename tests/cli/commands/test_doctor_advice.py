@@ -14,6 +14,7 @@ from memqos.adapters.fs.host import Host
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.memory_qos.canary.report import measure_events
 from memqos.memory_qos.inputs import pods_to_audit
+from memqos.reporting.rules.oom import LIMIT_KILLS
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.kubelet_files import make_node, static_config
@@ -458,6 +459,19 @@ def test_evicted_container_is_told_to_set_only_a_missing_limit(
     advice = findings("explain-oom", PODS)["eviction"]["advice"]
 
     assert ("limit" in advice["explanation"]) is not has_limit
+
+
+@pytest.mark.parametrize(("limit", "is_lowered"), [("3Gi", False), ("150Gi", True)])
+def test_evicted_container_is_warned_about_its_limit_only_if_the_fix_lowers_it(
+    limit: str, is_lowered: bool
+) -> None:
+    shutil.copy(CASES / "explain-oom/evicted-below-its-limit/pod.json", PODS)
+    replace(PODS, "3Gi", limit)
+
+    advice = findings("explain-oom", PODS)["eviction"]["advice"]
+
+    assert (limit in advice["explanation"]) is is_lowered
+    assert (LIMIT_KILLS in advice["sideEffects"]) is is_lowered
 
 
 def test_sockets_of_a_daemon_are_listed_on_the_host() -> None:
