@@ -564,6 +564,10 @@ def test_doctor_warns_before_kubelet_evicts_on_allocatable_memory(node: Standalo
     def evictions() -> str:
         return node.shell("grep -c 'attempting to reclaim.*memory' /var/log/kubelet.log || true")
 
+    def memory_of_pods() -> Any:
+        cgroups = node.get("/stats/summary")["node"]["systemContainers"]
+        return next(item["memory"] for item in cgroups if item["name"] == "pods")
+
     earlier = evictions()
     # kubepods gets about 720Mi, so the daemons leave most of their reservation unused.
     capacity = node.memqos("doctor")["memory"]["capacityBytes"]
@@ -576,20 +580,17 @@ def test_doctor_warns_before_kubelet_evicts_on_allocatable_memory(node: Standalo
     )
     try:
         assert run_workloads(node, container("etl", "32Mi", "1Gi", allocate("etl", 320))) == set()
+        # kubelet caches its reading, which can be from before the allocation.
+        wait("kubelet's next reading", lambda: memory_of_pods()["workingSetBytes"] >= 320 * MIB)
         node.write("/run/pods.json", json.dumps(node.get("/pods")))
         report = node.memqos("doctor -f /run/pods.json")
-        stats = node.get("/stats/summary")["node"]
+        theirs = memory_of_pods()["availableBytes"]
         has_evicted = evictions() != earlier
     finally:
         node.remove_pods("app")
         restart()
 
     ours = report["memory"]["allocatableAvailableBytes"]
-    (theirs,) = [
-        item["memory"]["availableBytes"]
-        for item in stats["systemContainers"]
-        if item["name"] == "pods"
-    ]
     sys.stdout.write(f"\ndoctor: {report['memory']}\nkubelet: {theirs} for pods\n")
     (finding,) = [item for item in report["findings"] if item["code"] == "eviction-headroom"]
     assert (report["exitCode"], finding["severity"], has_evicted) == (0, "warning", False)
