@@ -176,7 +176,7 @@ __all__ = [
     "validate_checkpoint",
 ]
 
-__version__ = "0.20.1"
+__version__ = "0.20.2"
 
 if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept any name
     __getattr__, __dir__ = load_on_demand(

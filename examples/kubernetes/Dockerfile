@@ -1,4 +1,4 @@
-# docker build --file examples/kubernetes/Dockerfile --tag registry.example.com/memqos:0.20.1 .
+# docker build --file examples/kubernetes/Dockerfile --tag registry.example.com/memqos:0.20.2 .
 #
 # Build from the repository root. Dockerfile.dockerignore keeps the context small.
 FROM python:3.11-slim AS build
