@@ -9,6 +9,7 @@ from memqos.base.quantity import NANO
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.memory_qos.sizing import ReachedLimit, double_limit
 from memqos.reporting.advice import Advice
+from memqos.reporting.cautions import FEWER_PODS_FIT, REQUEST_FOLLOWS_LIMIT
 
 
 MIB = 1 << 20
@@ -85,6 +86,19 @@ def test_edit_that_would_be_wrong_is_left_out(facts: dict[str, Any], size: str) 
 
     assert advice.edits == ()
     assert size in advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("facts", "caution"),
+    [
+        ({}, REQUEST_FOLLOWS_LIMIT),
+        ({"manifest": None, "qos": QOSClass.BURSTABLE}, REQUEST_FOLLOWS_LIMIT),
+        ({"pod_mib": 100, "qos": QOSClass.BURSTABLE}, REQUEST_FOLLOWS_LIMIT),
+        ({"qos": QOSClass.GUARANTEED}, FEWER_PODS_FIT),
+    ],
+)
+def test_doubled_limit_warns_if_the_request_can_rise(facts: dict[str, Any], caution: str) -> None:
+    assert advise(100, **facts).side_effects == (caution,)
 
 
 def test_size_of_a_service_has_a_unit_that_systemd_accepts() -> None:

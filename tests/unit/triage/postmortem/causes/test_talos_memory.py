@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from memqos.memory_qos.inputs import pods_to_audit
+from memqos.reporting.cautions import FEWER_PODS_FIT
 from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.bursts import find_bursts
 from memqos.triage.postmortem.report import explain_text
@@ -156,6 +157,7 @@ def test_limit_is_suspected_if_only_classes_with_limits_stalled(
 
     assert ("own limit" in finding.advice.explanation) is is_suspected
     assert ("add RAM" in finding.advice.explanation) is not is_suspected
+    assert FEWER_PODS_FIT in finding.advice.side_effects
 
 
 @pytest.mark.parametrize("score", [1 << 20, 1 << 30], ids=["class", "victim"])
