@@ -1,20 +1,47 @@
 """Each rule's example triggers that rule, and its correction does not."""
 
 import re
+from pathlib import Path
 
 import pytest
 
+from memqos.adapters.oom.reader import read_history
 from memqos.manifests.reader import parse_manifests
 from memqos.manifests.resolve import admit_valid
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import check_config
 from memqos.oom.killable import check_killable
+from memqos.oom.recording import replay
+from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
 from memqos.reporting.findings import Finding, Rule, Severity
 from memqos.reporting.rules import oom as rules
 
 
 HEADER = "apiVersion: v1alpha1\nkind: OOMConfig\n"
+DATA = Path(__file__).parents[2] / "data"
+SHORTAGES = [
+    "recordings/starve-classic",
+    "recordings/starve-mglru",
+    "talos-controller/besteffort-leak/record",
+    "talos-controller/burstable-leak/record",
+    "talos-controller/extension-leak/record",
+    "talos-controller/guaranteed-hog/record",
+    "talos-controller/kills-blocked/record",
+    "talos-controller/only-limited-pods/record",
+]
+HEALTHY = [
+    "recordings/limited",
+    "recordings/one-brief-stall",
+    "recordings/quiet",
+    "talos-controller/harmless-churn/record",
+]
+#: Each correction that sets a trigger other than "false", with a rule that shows it.
+ACTIVE_TRIGGERS = {
+    rule.correction: rule
+    for rule in rules.LINT
+    if re.search(r'`triggerExpression: (?!"false")', rule.correction)
+}
 
 
 def config_findings(example: str) -> tuple[Finding, ...]:
@@ -55,6 +82,25 @@ def test_corrected_ranking_gets_no_warning(rule: Rule) -> None:
     findings = config_findings(rule.correction)
 
     assert [item.code for item in findings if item.severity is not Severity.INFO] == []
+
+
+@pytest.mark.parametrize("rule", ACTIVE_TRIGGERS.values(), ids=repr)
+def test_corrected_trigger_gets_no_warning_and_fires_only_in_shortages(rule: Rule) -> None:
+    config = parse_oom_config(HEADER + "\n".join(re.findall("`(.*?)`", rule.correction)))
+
+    def fires(recording: str) -> bool:
+        samples = read_history(str(DATA / f"{recording}.jsonl.gz"))
+        assert not isinstance(samples, tuple)
+        return any(step.fired for step in replay(config, samples))
+
+    assert config_codes(rule.correction) == set()
+    assert [name for name in (*SHORTAGES, *HEALTHY) if fires(name)] == SHORTAGES
+
+
+def test_corrected_trigger_asks_for_the_releases_with_all_fixes() -> None:
+    versions = re.findall(r"before (\d+\.\d+\.\d+)", rules.ROOT_PRESSURE.correction)
+
+    assert versions == [FIXED_1_12, FIXED_1_13]
 
 
 @pytest.mark.parametrize("rule", list(rules.KILLABLE), ids=repr)
