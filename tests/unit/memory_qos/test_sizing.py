@@ -92,6 +92,7 @@ def test_edit_that_would_be_wrong_is_left_out(facts: dict[str, Any], size: str) 
     ("facts", "caution"),
     [
         ({}, REQUEST_FOLLOWS_LIMIT),
+        ({"pod_mib": 150}, REQUEST_FOLLOWS_LIMIT),  # The pod-level limit must be raised first.
         ({"manifest": None, "qos": QOSClass.BURSTABLE}, REQUEST_FOLLOWS_LIMIT),
         ({"pod_mib": 100, "qos": QOSClass.BURSTABLE}, REQUEST_FOLLOWS_LIMIT),
         ({"qos": QOSClass.GUARANTEED}, FEWER_PODS_FIT),
