@@ -76,7 +76,9 @@ def test_config_example_and_correction(rule: Rule) -> None:
 
 
 @pytest.mark.parametrize(
-    "rule", [rule for rule in rules.LINT if "cgroupRankingExpression" in rule.correction], ids=repr
+    "rule",
+    [rule for rule in rules.LINT if "`cgroupRankingExpression" in rule.correction],
+    ids=repr,
 )
 def test_corrected_ranking_gets_no_warning(rule: Rule) -> None:
     findings = config_findings(rule.correction)
