@@ -176,7 +176,7 @@ __all__ = [
     "validate_checkpoint",
 ]
 
-__version__ = "0.20.2"
+__version__ = "0.21.0"
 
 if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept any name
     __getattr__, __dir__ = load_on_demand(

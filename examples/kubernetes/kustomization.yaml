@@ -10,4 +10,4 @@ components:
 images:
   - name: memqos
     newName: registry.example.com/memqos
-    newTag: 0.20.2
+    newTag: 0.21.0
