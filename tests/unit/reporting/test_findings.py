@@ -118,3 +118,20 @@ def test_finding_that_stops_kubelet_is_never_suppressed() -> None:
     report = suppress(Report(findings=[ERROR, WARNING]), Suppressions(rules=tuple(rules)))
 
     assert (report.findings, report.suppressed) == ((ERROR,), (WARNING,))
+
+
+OPEN = evolve(WARNING, leaves_open=True)
+
+
+@pytest.mark.parametrize(
+    ("findings", "fail_on", "status"),
+    [
+        ([OPEN], [], Status.UNKNOWN),
+        ([OPEN], ["warning"], Status.FAIL),
+        ([OPEN, ERROR], [], Status.FAIL),
+        ([evolve(OPEN, severity=Severity.INFO)], [], Status.OK),
+        ([evolve(WARNING, symptoms=(OPEN,), cause=("web", "memory.min"))], [], Status.UNKNOWN),
+    ],
+)
+def test_open_warning_makes_the_result_unknown_unless_something_fails(findings, fail_on, status):
+    assert Report(findings=findings).status(fail_on) is status
