@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.repositories import deployment, write_files
 from tests.support.snippets import run_shell, snippet, verdicts
-from tests.support.tools import conda_program, tool_environment
+from tests.support.tools import PIP_INSTALL, conda_program, tool_environment
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree")]
@@ -77,7 +77,7 @@ def test_flux_recipe_checks_the_pod_of_a_release(
     chart_repository: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     python = conda_program("python", "python=3.13")
-    run_shell(f"'{python}' -m venv venv; venv/bin/pip install -q flux-local==8.4.0", tmp_path)
+    run_shell(f"'{python}' -m venv venv; venv/bin/python {PIP_INSTALL} flux-local", tmp_path)
     for directory in (tmp_path / "venv/bin", conda_program("flux", "flux=2.8.8").parent):
         monkeypatch.setenv("PATH", str(directory), prepend=os.pathsep)
     write_files({"clusters/production/apps.yaml": FLUX_KUSTOMIZATION})

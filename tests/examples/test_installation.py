@@ -14,7 +14,7 @@ from tests.support.examples import EXAMPLES
 from tests.support.repositories import deployment, wrapper_chart, write_files
 from tests.support.screens import ROOT
 from tests.support.snippets import run_shell, snippet, verdicts
-from tests.support.tools import HELM, conda_program
+from tests.support.tools import HELM, PIP_INSTALL, conda_program
 
 
 pytestmark = pytest.mark.tools
@@ -73,7 +73,7 @@ def test_installer_puts_the_program_and_the_plugin_on_the_path(
     assert snippet("docs/index.md", "pipx install") == f"{commands[0]}\n"
     script = f"""
         python -m venv '{tmp_path}/installer'
-        '{tmp_path}/installer/bin/pip' install -q {installer}
+        '{tmp_path}/installer/bin/python' {PIP_INSTALL} {installer}
         export PATH='{tmp_path}/bin:{tmp_path}/installer/bin':$PATH
         export PIPX_HOME='{tmp_path}/pipx' PIPX_BIN_DIR='{tmp_path}/bin'
         export UV_TOOL_DIR='{tmp_path}/uv' UV_TOOL_BIN_DIR='{tmp_path}/bin'
@@ -99,7 +99,7 @@ def test_pre_commit_installs_and_runs_the_hook(clone: Path, tmp_path: Path) -> N
         install -D '{EXAMPLES}/ci/kubelet-next.yaml' node/kubelet.yaml
         git init -q; git add .
         export PYTHONPATH='{tmp_path}/site' PRE_COMMIT_HOME='{tmp_path}/cache'
-        python -m pip install -q --target "$PYTHONPATH" pre-commit==4.7.0
+        python {PIP_INSTALL} --target "$PYTHONPATH" pre-commit
         python -m pre_commit run --verbose
     """
 

@@ -18,6 +18,10 @@ import pytest
 
 CACHE = Path(__file__).parents[2] / ".cache" / "tools"
 
+#: Arguments of Python that install a tool and its dependencies in their pinned versions. The tool
+#: must be in the dependency group "tools" of pyproject.toml.
+PIP_INSTALL = f"-m pip install -q --constraint '{Path(__file__).parents[2]}/hack/constraints.txt'"
+
 #: The Debian package of each program, followed by the packages that it needs.
 PACKAGES = {
     "busybox": ("busybox-static",),
