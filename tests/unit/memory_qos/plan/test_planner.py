@@ -267,7 +267,8 @@ def test_every_plan_code_has_a_test_case() -> None:
     refused = {code for _, codes in REFUSED for code in codes}
     measured = {"would-stall", "near-memory-high", "cache-above-high"}  # in test_usage.py
     workload_codes = {"invalid-workload", "unknown-resources-field"}  # See test_workloads.py.
-    workload_codes |= {"invalid-ignore", "not-rendered"}  # in tests/adapters/repository
+    # See tests/adapters/repository.
+    workload_codes |= {"invalid-ignore", "not-checked", "not-rendered"}
     workload_codes.add("nothing-previewed")  # See test_change.py.
     # See test_mistakes.py.
     workload_codes |= {"invalid-embedded-yaml", "limit-far-above-request", "limit-too-small"}
