@@ -1,6 +1,7 @@
 """Option defaults from ``.memqos.yaml`` and ``MEMQOS_*`` environment variables.
 
-Precedence, from highest to lowest: command line, environment, file, built-in default.
+Precedence, from highest to lowest: command line, environment, file, built-in default. The
+codes in ``fail-on`` are the exception, because those of all three sources count.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from memqos.adapters.fs.files import files_below, read_input
 from memqos.base.wording import did_you_mean
 from memqos.errors import InputError, MemqosError
 from memqos.formats import fields
+from memqos.reporting.rules import LEVELS
 from memqos_cli.options.source import find_source
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import note
@@ -149,8 +151,35 @@ def _preset_options(ctx: click.Context) -> dict[str, click.Option]:
 def _applied_presets(ctx: click.Context) -> Iterator[tuple[str, click.Option]]:
     """Yield the `_preset_options` that got their values from the file or the environment."""
     for name, option in _preset_options(ctx).items():
-        if ctx.get_parameter_source(str(option.name)) is ParameterSource.DEFAULT_MAP:
+        is_default = ctx.get_parameter_source(str(option.name)) is ParameterSource.DEFAULT_MAP
+        if is_default or (name == "fail-on" and _has_preset_selector(ctx)):
             yield name, option
+
+
+def _has_preset_selector(ctx: click.Context) -> bool:
+    preset = (ctx.default_map or {}).get("fail_on", ())
+    return not set(preset).isdisjoint(ctx.params.get("fail_on", ()))
+
+
+def add_preset_selectors(
+    ctx: click.Context, option: click.Parameter, selectors: tuple[str, ...]
+) -> tuple[str, ...]:
+    """Join --fail-on with its setting. This is the callback of that option."""
+    if ctx.get_parameter_source("fail_on") is not ParameterSource.COMMANDLINE:
+        return selectors
+    preset = option.type_cast_value(ctx, (ctx.default_map or {}).get("fail_on", ()))
+    return _join_selectors(preset, selectors)
+
+
+def _join_selectors(earlier: Iterable[str], later: Sequence[str]) -> tuple[str, ...]:
+    """Add codes, and replace a severity.
+
+    Asking for one more failure must not remove another, but a job must be able to ask for errors
+    alone in a repository that fails on warnings.
+    """
+    if any(selector in LEVELS for selector in later):
+        earlier = [selector for selector in earlier if selector not in LEVELS]
+    return tuple(dict.fromkeys((*earlier, *later)))
 
 
 def _require_in_repository(name: str, paths: Iterable[str]) -> None:
@@ -178,13 +207,14 @@ def _variable(name: str) -> str:
 
 
 def _default(name: str, option: click.Option, settings: CLIDefaults) -> object:
-    if text := os.environ.get(_variable(name)):
-        return option.type.split_envvar_value(text) if option.multiple else text
-    value = settings.options.get(name)
-    if value is None or not option.multiple:
-        return value
-    values = value if isinstance(value, list) else [value]
-    return _own_codes(values, option) if name == "fail-on" else values
+    text, value = os.environ.get(_variable(name)), settings.options.get(name)
+    if not option.multiple or (not text and value is None):
+        return text or value
+    from_environment = option.type.split_envvar_value(text) if text else []
+    from_file = [value] if isinstance(value, str) else value or []
+    if name == "fail-on":
+        return _join_selectors(_own_codes(from_file, option), from_environment)
+    return from_environment or from_file
 
 
 def _note_settings(ctx: click.Context, settings: CLIDefaults) -> None:
@@ -192,7 +222,9 @@ def _note_settings(ctx: click.Context, settings: CLIDefaults) -> None:
     for name, _ in _applied_presets(ctx):
         if os.environ.get(_variable(name)):
             note(f"environment variable {_variable(name)} sets {name}", always=True)
-        else:
+            if name != "fail-on":  # Only this setting also keeps its value from the file.
+                continue
+        if name in settings.options:
             from_file.append(name)
     if any(param.name == "exclude" for param in ctx.command.params):
         from_file += (key for key in ("charts", "exclude") if getattr(settings, key))
@@ -265,9 +297,8 @@ def _parse_charts(value: object) -> dict[str, list[tuple[str, ...]]]:
         directory = os.path.normpath(fields.string(entry["path"], f"{path}.path"))
         if not os.path.isfile(os.path.join(directory, "Chart.yaml")):
             raise InputError(f"{directory!r} has no Chart.yaml", path=f"{path}.path")
-        charts.setdefault(directory, []).append(
-            _parse_paths(entry.get("values"), f"{path}.values")
-        )
+        values = _parse_paths(entry.get("values"), f"{path}.values")
+        charts.setdefault(directory, []).append(values)
     return charts
 
 

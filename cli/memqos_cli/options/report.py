@@ -15,6 +15,7 @@ from memqos.reporting.findings import Report, Severity
 from memqos.reporting.rules import RuleGroup
 from memqos.reporting.serialize import document
 from memqos_cli.options.common import VERBOSE, Command, option_group, output_option
+from memqos_cli.options.defaults import add_preset_selectors
 from memqos_cli.options.source import find_source
 from memqos_cli.options.wrong_files import FileCommand
 from memqos_cli.output.model import CI_FORMATS, DOCUMENT_FORMATS, Output
@@ -36,6 +37,7 @@ def report_options(groups: Sequence[RuleGroup], *formats: str) -> Callable[[Comm
         default=["error"],
         show_default=True,
         metavar="CODE|SEVERITY",
+        callback=add_preset_selectors,
         help="Exit with code 1 if a finding has this code, or at least this severity (info or "
         "warning). Errors always cause exit code 1. Repeatable.",
     )

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.support.examples import EXAMPLES
 from tests.support.program import CommandResult, memqos
 from tests.support.repositories import deployment, write_files
 
@@ -368,3 +369,25 @@ def test_only_a_setting_that_is_used_in_git_is_confined(monkeypatch: pytest.Monk
     assert plan().code == 0
     Path("../.git").mkdir()
     assert plan().code == 0
+
+
+@pytest.mark.parametrize(
+    ("in_file", "variable", "options", "code"),
+    [
+        ("min-equals-max", "", ["--fail-on", "error"], 1),
+        ("min-equals-max", "not-rendered", [], 1),
+        ("not-rendered", "min-equals-max", ["--fail-on", "init-peak"], 1),
+        ("warning", "", ["--fail-on", "not-rendered"], 1),
+        ("warning", "", ["--fail-on", "error"], 0),
+        ("warning", "error", [], 0),
+    ],
+)
+def test_fail_on_adds_codes_and_replaces_a_severity(
+    in_file, variable, options, code, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("MEMQOS_FAIL_ON", variable)
+    Path(".memqos.yaml").write_text(f"fail-on: {in_file}")
+    node = ["--kubelet-config", EXAMPLES / "ci/kubelet-next.yaml"]
+
+    assert memqos("plan-cgroups", EXAMPLES / "ci/pods.yaml", *node, *options).code == code
