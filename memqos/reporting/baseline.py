@@ -66,14 +66,21 @@ def parse_baseline(documents: Iterable[object]) -> Baseline:
     Raises:
         InputError: There are no documents, or a document is neither of these.
     """
-    baseline: dict[tuple[str, ...], set[BaselineEntry]] = {}
+    entries = []
     for data in list(documents) or [None]:
         body = data if isinstance(data, dict) else {}
         if "findings" not in body or not (body.get("kind") == _KIND or "status" in body):
             raise InputError("expected a baseline that plan-cgroups or audit-cgroups wrote")
         for index, item in enumerate(fields.items(body["findings"], "$.findings")):
-            entry = _parse_entry(item, f"$.findings[{index}]")
-            baseline.setdefault(_key(entry), set()).add(entry)
+            entries.append(_parse_entry(item, f"$.findings[{index}]"))
+    return baseline_of(entries)
+
+
+def baseline_of(entries: Iterable[BaselineEntry]) -> Baseline:
+    """Index entries for `is_accepted`."""
+    baseline: dict[tuple[str, ...], set[BaselineEntry]] = {}
+    for entry in entries:
+        baseline.setdefault(_key(entry), set()).add(entry)
     return baseline
 
 

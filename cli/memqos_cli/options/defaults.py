@@ -17,6 +17,7 @@ from attrs import field, frozen
 from click.core import ParameterSource
 
 from memqos.adapters.fs.files import files_below, read_input
+from memqos.adapters.fs.spelling import respell
 from memqos.base.wording import did_you_mean
 from memqos.errors import InputError, MemqosError
 from memqos.formats import fields
@@ -298,7 +299,7 @@ def _parse_charts(value: object) -> dict[str, list[tuple[str, ...]]]:
         if not os.path.isfile(os.path.join(directory, "Chart.yaml")):
             raise InputError(f"{directory!r} has no Chart.yaml", path=f"{path}.path")
         values = _parse_paths(entry.get("values"), f"{path}.values")
-        charts.setdefault(directory, []).append(values)
+        charts.setdefault(directory, []).append(tuple(map(respell, values)))
     return charts
 
 

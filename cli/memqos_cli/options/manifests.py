@@ -59,7 +59,7 @@ class ManifestOptions:
         scan = Scan(options, inventory, output.verbose, settings_files, must_render)
         track = partial(progress, label="Reading manifests", waits=False)
         scan.read(self.names, allow_empty=self.allow_empty, track=track)
-        require_used(self.names, scan.plain, config_files())
+        require_used(scan.paths, scan.plain, config_files())
         with exit_on_signals(), closing(scan.render()) as targets:
             for _ in progress(targets, "Rendering", scan.render_count, immediately=True):
                 pass

@@ -16,10 +16,11 @@ from memqos.adapters.fs.files import (
     read_input,
     write_atomically,
 )
+from memqos.adapters.fs.spelling import respell, respell_subject
 from memqos.base.wording import counted
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
-from memqos.reporting.baseline import Baseline, baseline_document, parse_baseline
+from memqos.reporting.baseline import Baseline, baseline_document, baseline_of, parse_baseline
 from memqos.reporting.findings import Result, Status
 from memqos.reporting.rules.memory_qos import CODES
 from memqos.reporting.serialize import API_VERSION
@@ -121,7 +122,10 @@ def load_suppressions(baseline: str | None, *, no_ignores: bool) -> Suppressions
     keys = _read_baseline(baseline) if baseline else {}
     if no_ignores:
         return Suppressions(baseline=keys, reads_annotations=False)
-    rules = parse_ignore_rules(read_settings().ignore, SETTINGS_FILE, CODES)
+    rules = tuple(
+        evolve(rule, pattern=respell_subject(rule.pattern))
+        for rule in parse_ignore_rules(read_settings().ignore, SETTINGS_FILE, CODES)
+    )
     if rules:
         note(f"{SETTINGS_FILE} sets {counted(len(rules), 'ignore rule')}", always=True)
     return Suppressions(rules=rules, baseline=keys)
@@ -130,9 +134,14 @@ def load_suppressions(baseline: str | None, *, no_ignores: bool) -> Suppressions
 def _read_baseline(path: str) -> Baseline:
     documents = parse_documents(read_input(path), path)
     try:
-        return parse_baseline(document.data for document in documents)
+        baseline = parse_baseline(document.data for document in documents)
     except InputError as error:
         raise error.locate(source=path) from None
+    return baseline_of(
+        entry._replace(pod=respell_subject(entry.pod), file=respell(entry.file))
+        for entries in baseline.values()
+        for entry in entries
+    )
 
 
 def _require_replaceable(path: str) -> None:

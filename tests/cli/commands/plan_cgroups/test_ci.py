@@ -109,7 +109,7 @@ def test_junit_has_the_attributes_for_gitlab_and_jenkins(monkeypatch: pytest.Mon
     cases = suite.findall("testcase")
     assert [case.get("file") for case in cases] == [
         "kubelet.yaml",
-        *3 * ["./my pods/100%.yaml"],
+        *3 * ["my pods/100%.yaml"],
         None,
     ]
     assert (suite.get("timestamp"), suite.get("time")) == ("2001-09-09T01:46:40", "2.500")
@@ -323,7 +323,11 @@ def test_sarif_locates_findings_in_stdin() -> None:
     }
 
 
-def test_sarif_uses_a_file_uri_for_an_absolute_path(workspace: Path) -> None:
+def test_sarif_uses_a_file_uri_outside_the_working_directory(workspace, monkeypatch):
+    (workspace / "elsewhere").mkdir()
+    (workspace / "kubelet.yaml").rename(workspace / "elsewhere/kubelet.yaml")
+    monkeypatch.chdir(workspace / "elsewhere")
+
     log = json.loads(run("sarif", manifests=str(workspace / "my pods")).out)
 
     uris = {
@@ -351,8 +355,8 @@ def test_github_annotations_escape_their_properties() -> None:
         "memqos protection-exceeds-allocatable": ("error", "kubelet.yaml", "1"),
         "memqos throttled-without-swap": ("notice", "kubelet.yaml", "2"),
         "memqos protection-node-wide": ("notice", "kubelet.yaml", "3"),
-        "memqos min-equals-max": ("warning", "./my pods/100%25.yaml", "7"),
-        "memqos request-near-limit": ("notice", "./my pods/100%25.yaml", "17"),
+        "memqos min-equals-max": ("warning", "my pods/100%25.yaml", "7"),
+        "memqos request-near-limit": ("notice", "my pods/100%25.yaml", "17"),
     }
     assert "is 100% of" not in result.out
     assert "100%25 of the limit" in result.out
