@@ -88,7 +88,8 @@ def check_config(
 
     Returns:
         The report, and the effective configuration. The report is FAIL if Talos rejects the
-        configuration or ignores an expression, and UNKNOWN if memqos cannot evaluate one.
+        configuration or ignores an expression, or if the trigger fires on a healthy node, can
+        never fire, or fails. It is UNKNOWN if memqos cannot evaluate an expression.
 
     Raises:
         InputError: The input holds no OOMConfig, or the Talos version is unusable.

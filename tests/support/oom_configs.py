@@ -5,7 +5,7 @@ import json
 from tests.support.program import CommandResult, memqos
 
 
-TRIGGER = 'd_qos_memory_full_total[System] > 0.0 && time_since_trigger > duration("5s")'
+TRIGGER = 'd_qos_memory_full_total[System] > 1e5 && time_since_trigger > duration("5s")'
 
 
 def config(trigger: str | None = TRIGGER, ranking: str | None = "1.0", **fields: object) -> str:

@@ -36,7 +36,8 @@ def command(file: str | None, list_names: bool, policy: Policy, output: Output) 
     """Validate a Talos OOMConfig and warn about risky expressions.
 
     FILE is an OOMConfig or a Talos machine configuration. The exit code is 1 if Talos would reject
-    the file or ignore an expression, and 3 if memqos cannot evaluate an expression.
+    the file or ignore an expression, or if the trigger fires on a healthy node, can never fire, or
+    fails. It is 3 if memqos cannot evaluate an expression.
 
     \b
     Examples:

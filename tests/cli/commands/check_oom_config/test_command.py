@@ -149,25 +149,25 @@ def test_invalid_config_reports_each_error_with_its_position(tmp_path: Path) -> 
 
 
 def test_warnings_exit_0_by_default(tmp_path: Path) -> None:
-    result = memqos("check-oom-config", config_file(tmp_path, triggerExpression="true"))
+    result = memqos("check-oom-config", config_file(tmp_path, sampleInterval="5m"))
     assert result.code == 0
-    assert "warning[trigger-constant] triggerExpression" in unwrap(result.out)
+    assert "warning[interval-extreme] sampleInterval" in unwrap(result.out)
 
 
 @pytest.mark.parametrize(
     ("threshold", "code"),
-    [("error", 0), ("warning", 1), ("trigger-constant", 1), ("peak-only", 0)],
+    [("error", 0), ("warning", 1), ("interval-extreme", 1), ("peak-only", 0)],
 )
 def test_warning_has_a_line_and_fails_at_the_threshold(
     threshold: str, code: int, tmp_path: Path
 ) -> None:
     """A threshold is either a severity or a code."""
     path = tmp_path / "oom.yaml"
-    path.write_text("apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: 'true'\n")
+    path.write_text("apiVersion: v1alpha1\nkind: OOMConfig\nsampleInterval: 5m\n")
     result = memqos("check-oom-config", path, "--fail-on", threshold)
     assert result.code == code
     assert result.out.startswith("FAIL: " if code else "WARNING: ")
-    assert f"{path}:3: warning[trigger-constant]" in unwrap(result.out)
+    assert f"{path}:3: warning[interval-extreme]" in unwrap(result.out)
 
 
 def test_patch_is_accepted_inline_or_as_a_file(tmp_path: Path) -> None:
@@ -211,7 +211,7 @@ def test_malformed_yaml_exits_3(tmp_path: Path, text: str) -> None:
         ("earlyoom", 3, "a document with kind: OOMConfig"),
         ("config-patch-delete.yaml", 0, "removes the OOMConfig, so Talos' defaults apply"),
         ("config-branch-without-cooldown.yaml", 0, "pressure. This applies to branch 1"),
-        ("config-score-infinite.yaml", 0, "score-infinite"),
+        ("config-score-infinite.yaml", 1, "score-infinite"),  # Its trigger fires at one stall.
         ("config-short-cooldown.yaml", 0, "short-cool-down"),
         ("config-short-cooldown.yaml", 0, "kills-limited"),
     ],
