@@ -11,6 +11,9 @@ from collections.abc import Sequence
 from memqos.formats.fields import lookup
 
 
+DIRECTIVE = "$patch"
+#: The value with which a patch removes a field.
+DELETE = {DIRECTIVE: "delete"}
 # `factory.talos.dev/installer/0a:v1.12.3`, with or without a digest.
 _INSTALLER_TAG = re.compile(r".*(?:installer|talos)[^:]*:(v1\.[0-9]+\.[0-9]+[\w.-]*)(?:@.*)?")
 # A host name or an address, such as `10.0.0.1`.

@@ -13,12 +13,12 @@ from memqos.base.versions import NEWEST_KUBELET, talos_kubernetes
 from memqos.base.wording import join_words, nearest
 from memqos.errors import InputError
 from memqos.formats.fields import is_field_name, lookup
+from memqos.formats.talos import DELETE
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import OLDEST_DECODER
 from memqos.kubelet.sources._type_table import KUBELET_TYPES
 from memqos.kubelet.sources.settings.field_types import LIST, struct_fields
 from memqos.kubelet.sources.settings.fragment import KIND
-from memqos.kubelet.sources.settings.talos_patch import DELETE
 from memqos.kubelet.validation.policy_options import OPTIONS_FIELD
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Note, Report, Severity

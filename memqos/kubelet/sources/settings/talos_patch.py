@@ -6,14 +6,11 @@ Source: pkg/machinery/config/merge/merge.go of Talos, compared with ``talosctl``
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any
 
 from memqos.errors import InputError
 from memqos.formats.fields import is_field_name
-
-
-DIRECTIVE: Final = "$patch"
-DELETE: Final = {DIRECTIVE: "delete"}
+from memqos.formats.talos import DELETE, DIRECTIVE
 
 
 class TalosPatchError(InputError):
