@@ -1,13 +1,16 @@
 """Name the fields of Talos' OOMConfig document, and merge them as Talos applies a patch.
 
 A patch that omits the trigger or the ranking expression resets it to the default, which can turn a
-disabled handler back on. Any other field that the patch omits keeps its value.
+disabled handler back on. Any other field that the patch omits keeps its value, unless the
+patch gives it the value ``$patch: delete``.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from typing import Any
+
+from memqos.formats.talos import DELETE, DIRECTIVE
 
 
 KIND = "OOMConfig"
@@ -30,13 +33,14 @@ def apply_patches(
     notes = []
     ever_set: set[str] = set()
     for change in changes:
-        if change.get("$patch") == "delete":
+        if change.get(DIRECTIVE) == "delete":
             document = {}
             ever_set.clear()
             notes = [f"a patch removes the {KIND}, so Talos' defaults apply"]
         else:
             document = _merge(document, change)
             ever_set.update(set_expressions(document))
+            ever_set.difference_update(deleted_fields(change))  # These are no accident.
             notes = []
     reset_fields = [name for name in EXPRESSIONS if name in ever_set and name not in document]
     return document, reset_fields, notes
@@ -49,7 +53,14 @@ def _merge(base: Mapping[str, object], patch: Mapping[str, object]) -> dict[str,
         is_new_field = name not in base and name not in EXPRESSIONS
         if is_new_field or not _is_empty(name, value):
             merged[name] = value
+    for name in deleted_fields(patch):
+        del merged[name]
     return merged
+
+
+def deleted_fields(patch: Mapping[str, object]) -> list[str]:
+    """Return the names of the fields that a patch removes."""
+    return [name for name in POLICY_FIELDS if patch.get(name) == DELETE]
 
 
 def set_expressions(document: Mapping[str, object]) -> list[str]:

@@ -332,6 +332,20 @@ def test_policy_of_the_guide_is_valid_and_can_be_rolled_back(worker: Path) -> No
     assert "OOMConfig" not in restored.read_text()
 
 
+@pytest.mark.parametrize("field", ["sampleInterval", "triggerExpression"])
+def test_deleted_oom_field_gives_the_merged_configuration(worker, field):
+    tuned = f"{OOM_HEADER}triggerExpression: 'false'\nsampleInterval: 1s"
+    patch = f"{OOM_HEADER}cgroupRankingExpression: '1.0'\n{field}: {{$patch: delete}}"
+    base, *patches = with_patches(worker, tuned, patch)
+
+    patched = memqos(
+        "check-oom-config", base, *(f"--config-patch={file}" for file in patches), "-o", "json"
+    )
+
+    merged = memqos("check-oom-config", merge(base, *patches), "-o", "json")
+    assert patched.json["effective"] == merged.json["effective"] is not None
+
+
 @pytest.mark.parametrize("component", ["apiServer", "controllerManager", "scheduler"])
 def test_advised_limit_of_a_static_pod_is_valid(worker: Path, component: str) -> None:
     patch = {"cluster": {component: {"resources": {"limits": {"memory": "2Gi"}}}}}
@@ -349,8 +363,8 @@ HAND_EDITS = {
         "memory_full_avg10 > 5",
         "pressure > 5.0",
     ],
-    "cgroupRankingExpression": ["0", "0.0", "memory_current", "[]"],
-    "strictCgroupClassOrdering": ["true", '""', ""],
+    "cgroupRankingExpression": ["0", "0.0", "memory_current", "[]", "{$patch: delete}"],
+    "strictCgroupClassOrdering": ["true", '""', "", "{$patch: delete}"],
     "sampleinterval": ["1s"],
     "name": ["default"],
     "$patch": ["delete"],
