@@ -46,6 +46,24 @@ extract() {
     missing "/$file cannot be read"
 }
 
+# Print the kernel's entries of /proc/iomem as if it started at 0, because its address is secret.
+# The file is sorted by address. Its lines are like "  3b600000-3c5fffff : Kernel code".
+kernel_sizes() {
+    base=
+    while IFS=' :-' read -r start end name; do
+        case $start$end in '' | *[!0-9a-f]*) continue ;; esac
+        case $name in
+        'Kernel code' | 'Kernel rodata' | 'Kernel data' | 'Kernel bss')
+            if [ $((0x$end)) = 0 ]; then offset=0; else offset=${base:=$start}; fi ;;
+        'Crash kernel' | 'Crash kernel (low)') offset=$start ;;
+        *) continue ;;
+        esac
+        printf '%08x-%08x : %s\n' $((0x$start - 0x$offset)) $((0x$end - 0x$offset)) "$name"
+    done <proc/iomem
+    # This tells a complete file from an empty one, even if it does not list the kernel.
+    if grep -q ' : System RAM' proc/iomem; then echo '00000000-00000000 : System RAM'; fi
+}
+
 has_os_id() { grep -Eqs "^ID=[\"']?$1[\"']?\$" etc/os-release; }
 is_enabled() { [ -L "etc/systemd/system/multi-user.target.wants/$1.service" ]; }
 
@@ -86,10 +104,12 @@ trap 'rm -rf "$work"' EXIT
 trap 'exit 130' HUP INT PIPE TERM
 mkdir -p "$work/memqos" "$work/proc/self" "$work/sys/kernel/mm"
 
-for file in iomem meminfo sys/kernel/osrelease; do
+for file in meminfo sys/kernel/osrelease; do
     copy "proc/$file" || missing "/proc/$file does not exist"
 done
-grep -qs '^ *0*[1-9a-f]' "$work/proc/iomem" || missing "/proc/iomem has no addresses; run as root"
+if [ -f proc/iomem ] && [ -r proc/iomem ]; then kernel_sizes >"$work/proc/iomem" || exit 3; fi
+grep -qs '^ *0*[1-9a-f]' proc/iomem || missing "/proc/iomem has no addresses; run as root"
+copy proc/swaps
 extract proc/stat '^btime '
 extract proc/self/smaps -m 1 '^KernelPageSize:'
 copy proc/uptime

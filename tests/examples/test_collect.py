@@ -94,7 +94,10 @@ def assert_same_results(
         copied = memqos(*arguments, "--root", target).json
         # The script does not collect kubelet's flags, and the report says so.
         skipped = [item for item in copied["skippedChecks"] if item["needs"] != "kubelet-flags"]
-        assert copied | {"skippedChecks": skipped} == on_node.json
+        if command == "derive-tolerance":
+            assert copied["toleranceBytes"] == on_node.json["toleranceBytes"]
+        else:
+            assert copied | {"skippedChecks": skipped} == on_node.json
         assert memqos(*arguments, "--root", "-", stdin=process.stdout).json == copied
 
 

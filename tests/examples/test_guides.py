@@ -14,6 +14,7 @@ from textwrap import dedent
 
 import pytest
 
+from memqos import parse_iomem
 from memqos.adapters.node.kubelet import given_config
 from memqos.kubelet.sources.node.other_ways import NodeRoot
 from tests.support.archives import extract_archive
@@ -191,6 +192,7 @@ def test_files_read_with_talosctl_are_enough_to_explain_drift(tmp_path: Path) ->
 
     assert "error[total-differs]" in output
     assert "(KASLR), which moved" in output
+    assert parse_iomem((tmp_path / "node/proc/iomem").read_text()).segments[0].start == 0
     assert "talosctl service kubelet restart" in output
 
 

@@ -41,7 +41,7 @@ def run_shell(
 def copy_kubelet_files(directory: Path) -> None:
     """Unpack node.tar, and add kubelet's files as the guide does. The node is in remote/."""
     ssh = "ssh() { sed 's|^cd / |cd remote |' | sh; }\n"
-    run_shell(ssh + snippet("docs/any-node.md", "tar -C node"), directory)
+    run_shell(ssh + snippet("docs/any-node.md", "mkdir -m 700 node"), directory)
 
 
 def verdicts(output: str) -> list[str]:

@@ -133,6 +133,7 @@ def outcome(command: list[str], root: Path) -> tuple[int, Any]:
         return result.code, None
     for name in ("warnings", "notes", "failures"):
         fields.pop(name, None)
+    fields.pop("segments", None)  # a snapshot hides their addresses
     if fields["kind"].startswith("Checkpoint"):  # a snapshot has other files to edit
         for finding in fields["findings"]:
             del finding["advice"], finding["location"]
@@ -465,7 +466,11 @@ def test_iomem_option_replaces_a_redacted_file(tmp_path: Path) -> None:
     (root / "proc/iomem").write_bytes(ZEROED)
 
     assert memqos("snapshot", "--root", root, "--iomem", copy, tmp_path / "saved").code == 0
-    assert (tmp_path / "saved/proc/iomem").read_bytes() == copy.read_bytes()
+    tolerance = memqos("derive-tolerance", copy, "-o", "json").json["toleranceBytes"]
+    assert (
+        memqos("derive-tolerance", tmp_path / "saved", "-o", "json").json["toleranceBytes"]
+        == tolerance
+    )
     copy.write_bytes(ZEROED)
     assert memqos("snapshot", "--root", root, "--iomem", copy, tmp_path / "again").code == 3
 

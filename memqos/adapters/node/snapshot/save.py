@@ -33,7 +33,7 @@ _STAGING_PREFIX = ".memqos-"
 def save_snapshot(snapshot: Snapshot, target: str) -> None:
     """Write a snapshot as a tar archive or a new directory, depending on the target's suffix.
 
-    Only the owner can read the snapshot, because ``/proc/iomem`` reveals the kernel's address.
+    Only the owner can read the snapshot, because it has the names of the node and its pods.
 
     Raises:
         HostIOError: The write failed, the archive would be too large, or the directory is not
