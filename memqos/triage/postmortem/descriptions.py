@@ -34,11 +34,12 @@ def describe_event(incident: Incident) -> str:
 
 def _describe_handler_action(incident: Incident) -> str:
     event = incident.event
-    if event.action and event.pod:  # Talos' record names no pod, so this one was inferred.
+    # Talos' record names no pod, so only a container's exit links it to one.
+    if event.action and event.status and (end := event.status.termination):
         return (
             f"The Talos OOM handler killed {incident.killed_cgroup}. This pod is the likely "
-            "victim, because it is the only one on the node that exited with code 137 at that "
-            "time."
+            "victim, because it is the only one on the node that exited with code "
+            f"{end.exit_code} at that time."
         )
     if event.was_empty:
         return "The Talos OOM handler chose a cgroup that had no processes."

@@ -1,4 +1,4 @@
-"""List the containers that exited with code 137, and check whether a log could show why."""
+"""List the containers whose exit code may be from a kill, and check if a log could show why."""
 
 from __future__ import annotations
 
@@ -28,22 +28,23 @@ _MAX_SECONDS_BEHIND_UTC = 12 * 3600
 
 
 def describe_exit(event: OOMEvent, source: str) -> Finding:
-    """Report an exit with code 137, without a cause. `source` is the name of the log."""
+    """Report an exit without a cause. `source` is the name of the log."""
+    termination = event.termination or Termination()
     return Finding(
         rule=rules.EXIT_137,
-        message=describe_termination(
-            f"container {event.container}", event.termination or Termination(), event.when
-        ),
+        message=describe_termination(f"container {event.container}", termination, event.when),
+        summary=f"a container exited with code {termination.exit_code}, but memqos found no OOM "
+        "kill for it",
         pod=f"Pod/{event.pod}",
         container=event.container,
         location=Location(event.source or source),
-        evidence={"node": event.node, "time": event.when},
+        evidence={"node": event.node, "time": event.when, "actual": str(termination.exit_code)},
     )
 
 
 def unchecked_exits(log: ParsedLog, site: Site) -> Iterator[Note]:
     """Name the next source for each node with exits that an OOM kill could still explain."""
-    pods: dict[tuple[str, str], set[str]] = defaultdict(set)
+    pods: dict[tuple[int | None, str], set[str]] = defaultdict(set)
     for event in log.exits:
         if request := missing_log(
             evolve(site, node=event.node),
@@ -55,10 +56,10 @@ def unchecked_exits(log: ParsedLog, site: Site) -> Iterator[Note]:
                     ". If the log that you passed is from that node under another host name, pass "
                     "the output of dmesg instead, with only that node's pods"
                 )
-            pods[event.node, request].add(event.pod or "")
-    for (_, request), names in pods.items():
+            pods[(event.termination or Termination()).exit_code, request].add(event.pod or "")
+    for (code, request), names in pods.items():
         yield Note(
-            f"memqos cannot tell why {format_names(names, 3)} exited with code 137. {request}"
+            f"memqos cannot tell why {format_names(names, 3)} exited with code {code}. {request}"
         )
 
 

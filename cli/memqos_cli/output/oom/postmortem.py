@@ -118,10 +118,11 @@ def _screen_without_events(analysis: OOMAnalysis, subject: str) -> Screen:
         return Screen(headline=headline, reason=PRESSURE_WITHOUT_EVICTION)
     if analysis.exits:
         exits = counted(len(analysis.exits), "container exit")
+        codes = " or ".join(sorted({item.evidence["actual"] for item in analysis.exits}))
         # Code 137 can be any SIGKILL. If that leaves the result open, a note asks for the log.
         note_asks_for_log = bool(unchecked)
         return Screen(
-            headline=f"memqos found {exits} with code 137, but no OOM kill.",
+            headline=f"memqos found {exits} with code {codes}, but no OOM kill.",
             body=_exit_table(analysis.exits),
             findings=(),  # The table already lists them.
             requested=_KERNEL_LOGS if note_asks_for_log else (),

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from memqos import explain_oom
 from memqos.errors import InputError
 from memqos.manifests.clients import as_documents
 from memqos.manifests.manifest_set import ManifestSet
@@ -13,7 +14,14 @@ from memqos.reporting.advice import MissingInputError
 from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.events import Killer
 from memqos.triage.postmortem.report import explain_text
-from tests.support.oom_logs import UID, killed_line, killed_pod, log_text, node_report
+from tests.support.oom_logs import (
+    UID,
+    cgroup_report,
+    killed_line,
+    killed_pod,
+    log_text,
+    node_report,
+)
 
 
 QUIET = log_text(["eth0: link is up"])
@@ -280,3 +288,18 @@ def test_logged_kills_and_objects_in_one_input_are_refused(log: str, item: Any) 
 
 def test_pods_next_to_a_log_without_kills_are_read() -> None:
     assert len(explain_text(QUIET + json.dumps(killed_pod())).events) == 1
+
+
+@pytest.mark.parametrize(("reason", "code"), [("Error", 128), ("OOMKilled", 137)])
+@pytest.mark.parametrize("runtime_class", ["gvisor", "runsc-kvm"])
+def test_logged_kill_of_a_sandbox_explains_the_end_of_its_container(
+    runtime_class: str, reason: str, code: int
+) -> None:
+    pod = killed_pod("web", uid=UID)
+    pod["spec"]["runtimeClassName"] = runtime_class
+    state = pod["status"]["containerStatuses"][0]["lastState"]["terminated"]
+    state.update(reason=reason, exitCode=code, containerID=f"containerd://{'ab' * 32}")
+
+    analysis = explain_oom(log_text(cgroup_report()), [pod])
+
+    assert ([kill.pod for kill in analysis.kills], analysis.exits) == (["default/web"], ())
