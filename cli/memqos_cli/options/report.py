@@ -22,6 +22,10 @@ from memqos_cli.output.model import CI_FORMATS, DOCUMENT_FORMATS, Output
 from memqos_cli.output.report import write_report
 
 
+#: The key in click's `Context.meta` for the arguments of a `ReportCommand`, as they were typed.
+ARGUMENTS = "memqos.arguments"
+
+
 def report_options(groups: Sequence[RuleGroup], *formats: str) -> Callable[[Command], Command]:
     """Create ``--fail-on`` and ``-o``, which the command receives as one `Output`, ``output``.
 
@@ -84,6 +88,11 @@ class ReportCommand(FileCommand):
     def __init__(self, *arguments: Any, kind: str, **attributes: Any) -> None:
         super().__init__(*arguments, **attributes)
         self.kind = kind
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the options, and keep them for a hint that repeats the command."""
+        ctx.meta[ARGUMENTS] = tuple(args)
+        return super().parse_args(ctx, args)
 
     @contextmanager
     def reporting_errors(self, ctx: click.Context) -> Iterator[None]:

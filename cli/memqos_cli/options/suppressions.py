@@ -27,7 +27,9 @@ from memqos.reporting.serialize import API_VERSION
 from memqos.reporting.suppressions import Suppressions, parse_ignore_rules
 from memqos_cli.options.common import option_group
 from memqos_cli.options.defaults import SETTINGS_FILE, read_settings
+from memqos_cli.options.report import ARGUMENTS
 from memqos_cli.options.source import find_source
+from memqos_cli.output.acceptance import Invocation
 from memqos_cli.output.document import render
 from memqos_cli.output.model import Output
 from memqos_cli.output.terminal import note
@@ -65,6 +67,19 @@ class SuppressionOptions:
             if accepted.report.status(fail_on) is Status.OK:
                 return accepted, document
         return result, None
+
+    def invocation(self) -> Invocation | None:
+        """Describe how the command was run, or return None if it has tried to write a baseline."""
+        if self.write_baseline:
+            return None
+        ctx = click.get_current_context()
+        if not find_source(ctx).has_files:  # The plugin has removed kubectl's options.
+            return Invocation(None, self.baseline, None)
+        words = (*ctx.command_path.split(), *ctx.meta[ARGUMENTS])
+        # A pipe is not among the words, and nothing after "--" would count as an option.
+        can_repeat = {"-", "--"}.isdisjoint(words)
+        settings_file = None if "--isolated" in words else SETTINGS_FILE
+        return Invocation(words if can_repeat else None, self.baseline, settings_file)
 
     def save(self, document: dict[str, Any] | None, output: Output) -> None:
         """Write the new baseline from `run`, unless another requested file was not written."""

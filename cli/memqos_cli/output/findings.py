@@ -20,7 +20,7 @@ from memqos.base.wording import counted, sentence
 from memqos.cgroup.paths import find_pod
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step
 from memqos.reporting.findings import NO_FURTHER_CAUSE, Finding
-from memqos.reporting.rules.manifests import INVALID_WORKLOAD
+from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_CHECKED
 from memqos_cli.output.advice import advice_text, steps_text
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.replicas import group_by
@@ -65,7 +65,9 @@ class FindingFormatter:
     def _section_key(self, finding: Finding) -> Hashable:
         # If a code is always shown, each message has a section, so that no limit can hide it.
         message = finding.message if finding.code in self._screen.always_shown else None
-        return finding.code, message, self._filter.shows_fix(finding)
+        # This code stands for many causes, and each has its own way out.
+        cause = finding.evidence["reason"] if finding.rule is NOT_CHECKED else None
+        return finding.code, message, cause, finding.is_open, self._filter.shows_fix(finding)
 
     def _section_text(self, findings: Sequence[Finding]) -> str:
         if self._output.verbose:

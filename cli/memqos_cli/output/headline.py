@@ -28,7 +28,7 @@ def headline(report: Report, fail_on: Collection[str], screen: Screen) -> str:
     choices: Sequence[str]
     if screen.headlines and label != WARNING:
         choices = screen.headlines
-    elif label == Status.UNKNOWN:
+    elif label == Status.UNKNOWN and not report.open_findings:
         choices = ["memqos could not finish the check."]
     elif problem is None:
         place = f" in {screen.subject}" if screen.subject else ""

@@ -111,6 +111,7 @@ class Screen:
             only the first workload with each code has the parts that they share.
         workloads: The `workload_of` each pod. Without -v, replicas share their equal findings.
         background: Other tables and facts, below the findings.
+        acceptance: How to accept the findings that leave the result open.
         has_details: Whether -v adds to these parts, so that the footer says so.
         scope: What was checked, such as ``3 pods``. It follows "Found 1 error in" or "Checked".
         has_summary: Whether to print the summary line. The answer to a question has none.
@@ -134,6 +135,7 @@ class Screen:
     lists_edits: bool = False
     workloads: Mapping[str, str] = Factory(dict)
     background: str = ""
+    acceptance: str = ""
     has_details: bool = False
     scope: str = ""
     has_summary: bool = True

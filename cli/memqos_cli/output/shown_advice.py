@@ -1,8 +1,9 @@
 """Decide how much of each finding's advice a screen shows.
 
 A screen with every fix would bury the one that matters. Without -v, only the findings that
-*decide the result* get their fix: those that fail the command, or else those with the code in
-the headline. See "The layout of a screen" in CONTRIBUTING.md.
+*decide the result* get their fix: those that fail the command, or else those that leave the result
+open, or else those with the code in the headline.
+See "The layout of a screen" in CONTRIBUTING.md.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from attrs import evolve
 
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Report, Severity
-from memqos.reporting.rules.manifests import NOT_RENDERED
+from memqos.reporting.rules.manifests import NOT_CHECKED, NOT_RENDERED
 from memqos_cli.output.advice import without_repeats
 from memqos_cli.output.model import Output, Screen
 
@@ -24,12 +25,13 @@ def main_problem(report: Report, fail_on: Collection[str]) -> Finding | None:
     return max(problems, key=lambda item: (item.prevents_startup, urgency(item)), default=None)
 
 
-def urgency(finding: Finding) -> tuple[Severity, bool]:
-    """Rank a finding by its severity, and put ``not-rendered`` below the other warnings.
+def urgency(finding: Finding) -> tuple[Severity, bool, bool]:
+    """Rank a finding by its severity, and then by whether it leaves the result open.
 
-    A correct repository can get that warning in every run, where it would hide a new mistake.
+    A doubt about a size is probably a mistake, so it precedes what memqos could not check at all,
+    which a correct repository can have too.
     """
-    return finding.severity, finding.rule is not NOT_RENDERED
+    return finding.severity, finding.is_open, finding.rule not in (NOT_RENDERED, NOT_CHECKED)
 
 
 class AdviceFilter:
@@ -46,6 +48,8 @@ class AdviceFilter:
             return False
         if self._output.fails(self._main_problem):
             return self._output.fails(finding)
+        if self._main_problem.is_open:
+            return finding.is_open
         return finding.code == self._main_problem.code
 
     def shows_fix(self, finding: Finding) -> bool:

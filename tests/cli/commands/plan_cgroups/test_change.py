@@ -162,7 +162,7 @@ def test_baseline_leaves_no_new_problems_and_counts_what_it_hides(options: list[
     assert "no new problems" in heading
     assert "12 of 12 templates were not rendered" in heading
     assert len(re.findall(r"\d+ findings", result.out + result.err)) == 1
-    assert "12 sets of manifests" in memqos(*command, "--baseline=known.json", "-o", "github").out
+    assert "were suppressed" in memqos(*command, "--baseline=known.json", "-o", "github").out
 
 
 @pytest.mark.parametrize(
