@@ -23,6 +23,7 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.formats.timestamps import parse_timestamp
+from memqos.oom.candidates import SkipReason
 from memqos.oom.handler import Cycle, CycleOutcome, explain_trigger
 from memqos.reporting.serialize import plain
 
@@ -76,6 +77,7 @@ class ActionRecord:
         oom_class: The victim's class, if known.
         processes: The names of the killed processes. Talos records their command lines.
         error: The error message, if the action failed.
+        skipped: The cgroups that ranked before the victim, each with the guard that spared it.
         node: The node name printed by ``talosctl``. None in a memqos log.
     """
 
@@ -88,6 +90,7 @@ class ActionRecord:
     oom_class: OOMClass | None = None
     processes: tuple[str, ...] = ()
     error: str | None = None
+    skipped: tuple[tuple[str, SkipReason], ...] = ()
     node: str | None = None
 
     @property
@@ -162,6 +165,7 @@ def record_line(record: ActionRecord) -> str:
         "score": plain(record.score),
         "processes": processes,
         "error": record.error,
+        "skipped": dict(record.skipped),
         "triggerContext": record.trigger_context,
     }
     text = json.dumps(document, ensure_ascii=False, allow_nan=False)

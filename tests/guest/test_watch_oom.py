@@ -11,7 +11,7 @@ from tests.support.watchers import run_watchers
 
 
 LAYOUTS = ("talos", "cgroupfs", "systemd")
-SCENARIOS = ("replayed", "mechanics", *LAYOUTS)
+SCENARIOS = ("replayed", "mechanics", "safeguards", *LAYOUTS)
 MOUNT = "/sys/fs/cgroup/"
 MIB = 1 << 20
 # Memory usage of the protected pod; must match the guest script.
@@ -142,3 +142,23 @@ def test_protected_pod_survives_as_last_candidate(results: dict[str, Any]) -> No
     assert result["after"] == {large: True, middle: False, small: False}
     assert 80 * MIB < actions[0]["score"] < 100 * MIB
     assert 70 * MIB < actions[1]["score"] < 90 * MIB
+
+
+def test_static_pod_and_empty_cgroup_are_skipped_by_default(results: dict[str, Any]) -> None:
+    static, empty, ordinary = results["safeguards"]["paths"]
+    result = results["safeguards"]["default"]
+    first, second = result["actions"][:2]
+    assert (first["outcome"], first["path"]) == ("killed", MOUNT + ordinary)
+    assert first["skipped"] == {MOUNT + static: "static-pod", MOUNT + empty: "unpopulated"}
+    assert second["outcome"] == "none"
+    assert result["after"] == {static: True, empty: False, ordinary: False}
+    assert f"skipped {MOUNT}{static}," in result["out"]
+
+
+def test_options_restore_the_choice_of_talos(results: dict[str, Any]) -> None:
+    static, empty, _ = results["safeguards"]["paths"]
+    actions = results["safeguards"]["talos"]["actions"][:2]
+    assert [(action["outcome"], action["path"]) for action in actions] == [
+        ("killed", MOUNT + static),
+        ("empty", MOUNT + empty),
+    ]

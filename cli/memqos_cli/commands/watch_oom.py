@@ -47,7 +47,7 @@ _ONCE_CYCLES = 2  # a rate needs two samples
     "--once", is_flag=True, help="Take two samples, print whether the trigger fired, and exit."
 )
 @destination_options
-@timed_guard_options
+@timed_guard_options(is_on=True)
 @click.option(
     "--protect-self/--no-protect-self",
     default=None,
@@ -72,6 +72,9 @@ def command(
     At each sample interval, memqos reads the memory metrics and evaluates the OOM trigger. If the
     trigger fires, memqos selects a victim, but kills it only if --kill is set. SIGHUP reloads the
     configuration, and SIGTERM stops memqos. With --layout auto, memqos can start before kubelet.
+
+    Unlike Talos, memqos skips static pods, cgroups without processes, and cgroups whose limit it
+    could not read. To select the same victim as Talos, pass all three --no-skip options.
 
     With --once, the exit code is 0 if the trigger did not fire, 1 if it fired, and 3 if it could
     not be evaluated.

@@ -23,7 +23,10 @@ OPTION_GROUPS: Final = {
     """,
     "OOM policy": "config config-patch talos-version trigger ranking strict-class-order",
     "Cgroup layout": "layout runtime-cgroup system-cgroup sum-children",
-    "Safeguard": "skip-unpopulated skip-unknown-limit protect-uid protect-self unless-available",
+    "Safeguard": """
+        skip-static-pods skip-unpopulated skip-unknown-limit protect-uid protect-self
+        unless-available
+    """,
     "Prometheus": "prometheus query bearer-token-file",
     "Finding": "fail-on fail-on-unknown-kinds baseline write-baseline no-ignores",
     "Output": "output plot textfile listen metrics record record-size actions source-dir",

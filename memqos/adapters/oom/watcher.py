@@ -29,7 +29,14 @@ from memqos.core.victim import Candidate, ScoredCandidate, Selection, select_vic
 from memqos.errors import HostIOError, InputError
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.action_log import ActionOutcome, ActionRecord, trigger_context
-from memqos.oom.candidates import Guards, guarded_candidates, peak_warnings, unknown_uid_warnings
+from memqos.oom.candidates import (
+    Guards,
+    find_candidates,
+    guarded_candidates,
+    peak_warnings,
+    skipped_before_victim,
+    unknown_uid_warnings,
+)
 from memqos.oom.config import OOMConfig
 from memqos.oom.handler import (
     Cycle,
@@ -116,6 +123,8 @@ class Watcher:
     # The inode of each candidate's directory at the latest `_read_candidates`. `_kill` checks it,
     # so that a new cgroup that has taken the victim's path is not killed.
     _inodes: dict[str, int] = field(factory=dict, init=False)
+    # The files of that same reading, from which the latest victim was selected.
+    _candidate_files: TreeFiles = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
         """Detect the layout, and raise InputError if it is ambiguous."""
@@ -134,13 +143,11 @@ class Watcher:
         tree = {path: {"": ""} for path in list_layout_cgroups(self.mount)}
         yield from missing_cgroup_warnings(self.layout, tree, self.config.trigger.keys)
         yield from mglru_warnings(self.config, self._read_proc(MGLRU).get(MGLRU, ""))
-        yield from peak_warnings(self.config, self._candidates())
+        candidates = find_candidates(self._read_candidates(self.layout.candidates), self.layout)
+        yield from peak_warnings(self.config, candidates)
         if self.guards.available_bytes is not None and self._available_bytes() is None:
             yield Note("cannot read MemAvailable, so available memory will not prevent a kill")
-        if self.guards.protected:
-            yield from unknown_uid_warnings(
-                self.guards, [item.path for item in self._candidates()]
-            )
+        yield from unknown_uid_warnings(self.guards, candidates)
 
     def replace_config(self, config: OOMConfig) -> None:
         """Apply a new policy from the next cycle on.
@@ -210,7 +217,8 @@ class Watcher:
 
     def _read_candidates(self, parts: tuple[CgroupSelector, ...]) -> TreeFiles:
         self._inodes.clear()
-        return read_layout(self.mount, parts, OOM_FILES, self._inodes)
+        self._candidate_files = read_layout(self.mount, parts, OOM_FILES, self._inodes)
+        return self._candidate_files
 
     def _candidates(self, tree: TreeFiles | None = None) -> Iterator[Candidate]:
         if tree is None:
@@ -245,7 +253,11 @@ class Watcher:
             # Nothing was killed. Read the tree again, and choose without the cgroups that failed.
             remaining = (item for item in self._candidates() if item.path not in failures)
             selection = select_victim(remaining, self.config)
-        return record
+        # This ranks the guarded cgroups, so it comes last, where it cannot delay the kill.
+        skipped = skipped_before_victim(
+            selection, self._candidate_files, self.layout, self.guards, self.config
+        )
+        return evolve(record, skipped=tuple(skipped.items()))
 
     def _act_on(self, victim: Candidate) -> KillReport:
         if self.guards.inhibits_kill(self._available_bytes()):

@@ -50,9 +50,16 @@ def mount(tmp_path: Path) -> Path:
         (directory / "memory.current").write_text(f"{current}\n")
         (directory / "memory.max").write_text(f"{limit}\n")
         (directory / "cgroup.procs").write_text("999999999\n")  # no such process any more
-        (directory / "cgroup.events").write_text("populated 0\n")
+        (directory / "cgroup.events").write_text("populated 1\n")
     (root / "kubepods/cgroup.kill").write_text("")
     return root
+
+
+@pytest.fixture
+def kill(mount: Path) -> list[str]:
+    """Return the options for a kill. No kernel empties this victim, so it is empty beforehand."""
+    (mount / VICTIM / "cgroup.events").write_text("populated 0\n")
+    return ["--kill", "--no-skip-unpopulated"]
 
 
 @pytest.fixture
@@ -176,13 +183,13 @@ def test_dry_run_tolerates_an_invalid_cgroup_procs(mount: Path, tmp_path: Path, 
     )
 
 
-def test_kill_writes_cgroup_kill_and_logs_the_action(mount: Path, tmp_path: Path) -> None:
+def test_kill_writes_cgroup_kill_and_logs_the_action(mount: Path, tmp_path: Path, kill) -> None:
     kill_file = mount / VICTIM / "cgroup.kill"
     kill_file.write_text("")
     actions = tmp_path / "a.jsonl"
     result = memqos(
         *("watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)),
-        *("--kill", "--no-protect-self", "--actions", actions),
+        *(*kill, "--no-protect-self", "--actions", actions),
     )
     assert result.code == 1
     assert kill_file.read_text() == "1"
@@ -190,13 +197,13 @@ def test_kill_writes_cgroup_kill_and_logs_the_action(mount: Path, tmp_path: Path
     assert json.loads(actions.read_text().splitlines()[0])["outcome"] == "killed"
 
 
-def test_victim_with_a_private_child_cgroup_is_killed(mount: Path, tmp_path: Path) -> None:
+def test_victim_with_a_private_child_cgroup_is_killed(mount: Path, tmp_path: Path, kill) -> None:
     (mount / VICTIM / "cgroup.kill").write_text("")
     (mount / VICTIM / "private").mkdir(mode=0)
     # Like the unit, run without CAP_DAC_OVERRIDE.
     prefix = [] if os.getuid() else ["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
     command: list[str | Path] = [*prefix, PROGRAM, "watch-oom", "--cgroup-root", mount, "--once"]
-    command += ["--config", config_file(tmp_path), "--kill", "--no-protect-self"]
+    command += ["--config", config_file(tmp_path), *kill, "--no-protect-self"]
     process = subprocess.run(command, check=False, capture_output=True, timeout=60)
     (mount / VICTIM / "private").rmdir()
     assert (process.returncode, (mount / VICTIM / "cgroup.kill").read_text()) == (1, "1")
@@ -215,11 +222,88 @@ def test_victim_with_a_private_child_cgroup_is_killed(mount: Path, tmp_path: Pat
 def test_guard_prevents_a_kill_only_when_it_applies(
     mount: Path, tmp_path: Path, arguments: list[str], expected: str
 ) -> None:
-    (mount / VICTIM / "cgroup.events").write_text("populated 1\n")
     config = config_file(tmp_path)
     result = memqos("watch-oom", "--cgroup-root", mount, "--once", "--config", config, *arguments)
     assert result.code == 1
     assert expected in result.out
+
+
+HASH = "c38cbd92fce41312f3fbdce60510013b"
+UUID = "795f3202-0000-4000-8000-000000000001"
+SAFEGUARDS = ["--skip-static-pods", "--skip-unpopulated", "--skip-unknown-limit"]
+
+
+def add_pod(mount: Path, uid: str, usage: int, files: Mapping[str, str | None]) -> str:
+    """Add a BestEffort pod without a limit, and return its path. None omits a file."""
+    path = f"kubepods/besteffort/pod{uid}"
+    (mount / path).mkdir()
+    usual = {"memory.current": str(usage), "memory.max": "max", "cgroup.events": "populated 1"}
+    for name, text in {**usual, **files}.items():
+        if text is not None:
+            (mount / path / name).write_text(f"{text}\n")
+    return f"/sys/fs/cgroup/{path}"
+
+
+@pytest.mark.parametrize(
+    ("uid", "files", "reason", "option"),
+    [
+        (HASH, {}, "static-pod", "--no-skip-static-pods"),
+        (UUID, {"cgroup.events": "populated 0"}, "unpopulated", "--no-skip-unpopulated"),
+        (UUID, {"memory.max": None}, "unknown-limit", "--no-skip-unknown-limit"),
+    ],
+)
+def test_only_the_live_handler_skips_an_unsafe_victim_by_default(
+    mount, tmp_path, uid, files, reason, option
+):
+    first, ordinary = add_pod(mount, uid, 900, files), f"/sys/fs/cgroup/{VICTIM}"
+    actions, recording = tmp_path / "a.jsonl", tmp_path / "r.jsonl"
+    config = ("--config", config_file(tmp_path))
+    command = ("watch-oom", "--cgroup-root", mount, "--once", *config)
+
+    watched = memqos(*command, "--actions", actions, "--record", recording)
+
+    action = json.loads(actions.read_text().splitlines()[0])
+    assert (watched.code, action["path"], action["skipped"]) == (1, ordinary, {first: reason})
+    assert f"skipped {first}," in watched.out
+    assert f"would kill {first} " in memqos(*command, option).out
+    for options, victim in (([], first), (SAFEGUARDS, ordinary)):
+        selected = memqos("select-victim", "--cgroup-root", mount, *options, "-o", "json")
+        replayed = memqos("replay-oom", recording, *config, *options, "-o", "json")
+        assert selected.json["victim"]["path"] == victim
+        assert set(replayed.json["summary"]["victims"]) == {victim}
+
+
+@pytest.mark.parametrize(("usage", "files"), [(4, {}), (900, {"memory.max": "1000"})])
+def test_static_pod_that_does_not_rank_first_is_not_logged(mount, tmp_path, usage, files):
+    add_pod(mount, HASH, usage, files)
+    result = memqos(
+        "watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)
+    )
+    assert f"would kill /sys/fs/cgroup/{VICTIM} " in result.out
+    assert HASH not in result.out
+
+
+def test_skipped_pods_are_logged_in_order_if_no_victim_is_left(mount, tmp_path):
+    static = add_pod(mount, HASH, 900, {})
+    actions = tmp_path / "a.jsonl"
+    memqos(
+        *("watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)),
+        *("--protect-uid", "1234abcd", "--actions", actions),
+    )
+    action = json.loads(actions.read_text().splitlines()[0])
+    assert action["outcome"] == "none"
+    assert list(action["skipped"].items()) == [
+        (static, "static-pod"),
+        (f"/sys/fs/cgroup/{VICTIM}", "protected-uid"),
+    ]
+
+
+def test_protected_uid_of_a_skipped_pod_is_known(mount):
+    add_pod(mount, UUID, 900, {"cgroup.events": "populated 0"})
+    uids = ("--protect-uid", UUID, "--protect-uid", "5f0c9a1f")
+    result = memqos("watch-oom", "--cgroup-root", mount, "--once", *uids)
+    assert "5f0c9a1f" in result.err
+    assert UUID not in result.err
 
 
 def test_protected_uid_without_a_pod_warns(mount: Path) -> None:
@@ -875,9 +959,9 @@ sys.exit(run(sys.argv[1:]))
 
 
 @pytest.mark.slow
-def test_kill_is_reported_despite_sigterm(mount: Path, tmp_path: Path) -> None:
+def test_kill_is_reported_despite_sigterm(mount: Path, tmp_path: Path, kill) -> None:
     metrics, actions = tmp_path / "m.prom", tmp_path / "a.jsonl"
-    command = [sys.executable, "-P", "-c", TERMINATE_DURING_KILL, "watch-oom", "--kill"]
+    command = [sys.executable, "-P", "-c", TERMINATE_DURING_KILL, "watch-oom", *kill]
     command += [f"--cgroup-root={mount}", f"--config={config_file(tmp_path)}"]
     subprocess.run(
         [*command, f"--textfile={metrics}", f"--actions={actions}"], check=True, timeout=120
@@ -899,9 +983,9 @@ print(status, sorted(sys.modules.keys() - loaded))
 
 
 @pytest.mark.slow
-def test_nothing_is_imported_after_memory_is_locked(mount: Path, tmp_path: Path) -> None:
+def test_nothing_is_imported_after_memory_is_locked(mount: Path, tmp_path: Path, kill) -> None:
     config = config_file(tmp_path, "string(memory_full_avg10).matches('0')")
-    command = [sys.executable, "-P", "-c", LIST_LATE_IMPORTS, "watch-oom", "--once", "--kill"]
+    command = [sys.executable, "-P", "-c", LIST_LATE_IMPORTS, "watch-oom", "--once", *kill]
     command += [f"--cgroup-root={mount}", f"--config={config}"]
     command += [f"--{name}={tmp_path / name}" for name in ("textfile", "actions", "record")]
     output = subprocess.check_output(command, text=True, timeout=120)

@@ -169,11 +169,35 @@ def mechanics() -> dict[str, Any]:
         wait_for_usage(path, size)
     Path("oom.yaml").write_text(THRESHOLD)
     options = ["--kill", "--config", "oom.yaml", "--protect-uid", next(iter(uids))]
-    watch = Watch("mechanics", *options, "--skip-unpopulated")
+    watch = Watch("mechanics", *options)
     answer: dict[str, Any] = {"paths": paths, "before": populated(*paths)}
     answer["acted"] = watch.ready() and watch.acted(3)
     answer["after"] = populated(*paths)
     answer["kill"] = watch.stop()
+    clear("kubepods.slice")
+    return answer
+
+
+def safeguards() -> dict[str, Any]:
+    """Rank a static pod and an empty cgroup before an ordinary pod, with and without guards."""
+    uids = ("c38cbd92fce41312f3fbdce60510013b", "6f6b3c1f_0b01", "6f6b3c1f_0b02")
+    static, empty, ordinary = paths = [f"{BESTEFFORT}{uid}.slice" for uid in uids]
+    run(f"{static}/main.scope", "memtool", "anon", "100")
+    # The file stays charged to the cgroup after its last process has ended.
+    run(f"{empty}/main.scope", "dd", "if=/dev/zero", "of=left", "bs=1M", "count=90")
+    run(f"{ordinary}/main.scope", "memtool", "anon", "70")
+    for path, size in zip(paths, (100, 90, 70), strict=True):
+        wait_for_usage(path, size)
+    wait_for(lambda: not populated(empty)[empty])
+    Path("oom.yaml").write_text(THRESHOLD)
+    answer: dict[str, Any] = {"paths": paths}
+    as_talos = ("--no-skip-static-pods", "--no-skip-unpopulated", "--no-skip-unknown-limit")
+    for name, options in (("default", ()), ("talos", as_talos)):
+        watch = Watch(f"safeguards-{name}", "--kill", "--config", "oom.yaml", *options)
+        if watch.ready():
+            watch.acted(2)
+        answer[name] = {**watch.stop(), "after": populated(*paths)}
+    Path("left").unlink()
     clear("kubepods.slice")
     return answer
 
@@ -240,6 +264,7 @@ def replayed() -> dict[str, Any]:
 SCENARIOS: Mapping[str, Callable[[], dict[str, Any]]] = {
     "replayed": replayed,
     "mechanics": mechanics,
+    "safeguards": safeguards,
     "talos": lambda: starving("talos", dry_first=True),
     "cgroupfs": lambda: starving("cgroupfs", dry_first=False),
     "systemd": lambda: starving("systemd", dry_first=False),

@@ -15,6 +15,7 @@ from memqos.oom.action_log import (
     record_line,
     trigger_context,
 )
+from memqos.oom.candidates import SkipReason
 
 
 def test_context_has_only_used_variables_and_finite_numbers() -> None:
@@ -69,6 +70,7 @@ def test_record_is_one_json_line_with_all_fields() -> None:
         path="/sys/fs/cgroup/x",
         oom_class=OOMClass.BURSTABLE,
         processes=("sleep 60",),
+        skipped=(("/sys/fs/cgroup/y", SkipReason.STATIC_POD),),
     )
     assert json.loads(record_line(record)) == {
         "id": "7",
@@ -79,6 +81,7 @@ def test_record_is_one_json_line_with_all_fields() -> None:
         "score": 2.0,
         "processes": ["sleep 60"],
         "error": None,
+        "skipped": {"/sys/fs/cgroup/y": "static-pod"},
         "triggerContext": "{}",
     }
     assert "\n" not in record_line(record)

@@ -17,6 +17,7 @@ from memqos.base.duration import describe_duration
 from memqos.base.wording import counted
 from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionOutcome, ActionRecord
+from memqos.oom.candidates import SkipReason
 from memqos.oom.handler import CycleOutcome
 from memqos.reporting.findings import Note, Status
 from memqos_cli.output.advice import note_text
@@ -29,6 +30,13 @@ from memqos_cli.output.terminal import error_lines, printable, write_nonblocking
 _VERBS: Mapping[str, str] = {
     ActionOutcome.DRY_RUN: "would kill",
     ActionOutcome.INHIBITED: "enough memory is available; not killing",
+}
+_SKIP_REASONS = {
+    SkipReason.OWN_CGROUP: "memqos runs in it",
+    SkipReason.PROTECTED_UID: "--protect-uid names it",
+    SkipReason.STATIC_POD: "it is a static pod",
+    SkipReason.UNPOPULATED: "it has no processes",
+    SkipReason.UNKNOWN_LIMIT: "its memory.max could not be read",
 }
 
 
@@ -74,9 +82,13 @@ class Console:
     pod_names: Callable[[], Mapping[str, str]] | None = None
 
     def show_action(self, action: ActionRecord) -> None:
-        """Print what the watcher did when the trigger fired."""
+        """Print what the watcher did when the trigger fired, and which cgroups it passed over."""
         pod_names = self.pod_names() if self.pod_names else None
-        self._print(f"{_format_action(action, pod_names)}\n")
+        text = f"{_format_action(action, pod_names)}\n"
+        for path, reason in action.skipped:
+            name = path if pod_names is None else cgroup_label(path, pod_names)
+            text += f"  skipped {printable(name)}, because {_SKIP_REASONS[reason]}\n"
+        self._print(text)
 
     def show_verdict(self, status: Status, counters: Counters, cycles: int, *, kill: bool) -> None:
         """Print the result of a run of `cycles` cycles."""

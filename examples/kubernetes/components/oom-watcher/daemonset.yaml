@@ -62,8 +62,6 @@ spec:
             - --protect-self
             # Never kill this pod, regardless of its rank.
             - --protect-uid=$(POD_UID)
-            - --skip-unpopulated
-            - --skip-unknown-limit
             # Use [::]:9810 in an IPv6 cluster. Avoid --textfile, which can block on disk.
             - --listen=0.0.0.0:9810
             # - --kill  # to kill, uncomment this line and make the volume mount writable
