@@ -71,6 +71,11 @@ class Changes:
         """The names of all settings that differ."""
         return [*self.fields, *self.steps]
 
+    @property
+    def has_kubelet_settings(self) -> bool:
+        """Whether a setting of kubelet differs, and not only the machine's hugepages."""
+        return bool(self.fields) or TOTAL in self.steps or RESERVED_CPUS in self.steps
+
 
 def find_changes(inputs: ValidationInput) -> Changes:
     """Compare a node with what its checkpoints record, and check it again with those values."""

@@ -15,6 +15,7 @@ from enum import Enum, auto
 
 from attrs import evolve
 
+from memqos.base.distributions import Distribution
 from memqos.base.wording import clause, join_words
 from memqos.kubelet.validation.next_start import lost_flags
 from memqos.kubelet.validation.reload import RELOAD, RELOAD_CAUTION
@@ -24,7 +25,7 @@ from memqos.memory_manager.remediation.node_access import NodeAccess, rebaseline
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.steps import is_rolled_out
 from memqos.memory_manager.remediation.talos import Method
-from memqos.reporting.advice import Advice, Undo, UndoStep
+from memqos.reporting.advice import Advice, Step, Undo, UndoStep
 
 
 _FILE_FLAGS = ("--config", "--config-dir")
@@ -83,6 +84,8 @@ def _with_settings_to_restore(
     )
     if flags.get("--config", "").endswith(RELOAD):
         advice = evolve(advice, side_effects=(*advice.side_effects, RELOAD_CAUTION))
+    if changes.has_kubelet_settings and _may_be_regenerated(remedy, changes, node):
+        advice = _with_lasting_change_first(advice, node.distribution)
     return evolve(
         advice,
         explanation=f"{undo} {_describe_meant_change(advice, node)}",
@@ -96,6 +99,25 @@ def _may_replace_checkpoint(remedy: Remedy, node: NodeAccess) -> bool:
         return True
     # Without all of a node's files, memqos advises an investigation in place of a reset.
     return remedy.action is Action.INVESTIGATE
+
+
+def _may_be_regenerated(remedy: Remedy, changes: Changes, node: NodeAccess) -> bool:
+    """Return whether a reset is for files on the node that its platform will write again."""
+    is_reset_on_node = bool(remedy.state_files) and changes.is_node and not node.is_draft
+    # The files of Talos cannot be edited, so they already come from its machine configuration.
+    if not is_reset_on_node or is_rolled_out(remedy, node) or node.is_talos:
+        return False
+    return node.distribution.generates_config
+
+
+def _with_lasting_change_first(advice: Advice, distribution: Distribution) -> Advice:
+    """Keep the old settings from returning, because kubelet would reject the new checkpoint."""
+    step = Step(
+        f"Make sure that the change is in {distribution.place}. {distribution.name} will undo an "
+        "edit that is only in kubelet's own files, and kubelet can then fail to start again."
+    )
+    effects = filter(None, (*advice.side_effects, distribution.rollout_caution))
+    return evolve(advice, steps=(step, *advice.steps), side_effects=tuple(effects))
 
 
 def _predict_outcome(changes: Changes, node: NodeAccess, *, has_lost_flags: bool) -> _Outcome:
