@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Union
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from memqos.base.quantity import format_bytes, format_change, is_hugepages, only_look_equal
 from memqos.base.wording import counted, sentence
@@ -22,7 +22,7 @@ from memqos.memory_manager.reasons import (
     Reason,
     Verdict,
 )
-from memqos.memory_manager.state import MachineState, memory_map
+from memqos.memory_manager.state import MEMORY, MachineState, memory_map
 from memqos.reporting.advice import SkippedCheck
 from memqos.reporting.findings import Finding, Note
 from memqos.reporting.rules import kubelet as kubelet_rules
@@ -31,6 +31,8 @@ from memqos.reporting.rules import memory_manager as rules
 
 STARTING = (Verdict.EXACT, Verdict.TOLERATED)
 CORRUPT = (LoadFailureKind.CORRUPTED, LoadFailureKind.V3_CORRUPTED)
+#: Early allocations differ between boots: by a few pages, or by 1Mi with a different kernel.
+BOOT_NOISE_BYTES = 2 << 20
 
 _Cause = Union[LoadFailure, ConfigRejection, AssignmentFailure, Difference]
 
@@ -301,9 +303,27 @@ def _describe_cause(decision: ValidationResult, tolerance: int) -> str:
         resource = f"{cause.resource} on " if cause.resource is not None else ""
         return f"{cause.message}. The machine lacks {resource}NUMA node {cause.node}"
     if isinstance(cause, Difference):
-        return _describe_difference(cause, tolerance)
+        return _describe_difference(_difference_to_name(cause, decision.drifts), tolerance)
     # Only MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS has no cause. This is kubelet's message for it.
     return "[memorymanager] machine state can not be empty when it has memory assignments"
+
+
+def _difference_to_name(first: Difference, drifts: tuple[NodeDrift, ...]) -> Difference:
+    """Prefer the NUMA node whose size changed the most, if the machine's total has fallen.
+
+    kubelet stops at the first NUMA node whose size differs. That can be the harmless drift of a
+    reboot, while another NUMA node has lost a memory module.
+    """
+    is_about_size = first.field == "total" and first.resource == MEMORY
+    if not is_about_size or sum(drift.drift_bytes for drift in drifts) >= -BOOT_NOISE_BYTES:
+        return first
+    largest = max(drifts, key=lambda drift: abs(drift.drift_bytes))
+    return evolve(
+        first,
+        node=largest.numa_node,
+        recorded=largest.recorded_bytes,
+        expected=largest.current_bytes,
+    )
 
 
 def _describe_difference(difference: Difference, tolerance: int) -> str:

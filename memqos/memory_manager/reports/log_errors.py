@@ -28,6 +28,13 @@ EXCESS_RESERVATION_ERROR = (
 RESERVED_CGROUP_ERROR = (
     r'Failed to enforce (Kube|System) Reserved (Compressible )?Cgroup Limits on "([^"]{0,200})"'
 )
+# kubelet checks the cgroup in cgroupRoot without naming that setting:
+#   invalid configuration: cgroup ["parent" "pods"] has some missing controllers: hugetlb
+#   invalid configuration: could not read controllers for cgroup ["pods"]: open /sys/fs/cgroup/...
+#   invalid configuration: cgroup-root ["pods"] doesn't exist
+CGROUP_ROOT_ERROR = (
+    r'invalid configuration: (?:could not read controllers for )?cgroup(?:-root)? \["'
+)
 _BAD_GATE = (
     r"unrecognized feature gate: \w+"
     r"|cannot set feature gate \w+ to \w+, feature is locked to \w+"
@@ -65,6 +72,7 @@ _SETTING_ERRORS = (
     (EXCESS_RESERVATION_ERROR, Reason.CONFIG_INVALID),
     # The reason can follow: ... "/system.slice": unable to set memory limit to 104857600
     (RESERVED_CGROUP_ERROR + r'(?:: .{0,400}[^"\s])?', Reason.CONFIG_INVALID),
+    (CGROUP_ROOT_ERROR + r'.{0,400}[^"\s]', Reason.CONFIG_INVALID),
     (
         # panic: failed to merge global and in-flight KubeletConfiguration while setting defaults,
         # error: cannot set feature gate MemoryManager to false, feature is locked to true

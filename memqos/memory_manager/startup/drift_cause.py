@@ -3,15 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 from memqos.base.quantity import format_bytes
 from memqos.core.iomem import KernelImage
-from memqos.memory_manager.policy.result import NodeDrift
-
-
-#: Early allocations differ between boots: by a few pages, or by 1Mi with a different kernel.
-BOOT_NOISE_BYTES: Final = 2 << 20
+from memqos.memory_manager.policy.result import BOOT_NOISE_BYTES, NodeDrift
 
 
 def is_crash_kernel_loss(drifts: Sequence[NodeDrift], image: KernelImage | None) -> bool:
