@@ -167,7 +167,7 @@ def test_action_previews_a_change_and_downloads_nothing(
     clone: Path, chart_repository: str
 ) -> None:
     config = "pool $(exit).yaml"
-    write_files({".memqos.yaml": "capacity: 64Gi"})
+    write_files({".memqos.yaml": "{capacity: 64Gi, ignore: [{code: not-rendered, reason: a}]}"})
     write_files({"shop/Chart.yaml": wrapper_chart("shop", cache=chart_repository)})
     shutil.copy(EXAMPLES / "ci/pods.yaml", ".")
     shutil.copy(EXAMPLES / "ci/kubelet.yaml", config)
@@ -178,7 +178,7 @@ def test_action_previews_a_change_and_downloads_nothing(
 
     assert "2 of 3 containers" in log
     assert "warning[min-equals-max]" in log
-    assert "warning[not-rendered]" in log
+    assert "ignored 1 not-rendered finding" in log
 
 
 @pytest.mark.usefixtures("work_tree")

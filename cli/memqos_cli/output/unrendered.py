@@ -25,14 +25,15 @@ def group_unrendered(
     A tool's error that fails the command stays separate, because its advice says where to look.
     """
     shown = []
-    causes: dict[tuple[str, bool, str], list[Finding]] = {}
+    causes: dict[tuple[str, bool, bool, str], list[Finding]] = {}
     for finding in findings:
         if finding.rule is NOT_RENDERED:
             is_separate = finding.matches(fail_on) and finding.evidence["reason"] in _TOOL_ERRORS
             # The command for the first target must have the options that the others need.
             commands = (step.command for step in finding.advice.steps if step.command)
             needs_helm = any("--enable-helm" in command.argv for command in commands)
-            key = finding.message, needs_helm, finding.subject if is_separate else ""
+            subject = finding.subject if is_separate else ""
+            key = finding.message, finding.is_open, needs_helm, subject
             causes.setdefault(key, []).append(finding)
         else:
             shown.append(finding)

@@ -23,10 +23,9 @@ from memqos.adapters.repository.boundary import is_file_inside
 from memqos.adapters.repository.kustomize_loader import Kustomization, KustomizationLoader
 from memqos.adapters.repository.tools import find_tool, run_tool
 from memqos.adapters.repository.workspace import COPY, Workspace, open_workspace
-from memqos.errors import InputError
 from memqos.formats.documents import Document, iterate_documents
 from memqos.manifests.kustomization import forward_to, is_empty, replaceable_files
-from memqos.manifests.rendering import PIPE_TO_SAME_COMMAND, RenderError, build_command
+from memqos.manifests.rendering import Cause, RenderError
 from memqos.manifests.workload import pop_origin
 
 
@@ -44,10 +43,9 @@ def render_kustomization(kustomization: Kustomization, stop: Event) -> bytes:
     """Return the output of ``kustomize build``, with an origin annotation on each object.
 
     Raises:
-        RenderError: It needs a download or is a template, or Kustomize rejects it. This can happen
-            in a correct repository, so the caller may report it as a warning.
-        MemqosError: The kustomization is unsafe or invalid, Kustomize is missing, or `stop`
-            was set.
+        RenderError: It is unsafe or invalid, needs a download or is a template, or Kustomize
+            rejects it.
+        MemqosError: Kustomize is missing, or `stop` was set.
     """
     if kustomization.problems:
         raise _most_serious_error(kustomization)
@@ -55,7 +53,7 @@ def render_kustomization(kustomization: Kustomization, stop: Event) -> bytes:
         return b""
     with open_workspace(kustomization.root, stop) as workspace:
         copied_directory = _copy_inputs(kustomization, workspace)
-        _check_copy(kustomization, workspace, copied_directory)
+        _check_copy(workspace, copied_directory)
         _write_origin_overlay(workspace, copied_directory)
         program = find_tool("kustomize", "kubectl")
         verb = "build" if os.path.basename(program) == "kustomize" else "kustomize"
@@ -63,17 +61,11 @@ def render_kustomization(kustomization: Kustomization, stop: Event) -> bytes:
         return run_tool([program, verb, "."], workspace.scratch, stop, noise=noise)
 
 
-def _most_serious_error(kustomization: Kustomization) -> InputError:
+def _most_serious_error(kustomization: Kustomization) -> RenderError:
     """Choose the problem to report. A remote base must not excuse an unsafe or invalid file."""
-    # A problem without a cause is unsafe or invalid. Among equals, `min` takes the first.
-    problem, cause = min(kustomization.problems.items(), key=lambda item: item[1] is not None)
-    message = _refusal_message(kustomization, problem)
-    return InputError(message) if cause is None else RenderError(message, cause)
-
-
-def _refusal_message(kustomization: Kustomization, problem: str) -> str:
-    build = build_command(kustomization.directory, needs_helm=kustomization.needs_helm)
-    return f"{problem}; if you trust it, run {build} and {PIPE_TO_SAME_COMMAND}"
+    problems = kustomization.problems
+    problem = min(problems, key=lambda item: problems[item] is not Cause.REFUSED)
+    return RenderError(problem, problems[problem])
 
 
 def _copy_inputs(kustomization: Kustomization, workspace: Workspace) -> str:
@@ -93,12 +85,11 @@ def _copy_inputs(kustomization: Kustomization, workspace: Workspace) -> str:
     return workspace.locate(os.path.realpath(kustomization.directory))
 
 
-def _check_copy(kustomization: Kustomization, workspace: Workspace, copied_directory: str) -> None:
+def _check_copy(workspace: Workspace, copied_directory: str) -> None:
     """Check the very files that Kustomize will see, because it can still follow ".." and URLs."""
     problems = list(KustomizationLoader(workspace.copy).load(copied_directory).problems)
     if problems:
-        problem = problems[0].replace(workspace.copy + os.sep, "")
-        raise InputError(_refusal_message(kustomization, problem))
+        raise RenderError(problems[0].replace(workspace.copy + os.sep, ""), Cause.REFUSED)
 
 
 def _write_origin_overlay(workspace: Workspace, copied_directory: str) -> None:

@@ -105,6 +105,7 @@ class OutputReader:
             file=target.file,
             is_chart=isinstance(target, Chart),
             is_requested=self._is_requested(target),
+            is_all_remote=isinstance(target, Kustomization) and target.is_all_remote,
         )
         self._record.targets[attempt.name] = attempt
         return attempt

@@ -197,7 +197,7 @@ def test_each_target_that_does_not_render_is_a_warning_with_its_cause() -> None:
 
     result = plan()
 
-    assert (result.code, limits(result)) == (0, {"web": 200})
+    assert (result.code, limits(result)) == (3, {"web": 200})
     assert unrendered(result) == {
         "app": "kustomize-error",
         "middle": "kustomize-error",
@@ -239,9 +239,9 @@ def test_chart_that_needs_a_value_for_a_name_is_a_warning_unless_listed(name: st
     found = plan()
     write_files({".memqos.yaml": "charts: [{path: chart}]"})
 
-    assert (found.code, limits(found)) == (0, {"web": 200})
+    assert (found.code, limits(found)) == (3, {"web": 200})
     assert unrendered(found) == {"chart": "helm-error"}
-    assert plan().code == 3
+    assert (plan().code, unrendered(plan())) == (3, {})
 
 
 def test_plain_yaml_of_a_chart_that_does_not_render_is_checked() -> None:
@@ -484,7 +484,8 @@ def test_subchart_that_does_not_render_alone_is_a_warning(options: str, path: st
     result = memqos("plan-cgroups", path, "--allow-empty", "-o", "json")
 
     assert unrendered(result) == {"charts/db": "helm-error"}
-    assert result.code == (3 if options == "alias: db" else 0)  # It breaks the named chart.
+    assert result.code == 3
+    assert bool(unchecked(result)) is (options == "alias: db")  # It breaks the named chart.
 
 
 def test_subchart_can_load_a_template_from_its_files() -> None:

@@ -3,6 +3,7 @@
 import gzip
 import json
 import os
+import re
 import textwrap
 from pathlib import Path
 
@@ -553,7 +554,7 @@ def test_target_with_a_remote_base_is_a_warning_unless_it_is_named() -> None:
 
     result = plan()
 
-    assert (result.code, unrendered(result)) == (0, {"app": "remote-base"})
+    assert (result.code, unrendered(result)) == (3, {"app": "remote-base"})
     assert (plan("./app/").code, plan("--fail-on", "not-rendered").code) == (3, 1)
 
 
@@ -581,7 +582,7 @@ def test_remote_base_does_not_excuse_a_broken_or_unsafe_target(files: dict[str, 
 @pytest.mark.parametrize(
     ("script", "code", "warnings"),
     [
-        ("echo 'Error: a value is required' >&2; exit 1", 0, {"chart": "helm-error"}),
+        ("echo 'Error: a value is required' >&2; exit 1", 3, {"chart": "helm-error"}),
         ("echo 'Error: unknown flag: --skip-schema-validation' >&2; exit 1", 3, {}),  # before 3.16
         ("echo 'fatal error: out of memory' >&2; exit 2", 3, {}),
         ("kill -KILL $$", 3, {}),
@@ -659,12 +660,51 @@ def test_text_has_one_entry_for_each_cause_and_the_details_only_with_verbose() -
     assert "31 of 31" in memqos("plan-cgroups", ".", "-o", "table", "-q").err
 
 
-def test_run_exits_3_if_no_target_renders_and_none_states_an_amount() -> None:
+def test_baseline_settles_a_run_in_which_nothing_renders() -> None:
     write_files({"app/kustomization.yaml": REMOTE["app/kustomization.yaml"]})
-    assert plan().code == 3
 
-    write_files({"app/db.yaml": deployment()})
-    assert plan().code == 0
+    assert (plan().code, plan("--write-baseline", "baseline.json").code) == (3, 0)
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize(
+    ("text", "code"),
+    [
+        (f"resources: [{URL}]\nnamespace: shop", 0),
+        ("resources: [../remote]", 0),
+        (f"helmCharts: [{{name: a, repo: '{URL}'}}]", 0),
+        (f"helmCharts: [{{name: a, repo: '{URL}', valuesInline: {{a: b}}}}]", 3),
+        (f"helmCharts: [{{name: a, repo: '{URL}', valuesFile: a.yaml}}]", 3),
+        ("resources: [../remote]\npatches: [{patch: '[]'}]", 3),
+        ("resources: [../remote, db.yaml]", 3),
+        ("resources: [../remote, missing.yaml]", 3),
+    ],
+)
+def test_kustomization_is_out_of_scope_only_if_nothing_is_local(text: str, code: int) -> None:
+    write_files({**REMOTE, "app/kustomization.yaml": text})
+    write_files({"remote/kustomization.yaml": f"resources: [{URL}]"})
+
+    assert (plan().code, memqos("list-killable", ".").code) == (code, 3)
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"a[1].yaml": deployment(name="a") + "kind: Deployment"},
+        {"a.yaml": "kind: Pod\nspec: ["},
+        {"app/kustomization.yaml": "resources: [../..]"},
+        {"kustomization.yaml": f"resources: [{URL}]"},
+    ],
+)
+def test_failure_that_no_baseline_accepts_names_its_exclude(files: dict[str, str]) -> None:
+    write_files({"web.yaml": deployment(), **files})
+
+    (reason,) = unchecked(plan())
+    (pattern,) = re.findall(r"list (\S+) under exclude", reason)
+
+    assert plan("--write-baseline", "baseline.json").code == 3
+    assert plan("--exclude", pattern).code == 0
 
 
 @pytest.mark.parametrize(
@@ -689,8 +729,7 @@ def test_found_template_is_a_warning_but_a_broken_manifest_is_not(
 
     result = plan()
 
-    expected = (0, {"a.yaml": "template"}) if is_template else (3, {})
-    assert (result.code, unrendered(result)) == expected
+    assert (result.code, unrendered(result)) == (3, {"a.yaml": "template"} if is_template else {})
     assert memqos("plan-cgroups", "a.yaml", "web.yaml").code == 3
 
 
@@ -716,7 +755,7 @@ def test_kustomization_that_is_a_template_is_a_warning() -> None:
 
     result = plan()
 
-    assert (result.code, unrendered(result)) == (0, {"app": "template"})
+    assert (result.code, unrendered(result)) == (3, {"app": "template"})
 
 
 @pytest.mark.parametrize(

@@ -117,7 +117,6 @@ def test_wrong_amount_is_reported_once_at_its_line(text: str, expected: Any) -> 
         "services:\n  db:\n    deploy: {resources: {limits: {memory: 512m}}}",
         "type: object\nproperties:\n  resources: {default: {limits: {memory: 1m}}}",
         "openAPIV3Schema: {default: {limits: {memory: 1m}}}",
-        "{{ if .Values.a }}\n" + TYPO + "{{ end }}",
         "kubectl.kubernetes.io/last-applied-configuration: 'limits: {memory: 1m}'",
         "script: 'echo limits: memory: 1m'",
     ],
@@ -147,8 +146,8 @@ def test_files_that_cannot_be_parsed_are_named(text: str) -> None:
 
     result, verbose = memqos("plan-cgroups", "."), memqos("plan-cgroups", ".", "-v")
 
-    assert result.code == 0
-    assert "values/web.yaml" in result.err
+    assert result.code == 3
+    assert "values/web.yaml" in result.out
     assert "values/6.yaml" not in result.err
     assert all(name in verbose.err for name in others)
 

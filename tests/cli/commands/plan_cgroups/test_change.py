@@ -49,23 +49,23 @@ def preview(*options: str) -> CommandResult:
 def test_screen_has_each_warning_once() -> None:
     result = preview()
 
-    assert "24 of 24 containers" in result.out.splitlines()[1]
+    assert "24 of 24 containers" in result.out
     assert re.findall(r"warning\[(.+?)\]", result.out) == [
+        "not-rendered",
         "min-equals-max",
         "protection-delayed",
         "throttled-without-swap",
-        "not-rendered",
     ]
     assert "1 'resources' block outside pod specs" in result.out
 
 
 def test_risk_of_an_oom_kill_is_the_headline() -> None:
-    assert "OOM-killed" in preview().out.splitlines()[0]
+    assert "OOM-killed" in preview("--exclude=job*").out.splitlines()[0]
 
 
 @pytest.mark.parametrize("option", ["--diff=next.json", "--memory-throttling-factor=0.9"])
 def test_preview_without_pods_leads_with_that_and_has_one_next_step(option: str) -> None:
-    result = memqos("plan-cgroups", "deploy", "--exclude=web*", "--exclude=db*", option)
+    result = memqos("plan-cgroups", "deploy/wiki.yaml", option)
 
     assert result.code == 0
     assert re.match("WARNING: .*no pods", result.out)

@@ -255,7 +255,7 @@ def test_error_that_values_can_repair_stays_a_warning(template: str) -> None:
 
     result = plan()
 
-    assert (result.code, unrendered(result)) == (0, {"a": "helm-error"})
+    assert (result.code, unrendered(result)) == (3, {"a": "helm-error"})
 
 
 @pytest.mark.tools
