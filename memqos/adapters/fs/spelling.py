@@ -17,7 +17,7 @@ _PATH_IN_SUBJECT = r"(?:^|(?<=[@+:]))(?:/|\.\.?(?![^/+:]))[^+:]*"
 
 def respell(path: str) -> str:
     """Spell a path relative to the working directory if it is below that, and else leave it."""
-    if path in ("", "-") or "\0" in path:  # None of these is the name of a file.
+    if path in ("", "-") or "\0" in path or "://" in path:  # None is the name of a file.
         return path
     if not os.path.isabs(path) and ".." not in path.split("/"):
         relative = os.path.normpath(path)
