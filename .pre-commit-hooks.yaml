@@ -4,5 +4,5 @@
   entry: memqos plan-cgroups --allow-empty
   args: [-f, .]
   language: python
-  files: \.(ya?ml|json|tpl)$
+  always_run: true  # A chart, a kustomization or kubelet can read a file with any name.
   pass_filenames: false  # LimitRanges and node totals need all manifests in one run

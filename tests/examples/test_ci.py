@@ -375,8 +375,7 @@ def test_pre_commit_hook_plans_the_working_directory(monkeypatch: pytest.MonkeyP
 
     assert (hook["id"], hook["language"], entry[0]) == ("memqos-plan-cgroups", "python", "memqos")
     assert hook["pass_filenames"] is False
-    assert re.search(hook["files"], "deploy/web.yml")
-    assert re.search(hook["files"], "charts/shop/templates/_helpers.tpl")
+    assert hook["always_run"] is True
     monkeypatch.chdir(CI)
     result = memqos(*entry[1:], *hook["args"])
     assert result.code == 0
