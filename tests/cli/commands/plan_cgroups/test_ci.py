@@ -11,6 +11,7 @@ from jsonschema import Draft4Validator, FormatChecker
 
 from memqos_cli.output import model, report
 from tests.support.program import CommandResult, memqos
+from tests.support.repositories import deployment, write_files
 from tests.support.tools import run_tool
 
 
@@ -431,3 +432,14 @@ def test_finding_about_a_pod_points_at_the_init_container_to_edit(tmp_path: Path
     (finding,) = (item for item in result.json["findings"] if item["code"] == "init-peak")
     assert finding["advice"]["fields"] is None
     assert finding["location"]["line"] == 6
+
+
+@pytest.mark.parametrize(
+    ("output", "expected"), [("github", "file=deploy/web.yaml,"), ("sarif", '"deploy/web.yaml"')]
+)
+def test_paths_in_a_github_job_start_at_the_repository(output, expected, work_tree, monkeypatch):
+    write_files({"deploy/web.yaml": deployment("512m")})
+    monkeypatch.setenv("GITHUB_WORKSPACE", str(work_tree))
+    monkeypatch.chdir("deploy")
+
+    assert expected in memqos("plan-cgroups", ".", "-o", output).out
