@@ -86,6 +86,8 @@ ACCEPTED = {
     "malformed second document": [HEADER + "---\nb: 1\n a: ["],
     "letter case of the header": [API_VERSION.lower() + "Kind: KubeletConfiguration"],
     "tags and quoted infinity": [f"%YAML 1.1\n---\n{HEADER}maxPods: !!int 1\nproviderID: '.inf'"],
+    "escaped apostrophe": [HEADER + 'providerID: "a\\\'b"'],
+    "colon before a bracket": [HEADER + "maxPods: 1\nunknown: [a:]"],
     "no for a boolean": [HEADER + "serializeImagePulls: no"],
     "nulls": [HEADER + "maxPods:\ncpuCFSQuotaPeriod:\nlogging:\nfeatureGates: {MemoryQoS: ~}"],
     "forms of integers": [HEADER + "maxPods: 110.0\nmaxOpenFiles: 1e6\nport: 0x280a"],
@@ -102,10 +104,8 @@ ACCEPTED = {
 #: kubelet accepts these files, but memqos cannot read them.
 BEYOND_MEMQOS = {
     "key that is not a string": [HEADER + "1: a"],
-    "escaped apostrophe": [HEADER + 'providerID: "a\\\'b"'],
     "byte order mark on a later line": [HEADER + "\ufeffmaxPods: 1"],
     "letter case of a setting in a drop-in": [HEADER, HEADER + "KubeReserved: {memory: 1Gi}"],
-    "colon before a bracket": [HEADER + "maxPods: 1\nunknown: [a:]"],
 }
 #: kubelet rejects these files, and memqos refuses them without a verdict.
 REFUSED = {

@@ -99,8 +99,8 @@ def test_file_that_memqos_cannot_read_is_unknown(name: str, root: Path) -> None:
     ("text", "code"),
     [
         ("maxPods:\t110", 3),
-        ("clusterDNS: [fd00::]", 3),
-        ("kubeReserved: {cpu:, memory: 1Gi}", 3),
+        ("clusterDNS: [fd00::]", 0),
+        ("kubeReserved: {cpu:, memory: 1Gi}", 1),
         ("clusterDNS: [fd00::a, 'fd00::']  # [a:]", 0),
         ("providerID: |#comment\n  a", 3),
         ("clusterDNS: [\n\ta]", 3),
