@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
 from memqos.formats.fields import lookup
@@ -25,13 +26,48 @@ GET_WARNINGS = ("kubectl", "get", "events", "-A", SELECT_WARNINGS, "-o", "json")
 RUNTIME_KILLED = "container init was OOM-killed"
 #: What client-go puts before the last message if it merges many Events about one object.
 COMBINED = "(combined from similar events): "
+# kubelet's first Event is a Normal one. The second, a Warning, usually follows within seconds.
+_START_REASONS = ("Starting", "InvalidDiskCapacity")
+# Part of the reason with which other components report a kill, as in `PodOOMKilling`.
+_KILL_IN_REASON = re.compile("OOM[Kk]ill|OomKill")
 
 
 def may_concern_memory(event: Mapping[str, object]) -> bool:
     """Return whether an Event could report a kill, an eviction or memory pressure."""
-    if event.get("reason") in KILL_REASONS:
+    return concerns_kill(event) or RUNTIME_KILLED in message_of(event) or reports_pressure(event)
+
+
+def concerns_kill(event: Mapping[str, object]) -> bool:
+    """Return whether an Event reports a kill or an eviction, or a start that can repeat one."""
+    return event.get("reason") in KILL_REASONS or mentions_kill(event) or reports_start(event)
+
+
+def mentions_kill(event: Mapping[str, object]) -> bool:
+    """Return whether another component than kubelet says that something was OOM-killed.
+
+    kubelet's own Events do not count, because they quote what a pod's probes print.
+    """
+    if reporter_of(event) == "kubelet":
+        return False
+    if _KILL_IN_REASON.search(str(event.get("reason"))):
         return True
-    return RUNTIME_KILLED in message_of(event) or reports_pressure(event)
+    return event.get("type") == "Warning" and "OOMKilled" in message_of(event)
+
+
+def reports_start(event: Mapping[str, object]) -> bool:
+    """Return whether an Event shows that kubelet has just started."""
+    return event.get("reason") in _START_REASONS and reporter_of(event) == "kubelet"
+
+
+def reporter_of(event: Mapping[str, object]) -> str:
+    """Return the component that wrote an Event of ``v1`` or ``events.k8s.io/v1``, or ""."""
+    names = (
+        event.get("reportingComponent"),
+        event.get("reportingController"),
+        lookup(event, "source", "component"),
+        lookup(event, "deprecatedSource", "component"),
+    )
+    return next((name for name in names if name and isinstance(name, str)), "")
 
 
 def is_empty_list(data: object) -> bool:

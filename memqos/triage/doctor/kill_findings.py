@@ -185,12 +185,12 @@ def _with_pods_above_request(eviction: Finding, kill: KillExplanation) -> Findin
 
 def _describe_occurrences(group: _DatedGroup) -> str:
     kills, when = group.kills, _describe_age(group.age)
-    if kills.count == 1:
+    if not (times := kills.count.times()):
         return f"This happened {when}."
     # For kills that recur in new pods, the sentence about the change already counts the pods.
     is_recurring = group.change is not None and group.change.name == "recurring"
     in_pods = f" in {len(kills.pods)} pods" if len(kills.pods) > 1 and not is_recurring else ""
-    return f"This happened {kills.count} times{in_pods}, most recently {when}."
+    return f"This happened {times}{in_pods}, most recently {when}."
 
 
 def _describe_age(seconds: float | None) -> str:

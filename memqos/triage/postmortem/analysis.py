@@ -6,7 +6,6 @@ to keys in camelCase.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection
 from typing import Any
 
@@ -16,6 +15,7 @@ from memqos.base.wording import counted, join_words
 from memqos.reporting.findings import Finding, Report
 from memqos.reporting.serialize import document, pick
 from memqos.triage.postmortem.causes.incident import is_certain
+from memqos.triage.postmortem.counts import tally
 from memqos.triage.postmortem.events import KillOutcome, OOMEvent, TalosAction
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 
@@ -34,7 +34,7 @@ class OOMAnalysis:
         events: Every event, oldest first, including those that found no victim.
         groups: The events by workload and cause, most frequent first.
         node_findings: The problems of a node or its OOM handler that no single event shows.
-        exits: The containers that exited with code 137 without an OOM event, as information.
+        exits: The containers that may have been killed, but have no OOM event, as information.
         report: The causes by workload, and the problems of the nodes. A main cause is an error,
             so the status is OK only for a log without events.
     """
@@ -57,21 +57,21 @@ class OOMAnalysis:
 
         If there are several groups, the text also says how many evictions were for low memory.
         """
-        counts: Counter[str] = Counter()
-        memory_evictions = 0
-        for item in self.events:
-            counts[_kind(item.event)] += item.event.count
-            if item.event.eviction and item.event.eviction.resource == "memory":
-                memory_evictions += item.event.count
+        events = [item.event for item in self.events]
+        counts = {kind: tally([item for item in events if _kind(item) == kind]) for kind in _KINDS}
+        for_memory = tally(
+            [item for item in events if item.eviction and item.eviction.resource == "memory"]
+        )
 
-        phrases = {kind: counted(counts[kind], kind) for kind in _KINDS}
+        phrases = {kind: counted(count.number, kind) for kind, count in counts.items()}
         phrases["OOM event"] += " without a victim"
-        if memory_evictions and len(self.groups) > 1:
-            if memory_evictions == counts["eviction"]:
+        if for_memory.number and len(self.groups) > 1:
+            if for_memory.number == counts["eviction"].number:
                 phrases["eviction"] += " for low memory"
             else:
-                phrases["eviction"] += f" ({memory_evictions} for low memory)"
-        return join_words([phrases[kind] for kind in _KINDS if counts[kind]])
+                phrases["eviction"] += f" ({for_memory} for low memory)"
+        text = join_words([phrases[kind] for kind in _KINDS if counts[kind].number])
+        return tally(events).qualify(text)
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
         """Return the ``OOMKills`` document. See `Report.failures` for `fail_on`."""
@@ -98,7 +98,8 @@ def _group_fields(group: KillGroup) -> dict[str, Any]:
         **pick(example, "workload cause"),
         "diagnosis": example.diagnoses[0].code,
         "certain": is_certain(example.diagnoses[0]),
-        "count": group.count,
+        "count": group.count.number,
+        "countIsLowerBound": group.count.is_lower_bound,
         "first": group.first_time,
         "last": group.events[-1].event.when,
         **pick(group, "pods nodes"),
@@ -108,7 +109,9 @@ def _group_fields(group: KillGroup) -> dict[str, Any]:
 def _event_fields(item: KillExplanation) -> dict[str, Any]:
     event = item.event
     return {
-        **pick(event, "node when killer outcome"),
+        **pick(event, "node when killer outcome count"),
+        "countIsLowerBound": event.is_lower_bound,
+        **({"period": pick(event.period, "start end")} if event.period else {}),
         **pick(item, "cause workload pod container"),
         **pick(event, "cgroup limited_cgroup"),
         "memoryUsage": event.usage_bytes,

@@ -14,7 +14,20 @@ UNLISTED = " The pod is not in the pod list."
 
 
 def describe_event(incident: Incident) -> str:
-    """Return complete sentences about who acted, and on which victim."""
+    """Return complete sentences about who acted, on which victim, and what is unsure about it."""
+    event = incident.event
+    sentences = [_describe_action(incident)]
+    if event.period and event.node_event_reason:
+        sentences.append(
+            "kubelet repeats old Events when it restarts, so the kill can be older than its Event "
+            f"at {event.period.end}."
+        )
+    if not event.count:
+        sentences.append("This record may repeat another one, so memqos does not count it.")
+    return " ".join(sentences)
+
+
+def _describe_action(incident: Incident) -> str:
     event = incident.event
     if event.is_rejection:
         return "kubelet did not admit the pod."
@@ -24,6 +37,12 @@ def describe_event(incident: Incident) -> str:
         return (
             f"{describe_termination(incident.subject, event.termination)} It is the likely victim "
             "of an OOM kill that its node reported at that time."
+        )
+    if event.termination and event.period:
+        return (
+            f"The kernel killed a process in {incident.subject} at an unknown time. The container "
+            f"kept running until {event.period.end}, when it exited with code "
+            f"{event.termination.exit_code}."
         )
     if event.termination:
         return describe_termination(incident.subject, event.termination)

@@ -83,7 +83,7 @@ def group_kills(
         for similar in by_key.values()
         for events in _split_by_edit(similar)
     ]
-    groups.sort(key=lambda group: group.count, reverse=True)
+    groups.sort(key=lambda group: group.count.number, reverse=True)
     return tuple(kills), tuple(groups)
 
 
@@ -196,9 +196,11 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
     summary, predicate = summarize(group)
     evidence: Evidence = {
         "workload": example.workload,
-        "count": group.count,
+        "count": group.count.number,
         "limit_bytes": example.event.limit_bytes,
     }
+    if group.count.is_lower_bound:
+        evidence["count_is_lower_bound"] = True
     if count := sum(item.event.outcome is not KillOutcome.KILLED for item in group.events):
         evidence["without_victim"] = count
     for finding in example.diagnoses:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from memqos.base.wording import counted
 from memqos.reporting.rules.postmortem import LIMIT_BELOW_RUNTIME, PROTECTED_PAGE_CACHE
 from memqos.triage.postmortem.causes.incident import is_certain
+from memqos.triage.postmortem.counts import Tally, tally
 from memqos.triage.postmortem.events import KillCause, Killer, KillOutcome
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 
@@ -37,7 +37,7 @@ def summarize(group: KillGroup) -> tuple[str, str | None]:
     if event.outcome is KillOutcome.UNKNOWN:
         return f"{killer} ran, but the log does not name a victim", None
     if victim_name(kill) is None:
-        return f"{killer} killed {counted(count, 'unidentified process')}", None
+        return f"{killer} killed {count.of('unidentified process')}", None
     outcome, circumstance = describe_outcome(group), _circumstance(kill)
     summary = name_victim(kill, f"{outcome} {circumstance}".rstrip(), outcome)
     # A predicate follows the name of one pod, so it must not count the events of other pods.
@@ -92,18 +92,22 @@ def describe_outcome(group: KillGroup) -> str:
     is_exit = event.termination is not None and event.termination.has_only_exit_code
     qualifier = "probably " if is_exit or (event.action and event.pod) else ""
     if event.killer is Killer.KERNEL:
-        return f"was {qualifier}OOM-killed" if count == 1 else f"{qualifier}had {count} OOM kills"
+        if count.times():
+            return f"{qualifier}had {count.of('OOM kill')}"
+        return f"was {qualifier}OOM-killed"
     return f"was {qualifier}OOM-killed{_times(count)} by {event.killer}"
 
 
-def _count(group: KillGroup) -> int:
+def _count(group: KillGroup) -> Tally:
     """Count the events that ended as the group's example did. A truncated report shows no kill."""
     outcome = group.example.event.outcome
-    return sum(item.event.count for item in group.events if item.event.outcome is outcome)
+    count = tally([item.event for item in group.events if item.event.outcome is outcome])
+    # A record that may repeat one in another group still shows that this happened once.
+    return count if count.number else Tally(1)
 
 
-def _times(count: int) -> str:
-    return f" {count} times" if count > 1 else ""
+def _times(count: Tally) -> str:
+    return f" {count.times()}".rstrip()
 
 
 def _circumstance(kill: KillExplanation) -> str:

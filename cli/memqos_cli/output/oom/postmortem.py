@@ -194,7 +194,7 @@ def _group_table(groups: Sequence[KillGroup]) -> str:
     rows = [
         (
             victim_label(group.example),
-            str(group.count),
+            str(group.count) if group.count.number else "not counted",
             _cause_cell(group.example),
             first.text(with_day=not shared_day),
             last.text(with_day=not shared_day),

@@ -79,7 +79,7 @@ def join_evictions(
             if len(entries) == len(others) == 1 and _is_clear(entry, record):
                 joined[entry.position] = _complete(entry.event, record.event)
             else:  # The record is true, whether or not the entry is the same eviction.
-                joined[entry.position] = record.event
+                joined[entry.position] = evolve(record.event, is_lower_bound=True)
 
     unlogged = [record for position, record in enumerate(records) if position not in taken]
     return list(_with_namespaces(events, joined)), unlogged

@@ -13,9 +13,9 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from attrs import evolve
 
 from memqos.manifests.events import OOM_KILLING, SYSTEM_OOM
-from memqos.manifests.owners import workload_name
 from memqos.triage.postmortem.events import SAME_SHORTAGE_SECONDS, Killer, OOMEvent
 from memqos.triage.postmortem.parsing.evictions import NodesByHost
+from memqos.triage.postmortem.parsing.repeats import as_repeat, likely_programs
 from memqos.triage.postmortem.parsing.timeline import Timeline, nearest_first
 
 
@@ -35,12 +35,14 @@ def merge_node_events(records: Iterable[OOMEvent]) -> list[OOMEvent]:
     for event in records:
         if not event.node_event_reason:
             continue
-        key = event.node, _process_of(event) or event.when
+        key = event.node, _process_of(event) or event.latest_time
         first = merged.setdefault(key, event)
         if first.node_event_reason != event.node_event_reason:
             # The detector's Event has the kernel's words, and kubelet's marks the chosen victim.
             quoted = event if event.node_event_reason == OOM_KILLING else first
-            merged[key] = evolve(quoted, when=first.when, node_event_reason=SYSTEM_OOM)
+            merged[key] = evolve(
+                quoted, when=first.when, period=first.period, node_event_reason=SYSTEM_OOM
+            )
     return list(merged.values())
 
 
@@ -101,35 +103,124 @@ def join_terminations(
     """
     if not node_events:
         return list(events), list(exits)
-    candidates = Timeline()
+    statuses = [event for event in events if event.termination]
+    node_events = list(_split_combined(node_events, statuses))
+    # The containers that are marked OOMKilled come first. An exit need not be a kill at all.
+    pairs, spare = _pair(statuses, node_events)
+    kills = _GroupKills()
+    for status, node_event in pairs:
+        kills.add(evolve(status, status=node_event), node_event)
+    spare = [node_event for node_event in spare if not kills.absorb(node_event, is_certain=True)]
+
+    exit_pairs, spare = _pair(exits, spare)
+    for end, node_event in exit_pairs:
+        kill = evolve(end, killer=Killer.KERNEL, status=node_event)
+        # Two replicas have the same score, but so do two processes of one container.
+        kills.add(as_repeat(kill) if kills.may_include(node_event) else kill, node_event)
+    # The chosen victim stands for its container. kubelet reports it, and it is the largest.
+    for node_event in sorted(spare, key=_chosen_victim_first):
+        if not kills.absorb(node_event, is_certain=False):
+            kills.add(node_event, node_event)
+
+    paired = {id(end) for end, _ in (*pairs, *exit_pairs)}
+    unpaired = [event for event in events if id(event) not in paired]
+    return [*unpaired, *kills.events], [end for end in exits if id(end) not in paired]
+
+
+class _GroupKills:
+    """Kills that have a node Event, and so can stand for the Events of their other processes.
+
+    The detector writes an Event for each process of a killed container.
+    """
+
+    def __init__(self) -> None:
+        self.events: list[OOMEvent] = []
+        self._node_events = Timeline()  # Their `position` is that of their kill in `events`.
+
+    def add(self, kill: OOMEvent, node_event: OOMEvent) -> None:
+        indexed = evolve(node_event, position=len(self.events))
+        self._node_events.add(indexed, key=_container_key(node_event))
+        self.events.append(
+            evolve(kill, is_lower_bound=True) if node_event.is_lower_bound else kill
+        )
+
+    def may_include(self, node_event: OOMEvent) -> bool:
+        return self._position_of(node_event) is not None
+
+    def absorb(self, node_event: OOMEvent, *, is_certain: bool) -> bool:
+        """Return whether a kill can stand for an Event, and record if the count is then unsure."""
+        position = self._position_of(node_event)
+        if position is not None and (node_event.is_lower_bound or not is_certain):
+            self.events[position] = evolve(self.events[position], is_lower_bound=True)
+        return position is not None
+
+    def _position_of(self, node_event: OOMEvent) -> int | None:
+        if node_event.node_event_reason != OOM_KILLING:
+            return None
+        keys = [_container_key(node_event)]
+        # A combined Event hides the line of the chosen victim, so its SystemOOM has no score.
+        if node_event.is_lower_bound and node_event.reports_full_node:
+            keys.append((node_event.node, None, None))
+        for key in keys:
+            for other in self._node_events.around(node_event, _GROUP_KILL_SECONDS, key):
+                return other.position
+        return None
+
+
+def _split_combined(
+    node_events: Sequence[OOMEvent], statuses: Sequence[OOMEvent]
+) -> Iterator[OOMEvent]:
+    """Yield the node Events, and the first kill of each combined one if no other record has it.
+
+    The detector's combined Event proves a kill only at its first and at its last time.
+    """
+    records = Timeline()
+    for record in (*node_events, *statuses):
+        records.add(record, key=record.node)
+    for event in node_events:
+        if not (event.is_lower_bound and event.first_time):
+            yield event
+            continue
+        first = evolve(event, when=event.first_time, first_time="")
+        if not any(records.around(first, SAME_SHORTAGE_SECONDS, event.node)):
+            yield first
+        yield evolve(event, first_time="")
+
+
+def _pair(
+    ends: Sequence[OOMEvent], node_events: Sequence[OOMEvent]
+) -> tuple[list[tuple[OOMEvent, OOMEvent]], list[OOMEvent]]:
+    """Return each container that has a node Event with that Event, and the remaining Events."""
+    any_events, full_node_events = Timeline(), Timeline()
     for node_event in node_events:
         for label in _labels(node_event):
-            candidates.add(node_event, key=(node_event.node, label))
+            any_events.add(node_event, key=(node_event.node, label))
+            if not node_event.by_limit:
+                full_node_events.add(node_event, key=(node_event.node, label))
     unpaired = {id(node_event): node_event.count for node_event in node_events}
 
-    joined, paired = {}, Timeline()
-    for end, label, offset in _likeliest_first(events, exits):
-        if id(end) in joined:
+    pairs = {}
+    for end, label, offset in _likeliest_first(ends):
+        if id(end) in pairs:
             continue
+        # An Event about a limit must not turn the exit of a container without one into a kill.
+        is_unlimited = end.termination is not None and end.termination.has_limit is False
+        is_unlimited_exit = is_unlimited and end.killer is Killer.UNKNOWN
+        candidates = full_node_events if is_unlimited_exit else any_events
         # Removing the used Events from the index keeps this linear if many have the same time.
         waiting = candidates.at(end, offset, key=(end.node, label))
         while waiting and not unpaired[id(waiting[-1])]:
             waiting.pop()
         if waiting:
-            node_event = waiting[-1]
-            unpaired[id(node_event)] -= 1
-            joined[id(end)] = evolve(end, killer=Killer.KERNEL, status=node_event)
-            paired.add(node_event, key=_container_key(node_event))
+            unpaired[id(waiting[-1])] -= 1
+            pairs[id(end)] = end, waiting[-1]
+    spare = [evolve(item, count=unpaired[id(item)]) for item in node_events if unpaired[id(item)]]
+    return [pairs[id(end)] for end in ends if id(end) in pairs], spare
 
-    kills = [joined.get(id(event), event) for event in events]
-    kills += [joined[id(end)] for end in exits if id(end) in joined]
-    for node_event in node_events:
-        # The detector writes an Event for each process of a group kill.
-        same_container = paired.around(node_event, _GROUP_KILL_SECONDS, _container_key(node_event))
-        is_group_member = node_event.node_event_reason == OOM_KILLING and any(same_container)
-        if unpaired[id(node_event)] and not is_group_member:
-            kills.append(evolve(node_event, count=unpaired[id(node_event)]))
-    return kills, [end for end in exits if id(end) not in joined]
+
+def _chosen_victim_first(node_event: OOMEvent) -> tuple[bool, str, int]:
+    size = node_event.victim.rss_bytes if node_event.victim else 0
+    return node_event.node_event_reason != SYSTEM_OOM, node_event.when, -size
 
 
 def _labels(node_event: OOMEvent) -> tuple[object, ...]:
@@ -140,23 +231,19 @@ def _labels(node_event: OOMEvent) -> tuple[object, ...]:
     return (node_event.victim.name, _ANY_VICTIM) if node_event.victim else (_ANY_VICTIM,)
 
 
-def _likeliest_first(
-    events: Sequence[OOMEvent], exits: Sequence[OOMEvent]
-) -> Iterator[tuple[OOMEvent, object, int]]:
+def _likeliest_first(ends: Sequence[OOMEvent]) -> Iterator[tuple[OOMEvent, object, int]]:
     """Yield each container with the label and the offset in seconds of an Event that would fit.
 
-    A shortage can have several victims, and an exit with code 137 need not be one of them.
+    A shortage can have several victims.
     """
-    for ends in ([event for event in events if event.termination], exits):
-        for labels in (
-            [end.container for end in ends],  # A program is often named like one of these two.
-            [workload_name(end.pod or "", end.owner).partition("/")[2] for end in ends],
-            [_ANY_VICTIM] * len(ends),
-            [_POSSIBLE_GROUP_MEMBER] * len(ends),
-        ):
-            for offset in nearest_first(SAME_SHORTAGE_SECONDS):
-                for end, label in zip(ends, labels):
-                    yield end, label, offset
+    for labels in (
+        *zip(*map(likely_programs, ends)),
+        [_ANY_VICTIM] * len(ends),
+        [_POSSIBLE_GROUP_MEMBER] * len(ends),
+    ):
+        for offset in nearest_first(SAME_SHORTAGE_SECONDS):
+            for end, label in zip(ends, labels):
+                yield end, label, offset
 
 
 def _container_key(node_event: OOMEvent) -> Hashable:

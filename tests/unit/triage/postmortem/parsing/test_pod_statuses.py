@@ -241,7 +241,7 @@ def test_row_of_a_deleted_replica_stays_with_its_workload() -> None:
 
     groups = explain(table, [listed]).groups
 
-    assert [(item.example.workload, item.count) for item in groups] == [
+    assert [(item.example.workload, item.count.number) for item in groups] == [
         ("shop/api", 2),
         ("web", 1),
     ]
