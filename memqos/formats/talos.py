@@ -20,6 +20,11 @@ _INSTALLER_TAG = re.compile(r".*(?:installer|talos)[^:]*:(v1\.[0-9]+\.[0-9]+[\w.
 _NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)
 
 
+def is_deleted(section: object) -> bool:
+    """Return whether a patch removes a section or a document. Talos ignores its other keys."""
+    return lookup(section, DIRECTIVE) == "delete"
+
+
 def talosctl(node: str, *arguments: str) -> tuple[str, ...]:
     """Return a talosctl command for a node, whose name may be empty or hostile."""
     return ("talosctl", *(("-n", node) if _NODE_ADDRESS.fullmatch(node) else ()), *arguments)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from memqos.formats.talos import DELETE, DIRECTIVE
+from memqos.formats.talos import DELETE, is_deleted
 
 
 KIND = "OOMConfig"
@@ -33,7 +33,7 @@ def apply_patches(
     notes = []
     ever_set: set[str] = set()
     for change in changes:
-        if change.get(DIRECTIVE) == "delete":
+        if is_deleted(change):
             document = {}
             ever_set.clear()
             notes = [f"a patch removes the {KIND}, so Talos' defaults apply"]

@@ -79,6 +79,7 @@ FUZZED_CASES = (
     "plan-cgroups/operator-resources-unchecked",
     "plan-cgroups/pod-level-resize-infeasible",
     "plan-cgroups/s390x-node-yaml",
+    "plan-cgroups/talos-hugepages-are-dropped",
     "plan-cgroups/version-in-config",
     "replay-oom/k0s-worker-recording",
     "validate-checkpoint/aks-kubelet-config",

@@ -18,7 +18,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.faults import OLDEST_DECODER
 from memqos.kubelet.sources._type_table import KUBELET_TYPES
 from memqos.kubelet.sources.settings.field_types import LIST, struct_fields
-from memqos.kubelet.sources.settings.fragment import KIND
+from memqos.kubelet.sources.settings.fragment import CONFIGZ_COMMAND, KIND
 from memqos.kubelet.validation.policy_options import OPTIONS_FIELD
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Note, Report, Severity
@@ -52,6 +52,11 @@ _REMOVE_LIMIT: Final = "Remove kubepods.memory.limit from the WorkloadResourceCo
 #: The `_NewField.first_minor` of a field that no known kubelet has.
 _AFTER_KNOWN_KUBELETS: Final = NEWEST_KUBELET + 1
 _CONSEQUENCE: Final = "kubelet will not start after the next boot"
+_UNSUPPORTED_DOCUMENT: Final = Note(
+    "Talos 1.15 is not supported yet, so memqos cannot tell whether Talos accepts the "
+    "WorkloadResourceConfig, or how much memory it leaves for pods. Instead, pass the output of "
+    f"{CONFIGZ_COMMAND} for a node that has this configuration"
+)
 
 
 class _NewField(NamedTuple):
@@ -71,7 +76,7 @@ def talos_errors(config: KubeletConfig, minor_version: int) -> Report:
     errors = [_protected_error(protected)] if protected else []
     if source.has_kubepods_limit and (conflicts := _limit_conflicts(config)):
         errors.append(_limit_error(conflicts))
-    uncertainties = []
+    uncertainties = [_UNSUPPORTED_DOCUMENT] if source.has_workload_resources else []
     # Talos decodes the settings with the Kubernetes version that it was built with, which can
     # differ from kubelet's. Without the Talos release, only a field that no known kubelet has is
     # certain to be refused.

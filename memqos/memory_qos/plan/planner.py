@@ -12,10 +12,12 @@ from collections.abc import Iterator, Sequence
 from attrs import evolve
 
 from memqos.base.qos import ALPHA_FACTOR
+from memqos.base.quantity import format_bytes
 from memqos.base.versions import Feature, first_kubelet, unsupported_config
 from memqos.cgroup.drivers import Driver
 from memqos.errors import InputError
 from memqos.kubelet.config import QOS_GATE, KubeletConfig, with_source
+from memqos.kubelet.talos_hugepages import hugepage_bytes
 from memqos.kubelet.validation import misspellings
 from memqos.kubelet.validation.millibytes import millibyte_warnings
 from memqos.manifests.node import NodeFacts
@@ -88,6 +90,8 @@ def draft_plan(
     node_config = _config_on_node(config or DEFAULT_CONFIG, node, minor_version, driver)
     settings = resolve_settings(node_config, minor_version)
     driver = Driver(driver or assume_driver(node_config))
+    if node.hugepage_bytes is None:
+        node = evolve(node, hugepage_bytes=hugepage_bytes(node_config.source.talos_pools))
     plan = checked_plan(settings, node, pods, driver, colocated=colocated)
     if not pods:
         plan = _allow_for_no_pods(plan, has_manifests=has_manifests)
@@ -134,6 +138,8 @@ def _assumptions(plan: Plan, requested_version: int | None, *, has_config: bool)
     yield from source_notes(config, node_version=None if requested_version else node.minor_version)
     if not has_config:
         yield DEFAULTS_ASSUMED
+    if configured := hugepage_bytes(config.source.talos_pools):
+        yield _hugepages_note(configured, node)
     if _has_estimated_memory_high(plan):
         yield HIGH_ESTIMATED
     has_gate_without_factor = config.feature_gates.get(QOS_GATE) and settings.factor is None
@@ -149,6 +155,14 @@ def _has_estimated_memory_high(plan: Plan) -> bool:
     return any(
         "memory.high" in item.files and "memory.max" not in item.files for item in plan.cgroups
     )
+
+
+def _hugepages_note(configured_bytes: int, node: NodeFacts) -> Note:
+    message = f"the machine configuration sets aside {format_bytes(configured_bytes)} of hugepages"
+    if node.hugepage_bytes == configured_bytes:
+        return Note(message, is_detail=True)
+    size = format_bytes(node.hugepage_bytes or 0)
+    return Note(f"{message}, but this plan uses the {size} that the node has", is_essential=True)
 
 
 def _version_note(node: NodeFacts) -> Note:

@@ -25,6 +25,7 @@ from memqos.core.calculator import (
     request_protection,
 )
 from memqos.kubelet.config import KubeletConfig, eviction_threshold_bytes, unknown_reservations
+from memqos.kubelet.talos_hugepages import hugepage_bytes
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,
@@ -75,7 +76,11 @@ def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
 
 
 def node_after_change(current: Plan, proposed: KubeletConfig) -> NodeFacts:
-    """Return the node of a plan, without its allocatable memory if a change can outdate that."""
+    """Return the node of a plan, without the sizes that a change can outdate."""
+    pools = hugepage_bytes(proposed.source.talos_pools)
+    is_talos_input = proposed.source.talos_settings is not None
+    if is_talos_input and pools != hugepage_bytes(current.config.kubelet.source.talos_pools):
+        return evolve(current.node, hugepage_bytes=pools, allocatable_bytes=None)
     # The Node's figure reflects the current settings. If the current plan did not need it, the new
     # plan must not fall back on it, or a new eviction threshold could look like a hidden
     # reservation.

@@ -21,7 +21,8 @@ from memqos.formats.talos import installer_tag
 from memqos.kubelet.sources.files.clusters import stated_version, tool_defaults
 from memqos.kubelet.sources.files.distribution_formats import extract, require_one_pool
 from memqos.kubelet.sources.files.document_fields import Field
-from memqos.kubelet.sources.files.talos_formats import unrelated_talos_patch
+from memqos.kubelet.sources.files.talos_formats import deleted_sections, unrelated_talos_patch
+from memqos.kubelet.sources.files.talos_kernel import read_pool_settings
 from memqos.kubelet.sources.settings.fragment import KUBEADM_KINDS, ConfigFragment
 from memqos.kubelet.sources.settings.merging import apply_overlay, reserialize
 
@@ -85,6 +86,8 @@ def extract_settings(
     lacks_kubelet_section = config.is_talos and not config.describes_file
     if lacks_kubelet_section and (empty_patch := unrelated_talos_patch(objects)):
         config = apply_overlay(empty_patch, config)
+    if config.talos_settings is not None:
+        config = _with_machine_settings(config, objects)
     return _with_versions(evolve(config, kinds=kinds), objects)
 
 
@@ -177,6 +180,15 @@ def _combine(configs: Sequence[ConfigFragment]) -> ConfigFragment:
     if flag_sets := [config for config in configs if not config.describes_file]:
         parts.append(require_one_pool(flag_sets))
     return reduce(apply_overlay, parts)
+
+
+def _with_machine_settings(config: ConfigFragment, objects: Sequence[Field]) -> ConfigFragment:
+    """Add what the documents of Talos say outside of kubelet's section."""
+    return evolve(
+        config,
+        talos_deletions=deleted_sections(objects),
+        talos_pools=tuple(read_pool_settings(objects)),
+    )
 
 
 def _with_versions(config: ConfigFragment, objects: Sequence[Field]) -> ConfigFragment:
