@@ -1,8 +1,6 @@
 # Copy this file to .github/workflows/. The runner's image has Python, Helm and Kustomize.
 # Rendering is not a sandbox: add no secrets to this job, and do not use pull_request_target.
 # A pull request can use up the runner's memory. If you host the runner, limit the job's memory.
-# A chart that does not render is only a warning. To fail on it, add `fail-on: not-rendered` to
-# .memqos.yaml.
 name: memory-qos
 on:
   pull_request:  # Do not filter by path: a required check that is skipped blocks the merge.

@@ -17,6 +17,7 @@ from attrs import evolve
 from memqos.base.quantity import NANO
 from memqos.formats.api_fields import has_type
 from memqos.formats.documents import Document
+from memqos.formats.fields import strings_in
 from memqos.manifests.amounts import (
     HUGE_LIMIT_BYTES,
     RUNTIME_MINIMUM_BYTES,
@@ -80,7 +81,15 @@ def needs_blocks(
     has_known_schema = has_type(item.kind)
     if has_memory_in_string or not has_known_schema:
         return True  # It can state amounts outside of its containers.
-    return _has_unusual_amount(workload.pod)
+    return _has_unusual_amount(workload.pod) or _has_stray_memory_key(item, workload.pod)
+
+
+def _has_stray_memory_key(item: APIObject, pod: Pod) -> bool:
+    """Return whether an object has the word ``memory`` more often than its pod has amounts."""
+    owners: tuple[Pod | Container, ...] = (pod, *pod.containers)
+    sides = [side for owner in owners for side in (owner.requests, owner.limits) if side]
+    amount_count = sum(side.memory is not None for side in sides)
+    return sum(text == "memory" for text in strings_in(item.body)) > amount_count
 
 
 def _has_unusual_amount(pod: Pod) -> bool:

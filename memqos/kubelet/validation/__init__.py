@@ -118,7 +118,7 @@ def misspellings(
     """Yield an error for each of the `ConfigSource.misspelled_fields`, after any `talos_warnings`.
 
     It is a warning on a node, which runs regardless, and for a kubelet that is newer than the
-    verified ones, which may have such a field.
+    verified ones, which may have such a field. Only the latter leaves the result open.
     """
     yield from talos_warnings(config, minor_version)
     is_newer = minor_version is not None and minor_version > NEWEST_KUBELET
@@ -129,6 +129,7 @@ def misspellings(
         yield Finding(
             rule=UNKNOWN_KUBELET_FIELD,
             severity=severity,
+            leaves_open=not is_node,
             message=message,
             summary=summary,
             setting=name,

@@ -14,7 +14,13 @@ from attrs import evolve
 
 from memqos.base.quantity import format_bytes, parse_exact_quantity
 from memqos.base.wording import clause, counted
-from memqos.manifests.amounts import HUGE_LIMIT_BYTES, RUNTIME_MINIMUM_BYTES, UNUSABLE_LIMIT_BYTES
+from memqos.manifests.amounts import (
+    HUGE_LIMIT_BYTES,
+    RUNTIME_MINIMUM_BYTES,
+    UNUSABLE_LIMIT_BYTES,
+    RawQuantity,
+    ResourcesBlock,
+)
 from memqos.manifests.pod import Container, Pod, to_bytes
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
@@ -27,9 +33,8 @@ _UNITS = "A plain number means bytes, and the suffix m means millibytes."
 USE_MEBIBYTES = f"Use the unit Mi. {_UNITS}"
 CORRECT_UNIT = f"Write the size that you meant, with a unit such as Mi or Gi. {_UNITS}"
 _IF_CHART_ADDS_UNIT = (
-    "If the chart adds the unit in its templates, keep the number, and add an ignore rule for "
-    "this code and file to .memqos.yaml, as shown in memqos' guide "
-    "docs/ci.md#if-a-chart-adds-the-unit."
+    "If the chart adds the unit in its templates, keep the number, and accept this finding with "
+    "a baseline or an ignore rule."
 )
 _TOO_SMALL_RULES = (rules.LIMIT_BELOW_PAGE, rules.LIMIT_TOO_SMALL, rules.REQUEST_BELOW_PAGE)
 # The largest ratio of limit to request in 816 pairs from public repositories is 102.
@@ -159,6 +164,28 @@ def lacks_unit(finding: Finding) -> bool:
         return False
     match = _PLAIN_OR_MILLI.fullmatch(str(finding.evidence["actual"]).strip(" "))
     return match is not None and not match["milli"]
+
+
+def with_unit_in_doubt(finding: Finding, block: ResourcesBlock, amount: RawQuantity) -> Finding:
+    """Leave the result open for a finding about a plain number whose unit memqos cannot tell.
+
+    Outside a pod spec, a request of 8192 is either 8Ki by mistake, or 8192Mi once a chart has
+    added the unit. An error becomes such a doubt only if something suggests that the chart does.
+    """
+    if not lacks_unit(finding) or block.is_workload:
+        return finding
+    if amount.may_get_unit:
+        return evolve(
+            finding,
+            severity=Severity.WARNING,
+            leaves_open=True,
+            message=f"memqos cannot tell whether the chart adds a unit to the number {amount.text}"
+            ". Without one, the number means bytes, which is too little.",
+            summary="a memory request or limit has no unit",
+            predicate="has a memory request or limit without a unit",
+        )
+    # A limit of several million was meant as bytes, so the warning about that is no doubt.
+    return evolve(finding, leaves_open=finding.rule is rules.REQUEST_BELOW_PAGE)
 
 
 def unless_chart_adds_unit(advice: Advice) -> Advice:

@@ -64,7 +64,7 @@ def peak_bytes(add_files: Callable[[str, int], None], directories: int) -> int:
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert result.code == 0
+    assert result.code == 3
     assert {item["code"] for item in result.json["findings"]} == {"unknown-resources-field"}
     return peak
 

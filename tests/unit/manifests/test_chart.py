@@ -92,11 +92,3 @@ def test_named_paths_match_whole_keys_below_their_subchart(
 ) -> None:
     assert named.includes(path) == is_included
     assert named.reaches(path) == is_reached
-
-
-def test_reached_paths_are_selected_above_and_inside_a_subchart() -> None:
-    paths = ["a", "shop", "shop.db", "shop.db.a", "shop.db.b", "shop.db.c", "shop.mq.a"]
-
-    reached = NamedPaths(["a", "c.d"], "shop.db.").select_reached(paths)
-
-    assert list(reached) == ["shop", "shop.db", "shop.db.a", "shop.db.c"]

@@ -6,7 +6,6 @@ import pytest
 
 from tests.support.cases import CASES
 from tests.support.repositories import CHART, deployment, errors, plan, write_files
-from tests.support.snippets import snippet
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")
@@ -43,18 +42,15 @@ def test_only_a_small_plain_number_in_values_gets_the_condition(
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
-def test_documented_rules_accept_the_values_but_no_pod_without_a_unit() -> None:
-    shutil.copytree(CASES / "plan-cgroups/chart-appends-the-unit/chart", "chart")
-    assert plan().code == 1
-
-    write_files({".memqos.yaml": snippet("docs/ci.md", "The templates add the unit.")})
+def test_number_that_one_template_gives_a_unit_still_fails_in_another() -> None:
+    shutil.copytree(CASES / "plan-cgroups/chart-adds-the-unit/chart", "chart")
     assert plan().code == 0
 
     template = deployment("{{ .Values.resources.limits.memory }}")
     write_files({"chart/templates/web.yaml": template})
     result = plan()
     assert result.code == 1
-    assert errors(result) == [("limit-below-page", "chart/values.yaml", 6)]
+    assert [code for code, _, _ in errors(result)] == ["limit-below-page"]
 
 
 @pytest.mark.tools
@@ -69,32 +65,32 @@ def test_pod_confirms_only_its_own_of_two_equal_numbers() -> None:
         }
     )
 
-    assert conditional_fixes() == {1: False, 2: True}
+    assert conditional_fixes() == {1: False}
 
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 @pytest.mark.parametrize(
-    ("spec", "has_condition"),
+    ("spec", "fixes"),
     [
-        ("{{ toJson .Values.resources }}", False),
-        ("{limits: {memory: {{ .Values.size }} }}", True),
+        ("{{ toJson .Values.resources }}", {1: False}),
+        ("{limits: {memory: {{ .Values.size }} }}", {1: True}),
         (
             "{limits: {memory: {{ .Values.size }} }}\n---\n"
             + deployment("{{ .Values.resources.limits.memory }}Mi"),
-            True,
+            {2: False},
         ),
     ],
     ids=["same-key", "other-key", "both-keys-in-one-template"],
 )
 def test_custom_resource_confirms_only_the_number_that_its_template_reads(
-    spec: str, has_condition: bool
+    spec: str, fixes: dict[int, bool]
 ) -> None:
     resource = f"apiVersion: a.io/v1\nkind: DB\nmetadata: {{name: a}}\nspec: {spec}"
     values = "resources: {limits: {memory: 512}}\nsize: 512"
     write_files({"Chart.yaml": CHART, "values.yaml": values, "templates/db.yaml": resource})
 
-    assert conditional_fixes() == {1: has_condition}
+    assert conditional_fixes() == fixes
 
 
 @pytest.mark.tools

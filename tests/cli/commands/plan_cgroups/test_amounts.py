@@ -514,13 +514,13 @@ def test_limits_beside_resources_get_a_warning_only_if_resources_lacks_them(
 
     result = plan()
 
-    assert result.code == 0
+    assert result.code == (3 if is_reported else 0)
     assert problems(result) == ([("unknown-resources-field", 3)] if is_reported else [])
 
 
 @pytest.mark.parametrize(
     ("version", "kind", "code"),
-    [("apps/v1", "Deployment", 1), ("argoproj.io/v1alpha1", "Rollout", 0)],
+    [("apps/v1", "Deployment", 1), ("argoproj.io/v1alpha1", "Rollout", 3)],
 )
 def test_limits_beside_the_resources_of_a_container_are_reported_once(
     version: str, kind: str, code: int
@@ -577,7 +577,8 @@ def test_kind_that_resembles_ciphertext_does_not_hide_its_items() -> None:
     [
         ("resources:\n  requests:\n  memory: 1Gi", [3]),
         ("resources:\n  requests: {memory: 1Gi}\n  limits:\n  memory: 2Gi", [4]),
-        ("resources:\n  limits: {}\n  memory: 1Gi", []),
+        ("resources:\n  limits: {}\n  memory: 1Gi", [3]),
+        ("resources:\n  limits: {cpu: 1}\n  memory: 1Gi", [3]),
         ("resources:\n  limits:\n  memory: large", []),
         ("cache:\n  limits:\n  memory: 1Gi", []),
         (deployment(None).replace("{}", "{limits: null, memory: 1Gi}"), [ANY]),
@@ -608,8 +609,8 @@ READS_OWN_KEY = '{{ define "size" }}{{ .Values.resources.limit.memory }}{{ end }
     ("files", "warned"),
     [
         ({}, []),
-        ({"values-prod.yaml": OWN_KEY}, ["values-prod.yaml"]),
-        ({"deploy/other.yaml": OWN_KEY}, ["deploy/other.yaml"]),
+        ({"values-prod.yaml": OWN_KEY}, []),
+        ({"deploy/other.yaml": OWN_KEY}, []),
         ({"values.yaml": f"db: {{{OWN_KEY}}}"}, ["values.yaml"]),
         ({"templates/_size.tpl": READS_OWN_KEY.replace("limit", "limitRange")}, ["values.yaml"]),
         (
@@ -643,10 +644,10 @@ def test_key_is_accepted_only_in_the_values_that_a_template_names(
 
     result = plan(".")
 
-    assert result.code == 0
-    assert [(item["code"], item["location"]["file"]) for item in result.json["findings"]] == [
-        ("unknown-resources-field", chart + name) for name in warned
-    ]
+    findings = result.json["findings"]
+    assert [
+        item["location"]["file"] for item in findings if item["code"] == "unknown-resources-field"
+    ] == [chart + name for name in warned]
 
 
 @pytest.mark.tools
@@ -655,7 +656,7 @@ def test_key_in_a_listed_values_file_is_renamed_only_if_the_chart_does_not_read_
     write_files(
         {
             ".memqos.yaml": "charts: [{path: web, values: [prod.yaml]}]",
-            "prod.yaml": OWN_KEY,
+            "prod.yaml": OWN_KEY.replace("limit", "limts"),
             "web/Chart.yaml": CHART,
             "web/values.yaml": OWN_KEY,
             "web/templates/web.yaml": deployment("1Gi"),

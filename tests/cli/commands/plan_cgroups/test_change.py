@@ -67,8 +67,8 @@ def test_risk_of_an_oom_kill_is_the_headline() -> None:
 def test_preview_without_pods_leads_with_that_and_has_one_next_step(option: str) -> None:
     result = memqos("plan-cgroups", "deploy/wiki.yaml", option)
 
-    assert result.code == 0
-    assert re.match("WARNING: .*no pods", result.out)
+    assert result.code == 3
+    assert re.match("UNKNOWN: .*no pods", result.out)
     assert (result.out + result.err).count("kubectl") == 1
 
 

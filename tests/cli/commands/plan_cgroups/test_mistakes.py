@@ -117,7 +117,7 @@ def test_near_miss_is_a_warning_for_an_unverified_kubelet() -> None:
 
     result = memqos("plan-cgroups", ".", f"--kubelet-version=1.{NEWEST_KUBELET + 1}", "-o", "json")
 
-    assert (result.code, found(result)) == (0, ["warning unknown-resources-field"])
+    assert (result.code, found(result)) == (3, ["warning unknown-resources-field"])
 
 
 @pytest.mark.parametrize("name", ["esources", "ersources"])
@@ -156,7 +156,7 @@ def test_broken_yaml_in_a_string_is_a_warning(key: str, text: str, line: int) ->
 
     result = plan()
 
-    assert (result.code, found(result)) == (0, ["warning invalid-embedded-yaml"])
+    assert (result.code, found(result)) == (3, ["warning invalid-embedded-yaml"])
     assert result.json["findings"][0]["location"] == {"file": "app.yaml", "line": line}
 
 

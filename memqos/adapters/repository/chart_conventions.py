@@ -1,0 +1,61 @@
+"""Find the chart that each block of Helm values is for, so that its templates can explain it."""
+
+from __future__ import annotations
+
+import os
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+from memqos.adapters.repository.boundary import is_inside
+from memqos.adapters.repository.helm import Chart
+from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.chart_values import (
+    as_read_by_chart,
+    find_references,
+    may_be_chart_convention,
+)
+from memqos.manifests.manifest_set import ManifestSet
+
+
+def as_read_by_charts(
+    blocks: Sequence[ResourcesBlock],
+    charts: Sequence[Chart],
+    targets: Mapping[str, ManifestSet],
+) -> tuple[ResourcesBlock, ...]:
+    """Apply `as_read_by_chart` to the blocks that are values of one of the charts."""
+    results = list(blocks)
+    suspects = [index for index, block in enumerate(blocks) if may_be_chart_convention(block)]
+    variants_by_directory = defaultdict(list)  # A chart is listed once for each set of values.
+    for chart in charts:
+        variants_by_directory[os.path.realpath(chart.directory)].append(chart)
+
+    for directory, variants in variants_by_directory.items():
+        files = {os.path.realpath(file) for chart in variants for file in chart.values}
+        own = [item for item in suspects if _is_for(blocks[item], directory, files)]
+        if not own:
+            continue  # Most scans do not need to read the templates.
+        references = find_references(variants[0].template_texts())
+        outputs = [targets[chart.name] for chart in variants if chart.name in targets]
+        rendered = [block for output in outputs for block in _blocks_of(output)]
+        for index in own:
+            results[index] = as_read_by_chart(
+                results[index], references, rendered if outputs else None
+            )
+    return tuple(results)
+
+
+def _is_for(
+    block: ResourcesBlock,
+    directory: str,
+    listed_files: Collection[str],
+) -> bool:
+    """Return whether a block is in a chart's values files."""
+    file = os.path.realpath(block.source)
+    is_values = block.owner is None or os.path.basename(file) == "values.yaml"
+    return file in listed_files or (is_values and is_inside(file, directory))
+
+
+def _blocks_of(output: ManifestSet) -> Iterator[ResourcesBlock]:
+    yield from output.amounts
+    for workload in output.definitions.values():
+        yield from workload.amounts

@@ -1,0 +1,122 @@
+"""Use a chart's templates to judge the values that would be mistakes in a pod.
+
+A chart can call a value ``limit``, or expect ``memory: 512`` and add the unit itself. To correct
+either would break the chart. Templates are not evaluated here. Their *references* are the chains
+of keys in their actions, such as ``Values.resources.limit`` or, inside a ``with``, ``limit``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from attrs import evolve
+
+from memqos.formats.fields import split_path
+from memqos.manifests.amounts import RawQuantity, ResourcesBlock
+from memqos.manifests.chart import NamedPaths
+from memqos.manifests.wrong_keys import Mistake, WrongKey
+
+
+_ROOT = "Values"
+# Helm renders an action in a YAML comment, but to no effect.
+_COMMENT = re.compile(r"\{\{-?\s*/\*.*?(?:\*/|\Z)|(?<![^ \n])#[^\n]*", re.DOTALL)
+# An action, and the unit that follows it: {{ .Values.memory }}Mi
+_ACTION = re.compile(r"\{\{(?P<code>.*?)(?:\}\}|\Z)(?P<unit>(?:[KMGT]i?|m)\b)?", re.DOTALL)
+# A format that adds a unit: printf "%vMi"
+_UNIT_FORMAT = re.compile(r'"%[\d.]*[dfsv](?:[KMGT]i?|m)"')
+# The key in: index .Values "resources". Any other string. The chain in: $db.resources.limit
+_REFERENCE = re.compile(r'"([\w-]+)"|"[^"]*"|\.(\w+(?:\.\w+)*)')
+# The keys of the values in a HelmRelease, an Application or a HelmChart start after this.
+_VALUES_FIELD = re.compile(r"^spec\..*?\b(?:values(?:Object|Content)?|parameters|set)\b\.?")
+
+
+class References(NamedTuple):
+    """What the templates of a chart and its subcharts refer to."""
+
+    used: NamedPaths
+    with_unit: NamedPaths  # those in an action that adds a unit
+
+
+def find_references(templates: Iterable[tuple[str, bool]]) -> References:
+    """Collect the references, given each template's text and whether it is in a subchart."""
+    used: set[str] = set()
+    with_unit: set[str] = set()
+    for text, is_in_subchart in templates:
+        for action in _ACTION.finditer(_COMMENT.sub("", text)):
+            chains = {key or chain for key, chain in _REFERENCE.findall(action["code"])}
+            if is_in_subchart:  # Its values are below its name or alias in those of its parent.
+                chains = {chain.removeprefix(f"{_ROOT}.") for chain in chains}
+            used |= chains
+            if action["unit"] or _UNIT_FORMAT.search(action["code"]):
+                with_unit |= chains
+    return References(NamedPaths(sorted(used)), NamedPaths(sorted(with_unit)))
+
+
+def may_be_chart_convention(block: ResourcesBlock) -> bool:
+    """Return whether a block has anything that `as_read_by_chart` could change."""
+    return bool(block.wrong_keys) or any(item.is_plain_number for item in block.amounts.values())
+
+
+def as_read_by_chart(
+    block: ResourcesBlock, references: References, rendered: Sequence[ResourcesBlock] | None
+) -> ResourcesBlock:
+    """Return a block of a chart's values without the suspicions that the chart clears.
+
+    Args:
+        block: The block.
+        references: The chart's references.
+        rendered: The blocks in the chart's output, or None if it did not render.
+    """
+    wrong_keys = tuple(
+        key for key in block.wrong_keys if not _is_read(block, key, references.used)
+    )
+    amounts = {}
+    for (side, resource), amount in block.amounts.items():
+        paths = list(_spellings(block, f".{side}.{resource}"))
+        if not amount.is_plain_number:
+            amounts[side, resource] = amount
+        elif not references.with_unit.includes(paths[0]):
+            has_hint = any(map(references.with_unit.includes, paths))
+            may_get_unit = _may_get_unit(amount, (side, resource), rendered, has_hint=has_hint)
+            amounts[side, resource] = evolve(amount, may_get_unit=may_get_unit)
+        # Otherwise, the number gets its unit. It is left out, and checked in the output.
+    return evolve(block, wrong_keys=wrong_keys, amounts=amounts)
+
+
+def _is_read(block: ResourcesBlock, key: WrongKey, used: NamedPaths) -> bool:
+    """Return whether a template probably reads a key where it is."""
+    *longer_paths, name = _spellings(block, key.path)
+    if any(map(used.reaches, longer_paths)):
+        return True
+    if key.mistake in (Mistake.MISSPELLED, Mistake.MISSPELLED_MEMORY):
+        return used.reaches(name)
+    # A misplaced key has a usual name. The .memory in "with .Values.resources.limits" does not
+    # read resources.memory, so some template must also take the key's parent as a whole.
+    parents = (path.rpartition(".")[0] for path in longer_paths)
+    return used.reaches(name) and any(map(used.includes, parents))
+
+
+def _may_get_unit(
+    amount: RawQuantity,
+    key: tuple[str, str],
+    rendered: Sequence[ResourcesBlock] | None,
+    *,
+    has_hint: bool,
+) -> bool:
+    """Return whether the output leaves it possible that the chart adds a unit to a number."""
+    if rendered is None:
+        return True
+    texts = {block.amounts[key].text for block in rendered if key in block.amounts}
+    if amount.text in texts:
+        return False
+    return has_hint or any(text.rstrip("KMGTim") == amount.text for text in texts)
+
+
+def _spellings(block: ResourcesBlock, below: str) -> Iterator[str]:
+    """Yield each reference to a key of a block: ``Values.db.limit``, ``db.limit``, ``limit``."""
+    field = block.field if block.owner is None else _VALUES_FIELD.sub("", block.field)
+    keys = [_ROOT, *(key for key in split_path(f"$.{field}{below}") if isinstance(key, str))]
+    for start in range(len(keys)):
+        yield ".".join(keys[start:])
