@@ -33,6 +33,11 @@ _JOURNAL_PREFIX = re.compile(
     rf"(?<!\S)(\S+) (?:{_KUBELET_PROGRAM}|{'|'.join(LAUNCHERS)})"
     r"(?:\[\d*\]: |: (?=[IWEF]\d{4} ))"
 )
+# What precedes the program with `journalctl --no-hostname`: `08:14:07`, `1772438400.000001`,
+# `100.000000]` or the time zone.
+_END_OF_TIME = re.compile(
+    r"(?:.*T)?..:..:..(?:[.+Z-].*)?|[0-9]+\.[0-9]{6}|.*\]|[A-Z]{3,5}|[+-][0-9]+"
+)
 # The error with which kubelet exits. Each alternative has one group, for the error's text.
 _FATAL_ERROR = re.compile(
     # "command failed" err="no runtime"
@@ -62,7 +67,8 @@ def oldest_first(messages: Sequence[str], removed_votes: int) -> Sequence[str]:
 
 def find_node_name(messages: Sequence[str]) -> str | None:
     """Return the node that a journal names. Raise `InputError` if it names several."""
-    names = sorted({prefix[1] for line in messages if (prefix := _JOURNAL_PREFIX.search(line))})
+    words = {prefix[1] for line in messages if (prefix := _JOURNAL_PREFIX.search(line))}
+    names = sorted(word for word in words if not _END_OF_TIME.fullmatch(word))
     if len(names) > 1:
         raise InputError(
             f"the file contains logs from {len(names)} kubelets ({', '.join(names[:4])}); pass "

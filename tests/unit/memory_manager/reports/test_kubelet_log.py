@@ -634,3 +634,17 @@ def test_reserved_service_needs_a_slice_only_if_kubelet_looked_for_one(
     assert "remove system-reserved-compressible from" in instruction
     assert ("name an existing slice" in instruction) is needs_slice
     assert ("exists with all" in instruction) is not needs_slice
+
+
+@pytest.mark.parametrize(
+    "time",
+    [
+        *("Mar 11 08:00:0{}", "Mar 11 08:00:0{}.000001", "2026-03-11T08:00:0{}+00:00"),
+        *("Wed 2026-03-11 08:00:0{} CEST", "[   1{}.000000]", "177243840{}.000001"),
+    ],
+)
+def test_time_in_a_journal_without_host_names_is_no_node(time: str) -> None:
+    error = '"command failed" err="[memorymanager] you should specify the system reserved memory"'
+    line = f"{time} kubelet[9]: E0311 08:00:00.000000 9 run.go:72] {error}\n"
+
+    assert explain_startup_log(line.format(1) + line.format(2)).node == "the affected node"
