@@ -69,6 +69,30 @@ KUBELET_NOISE = (
         'containerID="{0:064x}"'
     ),
 )
+# The programs of a node that take turns in its journal, after the prefix's time and host.
+MIXED_NOISE = (
+    *(f"kubelet[900]: E%m%d %H:%M:%S.000000     900 {message}" for message in KUBELET_NOISE),
+    CONTAINERD_NOISE,
+    *(f"kernel: {message}" for message in KERNEL_NOISE),
+    "systemd[1]: Started cri-containerd-{0:064x}.scope - libcontainer container {0:064x}.",
+    "systemd-networkd[640]: cali{0:011x}: Gained carrier",
+    "sshd[{1}]: Connection closed by 192.0.2.9 port {1} [preauth]",
+)
+# How journalctl starts a line, by its options or locale. {0} is a time and {1} the node.
+JOURNAL_PREFIXES = {
+    "short": "%b %d %H:%M:%S {1}",
+    "short-precise": "%b %d %H:%M:%S.000001 {1}",
+    "short-iso": "%Y-%m-%dT%H:%M:%S+0000 {1}",
+    "short-iso-precise": "%Y-%m-%dT%H:%M:%S.000001+00:00 {1}",
+    "short-full": "%a %Y-%m-%d %H:%M:%S UTC {1}",
+    "short-monotonic": "[{0:12.6f}] {1}",
+    "short-delta": "[{0:12.6f} <    0.000004 >] {1}",
+    "short-unix": "17724{0:05}.000001 {1}",
+    "no-hostname": "%b %d %H:%M:%S",
+    "de_DE": "Mär %d %H:%M:%S {1}",
+    "fr_FR": "févr. %d %H:%M:%S {1}",
+    "ja_JP": " 3月 %d %H:%M:%S {1}",
+}
 FAILED_START = (
     (
         'policy_static.go:755] "Memory states for the NUMA node and resource are different" '
@@ -173,6 +197,13 @@ def make_node_journal(size: int, noise: str) -> Iterator[str]:
     return _make_journal(size, "worker-1", (noise,), _oom_report(), 1)
 
 
+def make_mixed_journal(size: int) -> Iterator[str]:
+    """Yield `size` bytes in which programs take turns, then an OOM report and a failed start."""
+    header = "kubelet[900]: E%m%d %H:%M:%S.000000     900"
+    faults = (*_oom_report(), *(f"{header} {message}" for message in FAILED_START))
+    return _make_journal(size, "worker-1", MIXED_NOISE, faults, 1)
+
+
 def make_crash_loop(size: int) -> Iterator[str]:
     """Yield `size` bytes of the example's failed start, which systemd repeats every 12 seconds."""
     lines = (NODE / "kubelet.log").read_text().splitlines()
@@ -189,6 +220,21 @@ def make_crash_loop(size: int) -> Iterator[str]:
         size -= len(text)
         if size < 0:
             return
+
+
+def with_prefix(journal: Iterable[str], style: str) -> Iterator[str]:
+    """Give the lines of a journal one of the `JOURNAL_PREFIXES`."""
+    for piece in journal:
+        for line in piece.splitlines(keepends=True):
+            _, _, clock, node, rest = line.split(" ", 4)
+            yield f"{_prefix(style, clock, node)} {rest}"
+
+
+@lru_cache
+def _prefix(style: str, clock: str, node: str) -> str:
+    now = time.strptime(f"2026-03-11 {clock}", "%Y-%m-%d %H:%M:%S")
+    seconds = now.tm_hour * 3600 + now.tm_min * 60 + now.tm_sec
+    return time.strftime(JOURNAL_PREFIXES[style].format(seconds, node), now)
 
 
 def as_k0s(journal: Iterable[str]) -> Iterator[str]:
@@ -229,12 +275,13 @@ def _make_journal(
     size: int, prefix: str, noise: tuple[str, ...], fault: tuple[str, ...], faults: int
 ) -> Iterator[str]:
     written = 0
+    head = f"%b %d %H:%M:%S {prefix}"
     programs = cycle(range(10_000))
     for number in range(1, faults + 1):
         while written < size * number // faults:
             now = time.gmtime(EPOCH + written // 4000)
-            head = time.strftime(f"%b %d %H:%M:%S {prefix}", now)
-            text = "".join(f"{head} {line.format(written, next(programs))}\n" for line in noise)
+            lines = (f"{head} {line.format(written, next(programs))}\n" for line in noise)
+            text = time.strftime("".join(lines), now)
             written += len(text)
             yield text
-        yield from (f"{head} {line}\n" for line in fault)
+        yield from (time.strftime(f"{head} {line}\n", now) for line in fault)

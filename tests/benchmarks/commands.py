@@ -28,7 +28,9 @@ from tests.benchmarks._large_inputs import (
     make_crash_loop,
     make_kernel_journal,
     make_kubelet_journal,
+    make_mixed_journal,
     make_node_journal,
+    with_prefix,
 )
 from tests.benchmarks.timing import Command, compare, format_ratios, measure
 from tests.support.control_plane import VERSION
@@ -156,6 +158,26 @@ def explain_oom(directory: Path, kills: int) -> Command:
     return (*MEMQOS, "explain-oom", path)
 
 
+def write_mixed_journal(directory: Path, megabytes: int) -> Path:
+    path = directory / "journal.txt"
+    with path.open("w") as file:
+        file.writelines(make_mixed_journal(megabytes * 10**6))
+    return path
+
+
+def explain_journal(directory: Path, megabytes: int) -> Command:
+    return (*MEMQOS, "explain-oom", write_mixed_journal(directory, megabytes))
+
+
+def validate_journal(directory: Path, megabytes: int) -> Command:
+    return (*MEMQOS, "validate-checkpoint", write_mixed_journal(directory, megabytes))
+
+
+def split_journal(directory: Path, megabytes: int) -> Command:
+    script = "import sys\nfor line in open(sys.argv[1]): line.split()"
+    return (sys.executable, "-c", script, write_mixed_journal(directory, megabytes))
+
+
 def replay_oom(directory: Path, samples: int) -> Command:
     path = directory / "recording.jsonl"
     path.write_text("".join(make_recording(samples, cgroups=250)))
@@ -176,6 +198,7 @@ def versus_tenth(case: Case) -> tuple[Case, Case]:
 
 
 AUDIT_OF_NODE = Case("`audit-cgroups` on the same node", audit_node, 110)
+SPLIT_JOURNAL = Case("Python splitting each line into words", split_journal, 200)
 COMPARISONS = (
     versus_kubectl(100),
     versus_kubectl(3000),
@@ -193,6 +216,11 @@ COMPARISONS = (
     ),
     (Case("`doctor`, {} pods", doctor, 110), AUDIT_OF_NODE),
     (Case("`doctor`, {} pods and 2 OOM kills", doctor_with_kills, 110), AUDIT_OF_NODE),
+    (Case("`explain-oom`, {} MB of a mixed journal", explain_journal, 200), SPLIT_JOURNAL),
+    (
+        Case("`validate-checkpoint`, {} MB of a mixed journal", validate_journal, 200),
+        SPLIT_JOURNAL,
+    ),
     versus_tenth(Case("`audit-cgroups`, {} pods", audit_cgroups, 250)),
     versus_tenth(Case("`explain-oom`, {} kills", explain_oom, 1000)),
     versus_tenth(Case("`replay-oom`, {} samples", replay_oom, 500)),
@@ -211,6 +239,8 @@ def print_peaks_for_long_logs(selected: str) -> None:
         "kernel lines": (make_kernel_journal(size, 1), with_doctor),
         "kernel lines as JSON": (as_json(make_kernel_journal(size * 38 // 100, 1)), explain),
         "kernel and containerd lines": (make_kernel_journal(size, 1, is_mixed=True), with_doctor),
+        "a mixed journal": (make_mixed_journal(size), with_validate),
+        "a mixed journal in German": (with_prefix(make_mixed_journal(size), "de_DE"), explain),
         "audit lines": (make_node_journal(size, AUDIT_NOISE), explain),
         "10,000 programs": (make_node_journal(size, PROGRAM_NOISE), explain),
         "kubelet lines and a kill": (make_node_journal(size, kubelet_noise), explain),
@@ -228,7 +258,7 @@ def print_peaks_for_long_logs(selected: str) -> None:
             continue
         with TemporaryDirectory() as directory:
             path = Path(directory, "journal.txt")
-            with path.open("w") as file:
+            with path.open("w", encoding="utf-8") as file:
                 file.writelines(pieces)
             megabytes = path.stat().st_size / 10**6
             for argv in commands:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from memqos.formats import log_runs
 from memqos.formats.long_logs import ShortLog, shorten_log
 from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
 from memqos.memory_manager.reports.kubelet_log import explain_startup_log, shows_failed_start
@@ -15,12 +16,15 @@ from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills
 from tests.benchmarks._large_inputs import (
     AUDIT_NOISE,
     FAILED_START,
+    JOURNAL_PREFIXES,
     PROGRAM_NOISE,
     as_json,
     make_crash_loop,
     make_kernel_journal,
     make_kubelet_journal,
+    make_mixed_journal,
     make_node_journal,
+    with_prefix,
 )
 from tests.support.long_logs import outcome, partly_reversed_journal, unshortened_outcome
 from tests.support.oom_logs import killed_line
@@ -70,7 +74,7 @@ def kernel_lines(rng: random.Random) -> Iterator[str]:
     clock = "rtc_cmos 00:00: setting system clock to 2026-01-01T00:56:40 UTC (1767229000)"
     rare = [clock, " __do_fault+0x1/0x2", "audit: type=1 audit(1700000000.1:2): a"]
     rare += rng.sample(RELATED, 9)
-    for number in range(1200):
+    for number in range(1500):
         message = rng.choice(rare) if rng.random() < 0.03 else "port 1 entered forwarding state"
         yield f"w{rng.randrange(2)} {rng.choice(writers)}: {message}"
         if number == 900 and rng.random() < 0.5:
@@ -83,10 +87,8 @@ def journal(lines: Iterable[str], style: str = "short") -> list[str]:
     for number, line in enumerate(lines):
         second = number // 20
         clock = f"08:{second // 60:02}:{second % 60:02}"
-        times = {"short-iso": f"2026-03-11T{clock}+0000", "short-monotonic": f"[{second:12.6f}]"}
-        time = times.get(style, f"Mar 11 {clock}")
-        result.append(f"{time} {line.replace('CLOCK', clock)}\n")
-    return list(as_json(result)) if style == "json" else result
+        result.append(f"Mar 11 {clock} {line.replace('CLOCK', clock)}\n")
+    return list(as_json(result) if style == "json" else with_prefix(result, style))
 
 
 def assert_same_kills(text: str) -> None:
@@ -104,10 +106,13 @@ def assert_same_start(text: str) -> None:
 
 
 @pytest.mark.sweep(keep=5)
-@pytest.mark.parametrize("seed", range(6))
-@pytest.mark.parametrize("style", ["short", "short-iso", "short-monotonic", "json"])
-def test_random_journal_gives_the_same_result(style: str, seed: int) -> None:
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("style", [*JOURNAL_PREFIXES, "json"])
+def test_random_journal_gives_the_same_result(
+    style: str, seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     rng = random.Random(f"{style} {seed}")
+    monkeypatch.setattr(log_runs, "_RUN_LENGTH", rng.choice([3000, 20_000, 10**6]))
     direction = rng.choice([1, -1])
 
     assert_same_kills("".join(journal(kernel_lines(rng), style)[::direction]))
@@ -206,6 +211,16 @@ def test_little_remains_of_a_repetitive_log() -> None:
         make_crash_loop(size),
     ):
         assert len(shorten_log(["".join(pieces)], lines_about_kills).text) < size / 8
+
+
+@pytest.mark.parametrize("style", JOURNAL_PREFIXES)
+def test_little_remains_of_a_mixed_journal_with_any_prefix(style: str) -> None:
+    text = "".join(with_prefix(make_mixed_journal(300_000), style))
+
+    for wanted_lines in (lines_about_kills, lines_about_starts):
+        assert len(shorten_log([text], wanted_lines).text) < len(text) / 8
+    assert len(parse_log(text).events) == 1
+    assert shows_failed_start(shorten_log([text], lines_about_starts))
 
 
 def test_shortened_crash_loop_still_shows_its_failure_to_explain_oom() -> None:
