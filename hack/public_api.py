@@ -27,6 +27,7 @@ INPUTS = (
     "NUMANode",
     "NodeFacts",
     "OOMPolicy",
+    "PlanOptions",
     "ValidationInput",
 )
 
@@ -84,8 +85,11 @@ MEMBERS = {
     "NodeFacts": "name capacity_bytes allocatable_bytes hugepage_bytes hugepages_by_size "
     "swap_bytes runs_with_swap kernel kubelet_version runtime system page_size cgroup_version",
     "Plan": "cgroups pods kubelet_starts report to_dict",
+    "PlanOptions": "kubelet_config kubelet_version node exclude baseline fail_on allow_empty "
+    "use_ignores isolated",
     "PlannedCgroup": "role path files unknown_files pod container qos",
     "Pod": "kind namespace name path",
+    "RepositoryPlan": "plan report status to_dict",
     # The Talos OOM handler
     "OOMConfig": "interval_ns notes",
     "VictimSelection": "report to_dict",

@@ -1,10 +1,12 @@
-"""The I/O layer. Each function takes the root of a node: ``/``, a mounted host, or a snapshot.
+"""The I/O layer. Most functions take the root of a node: ``/``, a mounted host, or a snapshot.
 
 - `diagnose_node` gives the result of ``memqos doctor``.
 - `audit_node` gives the result of ``memqos audit-cgroups``.
 - `validate_node` gives the result of ``memqos validate-checkpoint``.
 - `rebaseline_node` gives the result of ``memqos rebaseline-checkpoint``.
 - `select_node_victim` gives the result of ``memqos select-victim``.
+
+`plan_repository` takes the paths of manifests, and gives the result of ``memqos plan-cgroups``.
 
 `read_cgroups` and `read_validation_input` only read the input of a pure function.
 """
@@ -23,12 +25,16 @@ if TYPE_CHECKING:
     from memqos.adapters.node.checkpoint.rebaseline import rebaseline_node
     from memqos.adapters.node.checkpoint.report import validate_node
     from memqos.adapters.oom.reader import select_node_victim
+    from memqos.adapters.repository.check import PlanOptions, RepositoryPlan, plan_repository
 
 
 __all__ = [
     "Host",
+    "PlanOptions",
+    "RepositoryPlan",
     "audit_node",
     "diagnose_node",
+    "plan_repository",
     "read_cgroups",
     "read_validation_input",
     "rebaseline_node",
@@ -48,5 +54,6 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "node.checkpoint.report": "validate_node",
             "node.checkpoint.rebaseline": "rebaseline_node",
             "oom.reader": "select_node_victim",
+            "repository.check": "PlanOptions RepositoryPlan plan_repository",
         },
     )

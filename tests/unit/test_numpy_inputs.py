@@ -45,6 +45,12 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
         "cgroup_version": 2,
     },
     "OOMPolicy": {"strict": False},
+    "PlanOptions": {
+        "kubelet_version": 37,
+        "allow_empty": True,
+        "use_ignores": False,
+        "isolated": True,
+    },
     "ValidationInput": {
         "machine": memqos.Machine((), GIB),
         "checkpoint": None,
@@ -79,7 +85,8 @@ def to_numpy(value: Any) -> Any:
 
 @pytest.mark.parametrize("name", sorted({*INPUTS, *ARGUMENTS}))
 def test_input_holds_plain_values(name: str) -> None:
-    build, arguments = getattr(memqos, name), ARGUMENTS[name]
+    build = getattr(memqos, name, None) or getattr(memqos.adapters, name)
+    arguments = ARGUMENTS[name]
     assert repr(to_numpy(arguments)) != repr(arguments)
 
     assert repr(build(**to_numpy(arguments))) == repr(build(**arguments))

@@ -76,7 +76,7 @@ def command(
     if check.config is None:
         result = KillablePods(pods=(), report=check.report)
         finish(result, output, partial(config_screen, check, output.fail_on, talos=talos))
-    scan = manifests.read(lines=source.has_files, output=output, must_render=True)
+    scan = manifests.read(lines=source.has_files, output=output)
     sources = SourceMap.from_scan(scan) if source.has_files else SourceMap()
     result = add_locations(check_scan(scan, check.config, protected=protect), sources, check)
     assumed = assumed_talos(check.talos) if result.depends_on_version else ""

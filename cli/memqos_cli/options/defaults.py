@@ -7,69 +7,34 @@ codes in ``fail-on`` are the exception, because those of all three sources count
 from __future__ import annotations
 
 import os
-import stat
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
 import click
-from attrs import field, frozen
 from click.core import ParameterSource
 
-from memqos.adapters.fs.files import files_below, read_input
-from memqos.adapters.fs.spelling import respell
-from memqos.base.wording import did_you_mean
-from memqos.errors import InputError, MemqosError
-from memqos.formats import fields
-from memqos.reporting.rules import LEVELS
+from memqos.adapters.settings import (
+    PATH_PRESETS,
+    PRESETS,
+    SETTINGS_FILE,
+    Settings,
+    join_selectors,
+    read_settings_file,
+    require_in_repository,
+)
+from memqos.errors import MemqosError
 from memqos_cli.options.source import find_source
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import note
 
 
-SETTINGS_FILE = ".memqos.yaml"
-
-#: The options that accept a default. None of them can make a command change a node.
-PRESETS = (
-    "baseline",
-    "capacity",
-    "cgroup-driver",
-    "config",
-    "fail-on",
-    "kernel",
-    "kubelet-config",
-    "kubelet-version",
-    "node-file",
-    "output",
-    "page-size",
-    "source-dir",
-    "talos-version",
-)
-_LIST_PRESETS = ("fail-on", "kubelet-config")
-_PATH_PRESETS = ("baseline", "config", "kubelet-config", "node-file", "source-dir")
 _PLUGIN_PRESETS = ("config", "output", "source-dir", "talos-version")
 
 # The keys in click's `Context.meta` that `apply_settings` sets.
 _ISOLATED = "memqos.isolated"
 _SETTINGS = "memqos.settings"
 _SETTINGS_ERROR = "memqos.settings_error"
-
-
-@frozen
-class CLIDefaults:
-    """The contents of the settings file.
-
-    Attributes:
-        options: The values of options, by name.
-        ignore: The unparsed ignore rules.
-        exclude: The patterns of files and directories to skip.
-        charts: For a chart's directory, the values files of each way to render it.
-    """
-
-    options: Mapping[str, object] = field(factory=dict)
-    ignore: object = None
-    exclude: tuple[str, ...] = ()
-    charts: Mapping[str, Sequence[tuple[str, ...]]] = field(factory=dict)
 
 
 class SettingsCommand(GroupedCommand):
@@ -108,23 +73,23 @@ class SettingsCommand(GroupedCommand):
             raise error
         for name, option in _applied_presets(ctx):
             # A pull request can edit the file, but paths from the environment are trusted.
-            if name in _PATH_PRESETS and not os.environ.get(_variable(name)):
+            if name in PATH_PRESETS and not os.environ.get(_variable(name)):
                 value = ctx.params[str(option.name)]
-                _require_in_repository(name, value if option.multiple else [value])
+                require_in_repository(name, value if option.multiple else [value])
         yield
 
 
-def apply_settings(ctx: click.Context, _param: click.Parameter, is_isolated: bool) -> None:
+def apply_settings(ctx: click.Context, _param: click.Parameter, isolated: bool) -> None:
     """Set the defaults of the other options. This is the eager callback of --isolated."""
-    ctx.meta[_ISOLATED] = is_isolated
+    ctx.meta[_ISOLATED] = isolated
     reads_settings = isinstance(ctx.command, SettingsCommand) and ctx.command.reads_settings
-    if is_isolated or ctx.resilient_parsing or not reads_settings:
+    if isolated or ctx.resilient_parsing or not reads_settings:
         return
     try:
         settings = read_settings()
     except MemqosError as error:
         ctx.meta[_SETTINGS_ERROR] = error  # Its report needs -o, which is not parsed yet.
-        settings = CLIDefaults()
+        settings = Settings()
     ctx.meta[_SETTINGS] = settings
     ctx.default_map = {
         str(option.name): value
@@ -169,56 +134,25 @@ def add_preset_selectors(
     if ctx.get_parameter_source("fail_on") is not ParameterSource.COMMANDLINE:
         return selectors
     preset = option.type_cast_value(ctx, (ctx.default_map or {}).get("fail_on", ()))
-    return _join_selectors(preset, selectors)
-
-
-def _join_selectors(earlier: Iterable[str], later: Sequence[str]) -> tuple[str, ...]:
-    """Add codes, and replace a severity.
-
-    Asking for one more failure must not remove another, but a job must be able to ask for errors
-    alone in a repository that fails on warnings.
-    """
-    if any(selector in LEVELS for selector in later):
-        earlier = [selector for selector in earlier if selector not in LEVELS]
-    return tuple(dict.fromkeys((*earlier, *later)))
-
-
-def _require_in_repository(name: str, paths: Iterable[str]) -> None:
-    """Raise InputError if a path from the settings file leaves the repository or is in .git.
-
-    A pull request could point a setting at a secret file on the CI runner. Parse errors quote a
-    file's keys, so parts of that file would appear in the job's log.
-    """
-    from memqos.adapters.repository import boundary  # noqa: PLC0415  # slow to import
-    from memqos.kubelet.sources.settings.overrides import DROP_IN_SUFFIX  # noqa: PLC0415  # slow to import
-
-    for path in paths:
-        if boundary.leaves_work_tree(path):
-            raise InputError(
-                f"{name} must stay in the repository and outside .git, but {path!r} does not; "
-                f"if you trust that path, pass it with --{name} instead",
-                source=SETTINGS_FILE,
-            )
-        if name == "kubelet-config" and os.path.isdir(path):
-            _require_in_repository(name, files_below(path, (DROP_IN_SUFFIX,)))
+    return join_selectors(preset, selectors)
 
 
 def _variable(name: str) -> str:
     return f"MEMQOS_{name.upper().replace('-', '_')}"
 
 
-def _default(name: str, option: click.Option, settings: CLIDefaults) -> object:
+def _default(name: str, option: click.Option, settings: Settings) -> object:
     text, value = os.environ.get(_variable(name)), settings.options.get(name)
     if not option.multiple or (not text and value is None):
         return text or value
     from_environment = option.type.split_envvar_value(text) if text else []
-    from_file = [value] if isinstance(value, str) else value or []
+    from_file = settings.values(name)
     if name == "fail-on":
-        return _join_selectors(_own_codes(from_file, option), from_environment)
+        return join_selectors(_own_codes(from_file, option), from_environment)
     return from_environment or from_file
 
 
-def _note_settings(ctx: click.Context, settings: CLIDefaults) -> None:
+def _note_settings(ctx: click.Context, settings: Settings) -> None:
     from_file = []
     for name, _ in _applied_presets(ctx):
         if os.environ.get(_variable(name)):
@@ -241,80 +175,11 @@ def _own_codes(selectors: Any, option: click.Option) -> list[str]:
     return [name for name in selectors if name in choices or name not in RULES]
 
 
-def read_settings() -> CLIDefaults:
-    """Read ``.memqos.yaml`` from the working directory, if it exists and --isolated is not set.
-
-    Raises:
-        HostIOError: The file cannot be read.
-        InputError: The file is invalid, links to a file outside the repository, or another user
-            could have planted it.
-    """
-    if click.get_current_context().meta.get(_ISOLATED) or not os.path.lexists(SETTINGS_FILE):
-        return CLIDefaults()
-    from memqos.adapters.repository import boundary  # noqa: PLC0415  # slow to import
-    from memqos.formats.documents import parse_documents  # noqa: PLC0415  # slow to import
-
-    # A pull request could link this name to a secret file, whose keys an error would then print.
-    if os.path.islink(SETTINGS_FILE):
-        boundary.require_inside(SETTINGS_FILE, boundary.repository_root("."))
-    is_world_writable = os.stat(".").st_mode & stat.S_IWOTH
-    if is_world_writable and os.stat(SETTINGS_FILE).st_uid not in (0, os.geteuid()):
-        raise InputError(
-            "the file is owned by another user, and its directory is world-writable; remove "
-            "the file",
-            source=SETTINGS_FILE,
-        )
-    documents = parse_documents(read_input(SETTINGS_FILE), SETTINGS_FILE)
-    if not documents:
-        return CLIDefaults()
-    if len(documents) > 1:
-        raise InputError("the file has several documents; expected one", source=SETTINGS_FILE)
-    try:
-        body = dict(fields.mapping(documents[0].data, "$"))
-        ignore = body.pop("ignore", None)
-        exclude = _parse_paths(body.pop("exclude", None), "$.exclude")
-        charts = _parse_charts(body.pop("charts", None))
-        options = {name: _parse_value(name, value) for name, value in body.items()}
-        return CLIDefaults(options, ignore, exclude, charts)
-    except InputError as error:
-        line = documents[0].locate(error.path or "$")
-        raise error.locate(source=SETTINGS_FILE, line=line) from None
+def read_settings() -> Settings:
+    """Return the result of `read_settings_file`, or no settings with --isolated."""
+    return Settings() if is_isolated() else read_settings_file()
 
 
-def _parse_paths(value: object, path: str) -> tuple[str, ...]:
-    paths = (value,) if isinstance(value, str) else tuple(fields.strings(value, path))
-    if "\0" in "".join(paths):
-        raise InputError("values must not contain NUL characters", path=path)
-    return paths
-
-
-def _parse_charts(value: object) -> dict[str, list[tuple[str, ...]]]:
-    charts: dict[str, list[tuple[str, ...]]] = {}
-    for index, item in enumerate(fields.items(value, "$.charts")):
-        path = f"$.charts[{index}]"
-        entry = fields.mapping(item, path)
-        if entry.keys() - {"values"} != {"path"}:
-            raise InputError("expected the keys path and values", path=path)
-        directory = os.path.normpath(fields.string(entry["path"], f"{path}.path"))
-        if not os.path.isfile(os.path.join(directory, "Chart.yaml")):
-            raise InputError(f"{directory!r} has no Chart.yaml", path=f"{path}.path")
-        values = _parse_paths(entry.get("values"), f"{path}.values")
-        charts.setdefault(directory, []).append(tuple(map(respell, values)))
-    return charts
-
-
-def _parse_value(name: str, value: object) -> object:
-    path = fields.member("$", name)
-    if name not in PRESETS:
-        valid_names = ("charts", "exclude", "ignore", *PRESETS)
-        hint = did_you_mean(name, valid_names) or f"valid settings are {', '.join(valid_names)}"
-        raise InputError(f"{name!r} is not a setting; {hint}", path=path)
-    if isinstance(value, float):  # YAML parses 1.30 as 1.3
-        raise InputError("expected a string, got a number; quote the value", path=path)
-    if isinstance(value, list) and name in _LIST_PRESETS:
-        text: str | list[str] = list(fields.strings(value, path))
-    else:
-        text = str(value) if isinstance(value, int) else fields.string(value, path)
-    if "\0" in "".join(text):
-        raise InputError("values must not contain NUL characters", path=path)
-    return text
+def is_isolated() -> bool:
+    """Return whether --isolated is set."""
+    return bool(click.get_current_context().meta.get(_ISOLATED))

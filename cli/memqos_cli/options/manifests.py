@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
-from functools import partial
 
 import click
 from attrs import frozen
@@ -11,14 +11,14 @@ from attrs import frozen
 from memqos.adapters.manifests import require_used
 from memqos.adapters.process import exit_on_signals
 from memqos.adapters.repository.discovery import Inventory
-from memqos.adapters.repository.scan import Scan
-from memqos.formats.api_fields import FieldValidation
-from memqos.manifests.reader import ReadOptions
+from memqos.adapters.repository.scan import Progress, Scan
+from memqos.adapters.settings import SETTINGS_FILE
+from memqos.manifests.reader import Entry, ReadOptions
 from memqos_cli.options.common import filenames_option, option_group
-from memqos_cli.options.defaults import SETTINGS_FILE, CLIDefaults, read_settings
+from memqos_cli.options.defaults import read_settings
 from memqos_cli.options.named_files import config_files
 from memqos_cli.output.model import Output
-from memqos_cli.output.progress import progress
+from memqos_cli.output.progress import progress, start_stage
 
 
 @frozen(kw_only=True)
@@ -36,34 +36,36 @@ class ManifestOptions:
         """The files and directories, whether they were passed as arguments or with -f."""
         return (*self.paths, *self.filenames)
 
-    def read(
-        self,
-        *,
-        lines: bool,
-        output: Output,
-        validate: FieldValidation = FieldValidation.WARN,
-        has_sources: bool = False,
-        baseline: str | None = None,
-        output_file: str | None = None,
-        must_render: bool = False,
-    ) -> Scan:
-        """Read and render the manifests, with a progress bar. See `ReadOptions` and `Scan`."""
-        options = ReadOptions(
-            strict=self.strict, validate=validate, lines=lines, has_sources=has_sources
-        )
+    def read(self, *, lines: bool, output: Output) -> Scan:
+        """Read and render the manifests for a check in which every target must render."""
         settings = read_settings()
-        settings_files = [baseline] if baseline else []
-        if settings != CLIDefaults():
-            settings_files.append(SETTINGS_FILE)
-        inventory = Inventory((*settings.exclude, *self.exclude), settings.charts, output_file)
-        scan = Scan(options, inventory, output.verbose, settings_files, must_render)
-        track = partial(progress, label="Reading manifests", waits=False)
-        scan.read(self.names, allow_empty=self.allow_empty, track=track)
+        scan = Scan(
+            ReadOptions(lines=lines),
+            Inventory((*settings.exclude, *self.exclude), settings.charts),
+            verbose=output.verbose,
+            settings_files=[SETTINGS_FILE],
+            must_render=True,
+            progress=ProgressBar(),
+        )
+        scan.read(self.names)
         require_used(scan.paths, scan.plain, config_files())
-        with exit_on_signals(), closing(scan.render()) as targets:
-            for _ in progress(targets, "Rendering", scan.render_count, immediately=True):
-                pass
+        scan.render()
         return scan
+
+
+class ProgressBar(Progress):
+    """Shows how far a scan is, and stops Helm and Kustomize if memqos gets a signal."""
+
+    def read(self, entries: Iterator[Entry]) -> Iterable[Entry]:
+        """Count the documents."""
+        return progress(entries, label="Reading manifests", waits=False)
+
+    def render(self, steps: Generator[None, None, None], count: int) -> None:
+        """Count the targets."""
+        with exit_on_signals(), closing(steps):
+            for _ in progress(steps, "Rendering", count, immediately=True):
+                pass
+        start_stage("Planning")
 
 
 _PATH_OPTIONS = {

@@ -13,20 +13,18 @@ from memqos.adapters.fs.files import (
     MAX_INPUT_BYTES,
     decode_input,
     read_file,
-    read_input,
     write_atomically,
 )
-from memqos.adapters.fs.spelling import respell, respell_subject
+from memqos.adapters.settings import SETTINGS_FILE, Settings
+from memqos.adapters.suppressions import read_suppressions
 from memqos.base.wording import counted
 from memqos.errors import InputError
-from memqos.formats.documents import parse_documents
-from memqos.reporting.baseline import Baseline, baseline_document, baseline_of, parse_baseline
-from memqos.reporting.findings import Result, Status
-from memqos.reporting.rules.memory_qos import CODES
+from memqos.reporting.baseline import baseline_document, parse_baseline
+from memqos.reporting.findings import Report, Result, Status
 from memqos.reporting.serialize import API_VERSION
-from memqos.reporting.suppressions import Suppressions, parse_ignore_rules
+from memqos.reporting.suppressions import Suppressions
 from memqos_cli.options.common import option_group
-from memqos_cli.options.defaults import SETTINGS_FILE, read_settings
+from memqos_cli.options.defaults import read_settings
 from memqos_cli.options.report import ARGUMENTS
 from memqos_cli.options.source import find_source
 from memqos_cli.output.acceptance import Invocation
@@ -59,13 +57,24 @@ class SuppressionOptions:
         With --write-baseline, the check runs again to verify that it passes with that baseline.
         """
         suppressions = load_suppressions(self.baseline, no_ignores=self.no_ignores)
-        result = check(suppressions)
-        if self.write_baseline:
-            has_files = find_source(click.get_current_context()).has_files
-            document = baseline_document(result.report, fail_on, has_files=has_files)
-            accepted = check(evolve(suppressions, baseline=parse_baseline([document])))
-            if accepted.report.status(fail_on) is Status.OK:
-                return accepted, document
+        return self.accept(check(suppressions), suppressions, check, fail_on)
+
+    def accept(
+        self,
+        result: _R,
+        suppressions: Suppressions,
+        check: Callable[[Suppressions], _R],
+        fail_on: Collection[str],
+    ) -> tuple[_R, dict[str, Any] | None]:
+        """Finish `run` for a check that has already given `result` with `suppressions`."""
+        if not self.write_baseline:
+            return result, None
+        has_files = find_source(click.get_current_context()).has_files
+        document = baseline_document(result.report, fail_on, has_files=has_files)
+        accepted = check(evolve(suppressions, baseline=parse_baseline([document])))
+        if accepted.report.status(fail_on) is Status.OK:
+            return accepted, document
+        self._note_refusal(accepted.report, fail_on)
         return result, None
 
     def invocation(self) -> Invocation | None:
@@ -83,10 +92,10 @@ class SuppressionOptions:
 
     def save(self, document: dict[str, Any] | None, output: Output) -> None:
         """Write the new baseline from `run`, unless another requested file was not written."""
-        if not (path := self.write_baseline):
+        if not (path := self.write_baseline) or document is None:
             return
-        if document is None or not output.added.is_conclusive:
-            note(f"{path} was not written, because the check would not pass with it", always=True)
+        if not output.added.is_conclusive:
+            self._note_refusal(output.added, output.fail_on)
             return
         data = render(document, "json").encode()
         findings = counted(len(document["findings"]), "finding")
@@ -94,6 +103,16 @@ class SuppressionOptions:
             raise InputError(f"a baseline of {findings} would be too large to read", source=path)
         write_atomically(path, data)
         note(f"wrote {findings} to {path}", always=True)
+
+    def _note_refusal(self, remaining: Report, fail_on: Collection[str]) -> None:
+        """Name what no baseline accepts, because the headline can be about something else."""
+        causes = (*remaining.failures(fail_on), *remaining.unchecked, *remaining.open_findings)
+        others = f" (and {len(causes) - 1:,} more)" if len(causes) > 1 else ""
+        note(
+            f"{self.write_baseline} was not written, because the check would not pass with it. "
+            f"A baseline cannot accept this{others}: {causes[0].message}",
+            always=True,
+        )
 
 
 #: Passes a `SuppressionOptions` to the command as ``suppression``.
@@ -134,29 +153,17 @@ def load_suppressions(baseline: str | None, *, no_ignores: bool) -> Suppressions
         HostIOError: A file cannot be read.
         InputError: The baseline or an ignore rule is invalid.
     """
-    keys = _read_baseline(baseline) if baseline else {}
-    if no_ignores:
-        return Suppressions(baseline=keys, reads_annotations=False)
-    rules = tuple(
-        evolve(rule, pattern=respell_subject(rule.pattern))
-        for rule in parse_ignore_rules(read_settings().ignore, SETTINGS_FILE, CODES)
-    )
-    if rules:
-        note(f"{SETTINGS_FILE} sets {counted(len(rules), 'ignore rule')}", always=True)
-    return Suppressions(rules=rules, baseline=keys)
+    settings = Settings() if no_ignores else read_settings()
+    suppressions = read_suppressions(settings, baseline, use_ignores=not no_ignores)
+    note_ignore_rules(suppressions)
+    return suppressions
 
 
-def _read_baseline(path: str) -> Baseline:
-    documents = parse_documents(read_input(path), path)
-    try:
-        baseline = parse_baseline(document.data for document in documents)
-    except InputError as error:
-        raise error.locate(source=path) from None
-    return baseline_of(
-        entry._replace(pod=respell_subject(entry.pod), file=respell(entry.file))
-        for entries in baseline.values()
-        for entry in entries
-    )
+def note_ignore_rules(suppressions: Suppressions) -> None:
+    """Say how many ignore rules the settings file has, because they can change the result."""
+    if suppressions.rules:
+        rules = counted(len(suppressions.rules), "ignore rule")
+        note(f"{SETTINGS_FILE} sets {rules}", always=True)
 
 
 def _require_replaceable(path: str) -> None:

@@ -8,7 +8,7 @@ rounds, from the outside in, and each round takes what no earlier output has inc
 from __future__ import annotations
 
 import os
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Generator, Mapping
 from threading import Event
 
 from memqos.adapters.repository.discovery import Inventory, Target
@@ -25,8 +25,13 @@ _MAX_PARALLEL_TOOLS = 8
 
 
 def render_in_parallel(
-    inventory: Inventory, record: ScanRecord, reader: OutputReader, *, falls_back: bool
-) -> Iterator[None]:
+    inventory: Inventory,
+    record: ScanRecord,
+    reader: OutputReader,
+    kube_version: str | None,
+    *,
+    falls_back: bool,
+) -> Generator[None, None, None]:
     """Pass the output of each chart and kustomization to `reader`, in a repeatable order.
 
     This yields after each, so that the caller can show progress. Closing the generator stops the
@@ -42,7 +47,9 @@ def render_in_parallel(
     pool = ThreadPoolExecutor(min(os.cpu_count() or 1, _MAX_PARALLEL_TOOLS))
     try:
         while targets := queue.take_round():
-            jobs = [(target, pool.submit(_render, target, stop)) for target in targets]
+            jobs = [
+                (target, pool.submit(_render, target, stop, kube_version)) for target in targets
+            ]
             while jobs:
                 target, job = jobs.pop(0)  # This frees each output once it has been read.
                 # Wait in short steps, because Python handles a signal that arrives just before
@@ -61,9 +68,9 @@ def render_in_parallel(
         pool.shutdown(cancel_futures=True)
 
 
-def _render(target: Target, stop: Event) -> bytes:
+def _render(target: Target, stop: Event, kube_version: str | None) -> bytes:
     if isinstance(target, Chart):
-        return target.render(stop)
+        return target.render(stop, kube_version)
     return render_kustomization(target, stop)
 
 

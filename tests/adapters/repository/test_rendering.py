@@ -151,7 +151,7 @@ def test_json_patch_is_blamed_only_for_its_own_container(
     )
     scan = Scan(ReadOptions(lines=True))
     scan.read(["."])
-    list(scan.render())
+    scan.render()
     sources = SourceMap.from_scan(scan)
 
     assert sources.locate_pod("Deployment/default/web", "app") == Location(*location)

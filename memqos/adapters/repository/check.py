@@ -1,0 +1,240 @@
+"""Check a repository as ``memqos plan-cgroups PATH`` does, which calls `plan_repository` too."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Sequence
+from typing import Any
+
+from attrs import Factory, evolve, field, frozen
+
+from memqos.adapters.fs.roots import Root
+from memqos.adapters.manifests import load_nodes, require_used
+from memqos.adapters.node.kubelet.config import StrPath
+from memqos.adapters.plan import PlanInput, read_plan_input
+from memqos.adapters.repository.discovery import Inventory
+from memqos.adapters.repository.scan import Progress, Scan
+from memqos.adapters.settings import (
+    PATH_PRESETS,
+    SETTINGS_FILE,
+    Settings,
+    join_selectors,
+    read_settings_file,
+    require_in_repository,
+)
+from memqos.adapters.suppressions import read_suppressions
+from memqos.base.arguments import plain_scalar
+from memqos.cgroup.drivers import Driver
+from memqos.errors import InputError
+from memqos.formats.api_fields import FieldValidation
+from memqos.manifests.node import NodeChoice, NodeFacts, merge_node_facts
+from memqos.manifests.reader import ReadOptions
+from memqos.manifests.stated_facts import check_kernel, parse_capacity, parse_page_size
+from memqos.memory_qos.config import known_minor_version
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.what_if import WhatIf
+from memqos.reporting.findings import Report, Status
+from memqos.reporting.suppressions import Suppressions
+
+
+def _strings(items: StrPath | Sequence[StrPath]) -> tuple[str, ...]:
+    """Accept one item in place of a list, because a string would pass for a list of letters."""
+    return tuple(map(os.fspath, [items] if isinstance(items, (str, os.PathLike)) else items))
+
+
+@frozen(kw_only=True)
+class PlanOptions:
+    """The options of `plan_repository`. They override the settings as those of the command do.
+
+    Attributes:
+        kubelet_config: The paths of the kubelet configuration, in merge order.
+        kubelet_version: Such as ``"1.38"``. Helm renders the charts for that version.
+        node: Facts about the node. They override a Node object.
+        exclude: Glob patterns of the paths to skip, in addition to those of the settings.
+        baseline: The path of a baseline. An empty string turns off that of the settings.
+        fail_on: The severities and codes that count as failures, besides errors.
+        allow_empty: Whether to accept manifests without pods.
+        use_ignores: Whether annotations and the ignore rules of the settings apply.
+        isolated: Whether to disregard ``.memqos.yaml``.
+    """
+
+    kubelet_config: tuple[str, ...] = field(default=(), converter=_strings)
+    kubelet_version: str | int | None = field(default=None, converter=plain_scalar)
+    node: NodeFacts = Factory(NodeFacts)
+    exclude: tuple[str, ...] = field(default=(), converter=_strings)
+    baseline: StrPath | None = None
+    fail_on: tuple[str, ...] = field(default=(), converter=_strings)
+    allow_empty: bool = field(default=False, converter=plain_scalar)
+    use_ignores: bool = field(default=True, converter=plain_scalar)
+    isolated: bool = field(default=False, converter=plain_scalar)
+
+    # Only the command sets the other fields. See `NodeChoice`, `read_plan_input`, `PlanInput.plan`
+    # and `Scan` for their meaning.
+    settings: Settings | None = None  # in place of the file
+    nodes: Sequence[NodeFacts] = ()
+    page_size: int | None = None
+    proposed_file: str | None = None
+    proposed_version: int | None = None
+    what_if: WhatIf | None = None
+    node_root: Root | None = None
+    driver: Driver | None = None
+    colocated: bool = False
+    hidden_pods: Collection[str] | None = None
+    source_dir: str | None = None
+    strict: bool = False
+    validate: FieldValidation = FieldValidation.WARN
+    has_locations: bool = True
+    output_file: str | None = None
+    verbose: bool = False
+    progress: Progress = field(factory=Progress, repr=False, eq=False)
+
+
+@frozen(eq=False)
+class RepositoryPlan:
+    """The result of `plan_repository`.
+
+    Attributes:
+        plan: The cgroup values of all pods.
+    """
+
+    plan: Plan
+    inputs: PlanInput = field(repr=False)
+    options: PlanOptions = field(repr=False)  # with the settings applied
+    suppressions: Suppressions = field(repr=False)
+
+    @property
+    def report(self) -> Report:
+        """The findings, with the file and line of each."""
+        return self.plan.report
+
+    @property
+    def status(self) -> Status:
+        """The result of the command. It applies ``fail_on`` of both the options and settings."""
+        return self.report.status(self.options.fail_on)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the data that ``memqos plan-cgroups -o json`` prints."""
+        return {**self.plan.to_dict(), "status": self.status.value}
+
+    def plan_with(self, suppressions: Suppressions) -> Plan:
+        """Plan the same inputs again, with another baseline or other ignore rules."""
+        return _plan(self.inputs, self.options, suppressions)
+
+
+def plan_repository(
+    paths: str | os.PathLike[str] | Sequence[str | os.PathLike[str]],
+    options: PlanOptions | None = None,
+) -> RepositoryPlan:
+    """Find, render and check the manifests in a repository, as ``memqos plan-cgroups`` does.
+
+    Like the command, it uses ``.memqos.yaml`` in the working directory, and runs Helm and
+    Kustomize from ``PATH``. It does not read the ``MEMQOS_*`` environment variables.
+
+    Args:
+        paths: One or more directories or files.
+        options: What to check the manifests against, and which findings to accept.
+
+    Returns:
+        The plan and its result. What could not be rendered or checked makes that UNKNOWN.
+
+    Raises:
+        HostIOError: A named file cannot be read.
+        InputError: A named file, an option or a setting is invalid.
+    """
+    options = options or PlanOptions()
+    settings = options.settings or (Settings() if options.isolated else read_settings_file())
+    options = _with_settings(options, settings)
+    baseline = os.fspath(options.baseline or "")
+
+    scan = _new_scan(options, settings, baseline)
+    scan.read(_strings(paths), allow_empty=options.allow_empty)
+    config_files = [*options.kubelet_config, *filter(None, [options.proposed_file])]
+    require_used(scan.paths, scan.plain, config_files)
+
+    # A Node among the manifests can state the version that Helm needs, so rendering comes last.
+    inputs = read_plan_input(
+        scan,
+        config_files=options.kubelet_config,
+        proposed_file=options.proposed_file,
+        proposed_version=options.proposed_version,
+        node=NodeChoice(options.node, options.nodes, options.page_size),
+        root=options.node_root,
+        validate=options.validate,
+    )
+    scan.render(inputs.kube_version)
+    scan.mark_in_use(config_files)
+
+    suppressions = read_suppressions(settings, baseline, use_ignores=options.use_ignores)
+    return RepositoryPlan(_plan(inputs, options, suppressions), inputs, options, suppressions)
+
+
+def _with_settings(options: PlanOptions, settings: Settings) -> PlanOptions:
+    """Take each option that the caller has left out from the settings."""
+
+    def setting(name: str) -> Sequence[str]:
+        if name in PATH_PRESETS:
+            require_in_repository(name, settings.values(name))
+        return settings.values(name)
+
+    def first(name: str) -> str | None:
+        return next(iter(setting(name)), None)
+
+    capacity, kernel, page_size = first("capacity"), first("kernel"), first("page-size")
+    driver, node_file = first("cgroup-driver"), first("node-file")
+    if driver not in (None, *Driver):
+        raise InputError(f"cgroup-driver must be {' or '.join(Driver)}", source=SETTINGS_FILE)
+    stated = parse_capacity(capacity) if capacity else NodeFacts()
+    stated = evolve(stated, kernel=kernel and check_kernel(kernel))
+    if page_size:
+        stated = evolve(stated, page_size=parse_page_size(page_size))
+    node = merge_node_facts(stated, options.node)
+
+    version = known_minor_version(options.kubelet_version)
+    if version is None and node.kubelet_version is None:
+        version = known_minor_version(first("kubelet-version"))
+    return evolve(
+        options,
+        kubelet_config=options.kubelet_config or setting("kubelet-config"),
+        kubelet_version=version,
+        node=node if version is None else evolve(node, kubelet_version=f"v1.{version}"),
+        nodes=load_nodes(node_file) if node_file else options.nodes,
+        baseline=first("baseline") if options.baseline is None else options.baseline,
+        fail_on=join_selectors(setting("fail-on"), options.fail_on),
+        driver=Driver(driver) if driver else options.driver,
+        source_dir=options.source_dir or first("source-dir"),
+    )
+
+
+def _new_scan(options: PlanOptions, settings: Settings, baseline: str) -> Scan:
+    read_options = ReadOptions(
+        strict=options.strict,
+        validate=options.validate,
+        lines=options.has_locations,
+        has_sources=options.source_dir is not None,
+    )
+    exclude = (*settings.exclude, *options.exclude)
+    return Scan(
+        read_options,
+        Inventory(exclude, settings.charts, options.output_file),
+        verbose=options.verbose,
+        settings_files=[SETTINGS_FILE, baseline] if baseline else [SETTINGS_FILE],
+        progress=options.progress,
+    )
+
+
+def _plan(inputs: PlanInput, options: PlanOptions, suppressions: Suppressions) -> Plan:
+    source_dir = options.source_dir or "."
+    plan = inputs.plan(
+        kubelet_version=known_minor_version(options.kubelet_version),
+        what_if=options.what_if,
+        driver=options.driver,
+        colocated=options.colocated,
+        allow_empty=options.allow_empty,
+        fail_on=options.fail_on,
+        suppressions=suppressions,
+        hidden_pods=options.hidden_pods,
+        source_dir=source_dir,
+    )
+    if not options.has_locations:
+        return plan
+    return evolve(plan, report=inputs.sources(plan, source_dir).add_locations(plan.report))

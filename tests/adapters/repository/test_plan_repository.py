@@ -1,0 +1,83 @@
+"""Tests that `plan_repository` gives the result of the command."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from memqos import NodeFacts, Status
+from memqos.adapters import PlanOptions, plan_repository
+from memqos.errors import InputError
+from tests.support.program import memqos
+
+
+POD = """
+apiVersion: v1
+kind: Pod
+metadata: {name: db}
+spec:
+  containers:
+  - {name: db, image: db, resources: {requests: {memory: 4Gi}, limits: {memory: 8Gi}}}
+"""
+TOO_SMALL = "capacity: 3Gi\nfail-on: request-above-allocatable\n"
+
+
+@pytest.fixture(autouse=True)
+def _repository(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path(".git").mkdir()
+    Path("db.yaml").write_text(POD)
+
+
+@pytest.mark.parametrize(
+    ("settings", "status"),
+    [
+        ("", Status.OK),
+        (TOO_SMALL, Status.FAIL),
+        (TOO_SMALL + "ignore: [{code: request-above-allocatable, reason: a}]", Status.OK),
+        ("exclude: db.yaml", Status.UNKNOWN),
+        ("{kubelet-version: '1.36', cgroup-driver: cgroupfs, page-size: 64Ki}", Status.OK),
+    ],
+)
+def test_settings_give_the_result_of_the_command(settings, status):
+    Path(".memqos.yaml").write_text(settings)
+
+    result = plan_repository(Path.cwd())
+
+    assert result.status is status
+    printed = json.loads(memqos("plan-cgroups", ".", "-o", "json").out)
+    assert json.loads(json.dumps(result.to_dict())).items() <= printed.items()
+
+
+@pytest.mark.parametrize(
+    "options", [PlanOptions(isolated=True), PlanOptions(node=NodeFacts(capacity_bytes=64 << 30))]
+)
+def test_options_override_the_settings(options):
+    Path(".memqos.yaml").write_text(TOO_SMALL)
+
+    assert plan_repository(".", options).status is Status.OK
+
+
+def test_baseline_of_the_command_matches_an_absolute_path():
+    Path(".memqos.yaml").write_text(TOO_SMALL + "baseline: accepted.json")
+    assert memqos("plan-cgroups", ".", "--write-baseline", "accepted.json").code == 0
+
+    assert plan_repository([Path.cwd()]).status is Status.OK
+    assert plan_repository(".", PlanOptions(baseline="")).status is Status.FAIL
+
+
+def test_setting_cannot_name_a_file_outside_the_repository():
+    Path(".memqos.yaml").write_text("kubelet-config: ../secret.yaml")
+
+    with pytest.raises(InputError, match="must stay in the repository"):
+        plan_repository(".")
+
+
+def test_refused_baseline_names_what_it_cannot_accept():
+    Path("twice.yaml").write_text(POD + "kind: Pod\n")
+
+    result = memqos("plan-cgroups", ".", "--write-baseline", "accepted.json")
+
+    assert result.code == 3
+    assert "twice.yaml" in result.err
+    assert not Path("accepted.json").exists()
