@@ -29,7 +29,9 @@ def test_talos_patch_is_merged_into_its_machine_configuration(
 
 @pytest.mark.parametrize("convert", [str, yaml.safe_load])
 def test_talos_patch_for_another_subject_changes_nothing(convert: Callable[[str], Any]) -> None:
-    plan = plan_cgroups(MACHINE, proposed_config=convert("machine: {network: {hostname: a}}"))
+    machine = "version: v1alpha1\nmachine: {type: worker}"
+
+    plan = plan_cgroups(machine, proposed_config=convert("machine: {network: {hostname: a}}"))
 
     assert plan.report.status() is Status.OK
     assert plan.to_dict()["changes"] == []
