@@ -95,7 +95,10 @@ def _has_unreported_missing_threshold(kills: Iterable[KillExplanation], audit: A
     """
     # A kill is shared if the node, or the cgroup of all pods, ran out of memory.
     # The threshold applies to the whole node, so it does not help if only a NUMA node is full.
-    was_node_full = any(kill.is_shared and kill.event.numa_nodes is None for kill in kills)
+    was_node_full = any(
+        kill.is_shared and kill.event.numa_nodes is None and not kill.had_most_memory_free
+        for kill in kills
+    )
     is_reported = findings_of(audit, rules.NO_EVICTION_THRESHOLD)
     return was_node_full and audit.memory.eviction_threshold_bytes == 0 and not is_reported
 

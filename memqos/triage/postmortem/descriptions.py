@@ -84,6 +84,8 @@ def _describe_trigger(incident: Incident) -> str:
     event = incident.event
     if incident.cause is KillCause.SYSRQ:
         return "The OOM killer was triggered manually with SysRq."
+    if incident.had_most_memory_free:
+        return "The OOM killer ran for the whole node, although most of its memory was free."
     if incident.cause is KillCause.NODE:
         if event.numa_nodes is None:
             return "The node ran out of memory."

@@ -127,4 +127,6 @@ def _circumstance(kill: KillExplanation) -> str:
         return "while it was starting"
     if event.numa_nodes is not None:
         return "when a NUMA node ran out of memory"
+    if kill.had_most_memory_free:
+        return "although most memory was free"
     return _TRIGGERS.get(kill.cause, "")

@@ -1,15 +1,18 @@
 """Tests for the advice to double a limit."""
 
+import json
 from typing import Any
 
 import pytest
 
+from memqos import plan_cgroups
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import NANO
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.memory_qos.sizing import ReachedLimit, double_limit
 from memqos.reporting.advice import Advice
 from memqos.reporting.cautions import FEWER_PODS_FIT, REQUEST_FOLLOWS_LIMIT
+from tests.support.cluster import pod_object
 
 
 MIB = 1 << 20
@@ -59,7 +62,9 @@ def test_edit_doubles_the_limit_that_was_reached(
 ) -> None:
     (edit,) = advise(reached_mib, **facts).edits
 
-    assert (edit.target, edit.fields) == ("Pod/a/b", dict.fromkeys(paths, size))
+    doubled = [path for path, value in edit.fields.items() if value == size]
+    assert (edit.target, doubled) == ("Pod/a/b", paths)
+    assert all(path.endswith(REQUEST) for path in edit.fields.keys() - paths)
 
 
 @pytest.mark.parametrize(
@@ -91,15 +96,40 @@ def test_edit_that_would_be_wrong_is_left_out(facts: dict[str, Any], size: str) 
 @pytest.mark.parametrize(
     ("facts", "caution"),
     [
-        ({}, REQUEST_FOLLOWS_LIMIT),
         ({"pod_mib": 150}, REQUEST_FOLLOWS_LIMIT),  # The pod-level limit must be raised first.
         ({"manifest": None, "qos": QOSClass.BURSTABLE}, REQUEST_FOLLOWS_LIMIT),
-        ({"pod_mib": 100, "qos": QOSClass.BURSTABLE}, REQUEST_FOLLOWS_LIMIT),
         ({"qos": QOSClass.GUARANTEED}, FEWER_PODS_FIT),
     ],
 )
 def test_doubled_limit_warns_if_the_request_can_rise(facts: dict[str, Any], caution: str) -> None:
     assert advise(100, **facts).side_effects == (caution,)
+
+
+@pytest.mark.parametrize(
+    ("request_mib", "annotation", "kept"),
+    [
+        (100, "", "100Mi"),
+        (50, "", None),
+        (50, "memory request for container app", "50Mi"),
+        (50, "cpu, memory request for container app; memory limit for container app", "50Mi"),
+        (50, "cpu request for container app; memory limit for container app", None),
+        (50, "memory request for container app-2; memory request for init container a", None),
+    ],
+)
+def test_edit_keeps_a_request_that_would_rise_with_the_limit(
+    request_mib: int, annotation: str, kept: str | None
+) -> None:
+    body = pod_object("a/b", "node-1", f"{request_mib}Mi", "100Mi")
+    body["metadata"]["annotations"] = {
+        "kubernetes.io/limit-ranger": f"LimitRanger plugin set: {annotation}"
+    }
+    (manifest,) = plan_cgroups({}, pods=json.dumps({"kind": "Pod"} | body)).pods
+
+    advice = advise(100, manifest=manifest)
+
+    (edit,) = advice.edits
+    assert (edit.fields[APP + LIMIT], edit.fields.get(APP + REQUEST)) == ("200Mi", kept)
+    assert advice.side_effects == ()
 
 
 def test_size_of_a_service_has_a_unit_that_systemd_accepts() -> None:

@@ -55,6 +55,28 @@ def process_bytes(incident: Incident) -> int:
     return anonymous + swap if 2 * listed_swap > swap else anonymous
 
 
+def victim_container_bytes(incident: Incident) -> int | None:
+    """Estimate the memory of the victim's container, or return None without a full task table.
+
+    The table names no cgroups, but the processes of a container share its oom_score_adj. A process
+    can have changed its own, so those with the victim's name count too.
+    """
+    event, victim = incident.event, incident.event.victim
+    if victim is None or lacks_tasks(incident):
+        return None
+    # The processes probably all map the victim's shared memory, so it counts once.
+    size = shared = victim.shmem_bytes or 0
+    page_size = event.page_size or DEFAULT_PAGE_SIZE
+    for task in event.tasks:
+        if task.oom_score_adj != victim.oom_score_adj and task.name != victim.name:
+            continue
+        if task.anon_pages is None:
+            size += max(0, task.rss_pages * page_size - shared)
+        else:
+            size += task.anon_pages * page_size
+    return size
+
+
 def shared_memory_bytes(incident: Incident) -> int:
     """Return the size of tmpfs and shared memory, or the victim's part if only that is logged."""
     if lacks_user_counters(incident) and incident.event.victim:

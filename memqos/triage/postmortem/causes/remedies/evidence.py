@@ -11,6 +11,11 @@ from memqos.triage.postmortem.causes.remedies.services import talos_reservation
 from memqos.triage.postmortem.events import KillCause
 
 
+FIND_FAILED_ALLOCATION = fix(
+    "Find the process that invoked the OOM killer, in the first line of the kernel's report. If "
+    "that line has gfp_mask=0x0, check whether its cgroup reached a memory limit, and update the "
+    "kernel. Otherwise, look in the report for a zone with little free memory."
+)
 COLLECT_STATISTICS = fix(
     "Collect /proc/meminfo and the cgroup's memory.stat while usage is high. "
     "Check for locked memory, or a memory.min that prevents reclaim."

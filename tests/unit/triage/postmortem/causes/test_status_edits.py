@@ -32,6 +32,8 @@ def test_edit_from_a_status_keeps_the_pod_valid_and_guaranteed(
     (finding,) = explain_text(json.dumps(pod)).report.findings
 
     patch = [operation for edit in finding.advice.edits for operation in edit.json_patch(pod)]
-    assert patch == [
-        {"op": "add", "path": f"/spec/{path}/memory", "value": "1Gi"} for path in paths
-    ]
+    expected = [{"op": "add", "path": f"/spec/{path}/memory", "value": "1Gi"} for path in paths]
+    if pod_limit and paths:  # The container's request does not decide the class, so it stays.
+        request = "/spec/containers/0/resources/requests/memory"
+        expected.append({"op": "add", "path": request, "value": "512Mi"})
+    assert patch == expected
