@@ -1,4 +1,4 @@
-"""The reasons why kubelet cannot decode a file or its flags."""
+"""The reasons why kubelet cannot decode a file or its flags, or systemd cannot start it."""
 
 from __future__ import annotations
 
@@ -70,6 +70,9 @@ class FlagProblem(StrEnum):
     STRAY_WORD = "stray-word"
     BACKSLASH = "backslash"
     REMOVED = "removed"
+    INVISIBLE_SPACE = "invisible-space"
+    LINE_BREAK = "line-break"
+    SUBSTITUTION = "substitution"
 
 
 @frozen(kw_only=True)
@@ -88,6 +91,7 @@ class FlagFault:
         needs_version: Whether the rejection depends on kubelet's version, which is unknown.
         needs_executable: Whether it is unknown if the running program is still the installed one.
         needs_k3s: Whether only k3s passes the flag on to kubelet, and the input can be RKE2's.
+        is_certain: False if the mistake is evident, but memqos cannot tell that kubelet objects.
     """
 
     problem: FlagProblem
@@ -100,6 +104,7 @@ class FlagFault:
     needs_version: bool = False
     needs_executable: bool = False
     needs_k3s: bool = False
+    is_certain: bool = True
 
     def to_error(self) -> InputError:
         """Return the fault as an error, for a caller that cannot work without the setting."""
@@ -129,6 +134,81 @@ class EditedFlag:
     is_deleted: bool
 
 
+class TextProblem(StrEnum):
+    """Why systemd does not read a unit, a drop-in or an environment file as its author meant."""
+
+    ENCODING = "encoding"
+    MARK = "mark"
+    COMMENT = "comment"
+    HEADER = "header"
+    QUOTE = "quote"
+    SPECIFIER = "specifier"
+    PROGRAM = "program"
+
+
+#: What is wrong with the line, as a clause, and how to correct it.
+_TEXT_PROBLEMS: Final = {
+    TextProblem.ENCODING: ("the text is not UTF-8", "Save the file as UTF-8."),
+    TextProblem.MARK: (
+        "a byte order mark makes the name of the first variable invalid",
+        "Save the file as UTF-8 without a byte order mark.",
+    ),
+    TextProblem.COMMENT: (
+        "a comment ends in a backslash, which hides the next line from systemd before version 254",
+        "Remove the backslash.",
+    ),
+    TextProblem.HEADER: (
+        "a section header does not end with a bracket",
+        "Write the header on a line of its own, as in [Service].",
+    ),
+    TextProblem.QUOTE: ("a command has no closing quotation mark", "Add the quotation mark."),
+    TextProblem.SPECIFIER: (
+        "a command has a percent sign that systemd takes for an unknown specifier",
+        "Write the percent sign as %%.",
+    ),
+    TextProblem.PROGRAM: (
+        "a command does not start with the path of a program",
+        "Write the absolute path, and follow it with an ordinary space.",
+    ),
+}
+
+
+@frozen
+class TextFault:
+    """A line because of which systemd skips some of a service's files, or all of them.
+
+    Attributes:
+        problem: What is wrong.
+        file: The name of the file, or empty if it is not known yet.
+        line: The 1-based line, or None if it is unknown.
+        stops_service: Whether systemd does not start the service, instead of skipping some text.
+    """
+
+    problem: TextProblem
+    file: str = ""
+    line: int | None = None
+    stops_service: bool = False
+
+    @property
+    def cause(self) -> str:
+        """What is wrong, as a clause."""
+        return _TEXT_PROBLEMS[self.problem][0]
+
+    @property
+    def fix(self) -> str:
+        """How to correct the line, as a sentence."""
+        return _TEXT_PROBLEMS[self.problem][1]
+
+    @property
+    def depends_on_version(self) -> bool:
+        """Whether only some versions of systemd skip the text."""
+        return self.problem is TextProblem.COMMENT
+
+    def to_error(self) -> InputError:
+        """Return the fault as an error, for a file that the user passed."""
+        return InputError(f"{self.cause}. {self.fix.removesuffix('.')}", line=self.line)
+
+
 @frozen(kw_only=True)
 class NextStart:
     """What is wrong with the files that start kubelet, and how they compare with its process.
@@ -141,7 +221,7 @@ class NextStart:
             A stopped kubelet has only its files, which are used unless it `computes_flags`.
         may_need_reload: Whether that command differs, so that systemd may not have loaded it.
         edits: The flags that are known to differ.
-        missing_file: A required environment file that does not exist.
+        missing_file: A required environment file that was not found.
         unread_file: A file that could not be read.
         rejected_file: A file with a second ``ExecStart``, for which systemd refuses the unit.
         masking_file: The file that masks the unit.
@@ -149,6 +229,7 @@ class NextStart:
         malformed_file: A file with a syntax error.
         replacing_file: A drop-in that takes ``--config`` from a stopped kubelet, or the unit
             itself if kubeadm's drop-in is gone.
+        text_faults: The lines that systemd does not read as they were meant.
         computes_flags: Whether a shell's command substitution can give a stopped kubelet any flag.
     """
 
@@ -162,6 +243,7 @@ class NextStart:
     clearing_file: str = ""
     malformed_file: str = ""
     replacing_file: str = ""
+    text_faults: tuple[TextFault, ...] = ()
     computes_flags: bool = False
 
     @property
@@ -172,4 +254,6 @@ class NextStart:
         """
         refused = (self.rejected_file, self.masking_file, self.clearing_file)
         files = (*refused, self.missing_file, self.malformed_file, self.replacing_file)
-        return any(files) or (bool(self.edits) and not self.checks_file_flags)
+        has_unchecked_edits = bool(self.edits) and not self.checks_file_flags
+        in_text = any(item.stops_service or item.depends_on_version for item in self.text_faults)
+        return any(files) or has_unchecked_edits or in_text

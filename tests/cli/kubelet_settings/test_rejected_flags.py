@@ -180,8 +180,7 @@ def test_assumed_version_does_not_reject_a_removed_flag(flags: str, root: Path) 
 
     result = validate(root)
 
-    assert result.code == 0
-    assert CODE in [item["check"] for item in result.json["skippedChecks"]]
+    assert (result.code, codes(result), result.json["kubeletStarts"]) == (3, [], None)
     assert codes(validate(root, "--kubelet-version=1.35")) == [CODE]
 
 

@@ -68,8 +68,8 @@ def test_node_and_its_snapshot_name_the_flag_and_its_file(
         ("--feature-gates=NodeSwap=true,MemoryQoS=true", "--feature-gates=NodeSwap=true", WRAPPED),
         (OLD, "", COMMAND + " --system-reserved=memory=${UNSET}"),
         (OLD, "", f"/bin/sh -c '{COMMAND} --system-reserved=$(reserve)'"),
-        (OLD, "", f"{COMMAND} $UNSET\nEnvironmentFile=/unseen/kubelet.env"),
-        (OLD, "", f"{COMMAND} $UNSET\nEnvironmentFile=/etc/default/*.env"),
+        (OLD, "", f"{COMMAND} $UNSET\nEnvironmentFile=/home/unseen/kubelet.env"),
+        (OLD, "", f"{COMMAND} $UNSET\nEnvironmentFile=/etc/default/%H.env"),
         (f"--kubeconfig=/run/k0s/a {OLD}", f"--kubeconfig=/etc/b {NEW}", COMMAND),
     ],
 )

@@ -306,7 +306,8 @@ def test_passed_flag_fails_only_for_a_known_version_that_has_removed_it(text: st
 
     assert errors(check("--kubelet-version=1.35")) == ["flag-invalid"]
     assert errors(check("--kubelet-version=1.34")) == errors(unknown) == []
-    assert {"check": "flag-invalid", "needs": "kubelet-version"} in unknown.json["skippedChecks"]
+    assert unknown.code == 3
+    assert "kubelet-version" in [note["needs"] for note in unknown.json["notes"]]
 
 
 @pytest.mark.parametrize(("layout", "expected"), [(k3s, ["flag-invalid"]), (rke2, [])])

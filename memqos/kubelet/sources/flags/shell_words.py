@@ -25,7 +25,7 @@ _PIECE: Final = r"""(?x:
     | \\(?P<escaped>[\s\S])                  # a backslash and the next character
     | \{\{[^{}\n]*\}\}                       # {{ more }}
     | \$\([^()\n]*\)                         # $(hostname -f)
-    | [^\s'"\\]                              # an ordinary character
+    | [^ \t\r\n'"\\]                         # an ordinary character
 )"""
 #: Inside double quotes, a backslash only continues the line or escapes one of four characters.
 _ESCAPE_IN_DOUBLE_QUOTES: Final = r'\\(?:\n|(["\\$`]))'
@@ -70,6 +70,12 @@ def split_command(text: str) -> list[str]:
     return words
 
 
+def require_command_length(length: int) -> None:
+    """Raise InputError if a command line with this many characters is too long."""
+    if length > MAX_COMMAND_LENGTH:
+        raise InputError(f"the command line exceeds {MAX_COMMAND_LENGTH} characters")
+
+
 def _has_shell_operator(token: str) -> bool:
     """Return whether a word contains an unquoted ``|``, ``&`` or ``;``.
 
@@ -83,9 +89,8 @@ def _has_shell_operator(token: str) -> bool:
 
 def _tokens(text: str, *, comments: bool = False) -> Iterator[str]:
     """Yield the tokens of a text. Without `comments`, ``#`` is an ordinary character."""
-    text = text.strip()
-    if len(text) > MAX_COMMAND_LENGTH:
-        raise InputError(f"the command line exceeds {MAX_COMMAND_LENGTH} characters")
+    text = text.strip(" \t\r\n")
+    require_command_length(len(text))
     comment = "#.*|" if comments else ""
     # A token, or else a quote that starts no piece because it is never closed.
     for match in re.finditer(rf"{comment}\\?\n|{_PIECE}+|['\"]", text):

@@ -11,10 +11,11 @@ import posixpath
 from collections.abc import Mapping
 from typing import Final
 
-from memqos.kubelet.sources.flags.arguments import group_flags, split_flags
+from memqos.kubelet.sources.flags.arguments import group_flags
 from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR
 from memqos.kubelet.sources.flags.locations import locate_flag
 from memqos.kubelet.sources.flags.systemd import Unit, last_file_that_sets
+from memqos.kubelet.sources.flags.systemd_syntax import split_variable
 from memqos.kubelet.sources.node.launchers import Service
 
 
@@ -74,4 +75,6 @@ def find_replacing_file(unit: Unit, texts: Mapping[str, str]) -> str:
 
 def kubeadm_flags(variables: Mapping[str, str]) -> dict[str, list[str]]:
     """Return the flags that kubeadm's unit would take from these environment variables."""
-    return split_flags(" ".join(variables.get(name, "") for name in _KUBEADM_VARIABLES))
+    values = (variables.get(name, "") for name in _KUBEADM_VARIABLES)
+    flags, _ = group_flags([word for value in values for word in split_variable(value)])
+    return flags

@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from memqos.errors import InputError, MemqosError
+from memqos.kubelet.faults import TextFault
 from memqos.kubelet.sources.flags.arguments import (
     group_flags,
     has_k0s_paths,
@@ -45,9 +46,10 @@ class Service(NamedTuple):
         is_enabled: Whether systemd starts it at boot.
         sees_files: Whether every file that the command depends on was read.
         unreadable_files: Those that exist but could not be read, relative to the node's root.
-        missing_file: A required environment file that does not exist, or an empty string.
+        missing_file: A required environment file that was not found, or an empty string.
         replacing_file: The file that makes it lose kubeadm's ``--config``, or an empty string.
         masking_file: The file that masks it, or an empty string. `texts` has what that hides.
+        text_faults: The lines that systemd does not read as they were meant.
     """
 
     name: str
@@ -60,6 +62,7 @@ class Service(NamedTuple):
     missing_file: str = ""
     replacing_file: str = ""
     masking_file: str = ""
+    text_faults: tuple[TextFault, ...] = ()
 
     @property
     def flags(self) -> Flags:

@@ -54,7 +54,7 @@ def _predict_for_stopped_kubelet(service: Service) -> NextStart | None:
     start = evolve(_find_unit_mistakes(service), replacing_file=service.replacing_file)
     if service.unit and service.unit.substitutes_command:
         return evolve(start, checks_file_flags=False, computes_flags=True)
-    has_mistake = start.is_uncertain
+    has_mistake = start.is_uncertain or start.text_faults
     if not has_mistake:
         return None
     # There are no running flags to fall back on, even if the files do not show the full command.
@@ -90,7 +90,11 @@ def _find_unit_mistakes(service: Service) -> NextStart:
     """Name the files because of which systemd would refuse to start a service."""
     unit = service.unit
     exec_start_file = last_file_that_sets("ExecStart", service.texts)
-    start = NextStart(missing_file=service.missing_file, masking_file=service.masking_file)
+    start = NextStart(
+        missing_file=service.missing_file,
+        masking_file=service.masking_file,
+        text_faults=service.text_faults,
+    )
     if unit and unit.repeats_command:
         start = evolve(start, rejected_file=exec_start_file)
     if not unit or not unit.words:

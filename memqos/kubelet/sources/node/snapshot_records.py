@@ -17,7 +17,15 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import FIELDS, parse_kubelet_config, read_gates
-from memqos.kubelet.faults import DecodeFault, EditedFlag, FlagFault, FlagProblem, NextStart
+from memqos.kubelet.faults import (
+    DecodeFault,
+    EditedFlag,
+    FlagFault,
+    FlagProblem,
+    NextStart,
+    TextFault,
+    TextProblem,
+)
 from memqos.kubelet.sources.flags.arguments import FileRole, ReferencedFile
 from memqos.kubelet.sources.flags.conversion import FLAGS, mistaken_field
 from memqos.kubelet.sources.node.command_line import KNOWN_FLAGS, READ_FLAGS, flag_setting
@@ -130,7 +138,8 @@ def _decode_drop_ins(value: object, path: str) -> list[ConfigFragment]:
 
 def _encode_flag_fault(fault: FlagFault) -> Mapping[str, object]:
     """Return a fault as plain data, for a snapshot."""
-    return pick(fault, "problem flag file line affects_checkpoint is_running needs_executable")
+    names = "problem flag file line affects_checkpoint is_running needs_executable is_certain"
+    return pick(fault, names)
 
 
 def _decode_flag_fault(value: object, path: str) -> FlagFault:
@@ -148,8 +157,9 @@ def _decode_flag_fault(value: object, path: str) -> FlagFault:
         line=_decode_line(item.get("line"), path),
         affects_checkpoint=fields.boolean(item.get("affectsCheckpoint"), path),
         is_running=fields.boolean(item.get("isRunning"), path),
-        # This key was added after the others, so an older snapshot can lack it.
+        # An older snapshot can lack these keys.
         needs_executable=fields.boolean(item.get("needsExecutable", False), path),
+        is_certain=fields.boolean(item.get("isCertain", True), path),
     )
 
 
@@ -170,6 +180,7 @@ def decode_next_start(value: object) -> NextStart:
     # Snapshots of 0.7.0 have only the list of edits.
     item = fields.mapping({"edits": value} if isinstance(value, list) else value, "$")
     edits = fields.items(item.get("edits"), "$.edits")
+    text_faults = fields.items(item.get("textFaults"), "$.textFaults")
     return NextStart(
         # For a running kubelet, "whole" means that the files show its whole command line.
         checks_file_flags=fields.boolean(item.get("isWhole", False), "$.isWhole"),
@@ -183,6 +194,20 @@ def decode_next_start(value: object) -> NextStart:
         computes_flags=fields.boolean(item.get("computesFlags", False), "$.computesFlags"),
         malformed_file=fields.string(item.get("malformedFile", ""), "$.malformedFile"),
         replacing_file=fields.string(item.get("replacingFile", ""), "$.replacingFile"),
+        text_faults=tuple(_decode_text_fault(fault, "$.textFaults") for fault in text_faults),
+    )
+
+
+def _decode_text_fault(value: object, path: str) -> TextFault:
+    item = fields.mapping(value, path)
+    problem = next((kind for kind in TextProblem if kind == item.get("problem")), None)
+    if problem is None:
+        raise InputError("this version of memqos does not know the mistake in the unit", path=path)
+    return TextFault(
+        problem=problem,
+        file=fields.string(item.get("file"), path),
+        line=_decode_line(item.get("line"), path),
+        stops_service=fields.boolean(item.get("stopsService"), path),
     )
 
 

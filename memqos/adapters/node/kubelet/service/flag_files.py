@@ -18,7 +18,7 @@ from memqos.errors import MemqosError
 from memqos.formats.documents import Document, parse_documents
 from memqos.kubelet.sources.flags.arguments import list_flags
 from memqos.kubelet.sources.flags.conversion import Flags
-from memqos.kubelet.sources.flags.systemd import (
+from memqos.kubelet.sources.flags.environment_files import (
     format_environment,
     parse_environment,
     split_flag_file,

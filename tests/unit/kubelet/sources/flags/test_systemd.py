@@ -3,13 +3,13 @@
 import pytest
 
 from memqos.errors import InputError
-from memqos.kubelet.sources.flags.shell_words import MAX_COMMAND_LENGTH
-from memqos.kubelet.sources.flags.systemd import (
+from memqos.kubelet.sources.flags.environment_files import (
     parse_environment,
-    parse_node_unit,
-    parse_unit,
+    parse_passed_environment,
     split_flag_file,
 )
+from memqos.kubelet.sources.flags.shell_words import MAX_COMMAND_LENGTH
+from memqos.kubelet.sources.flags.systemd import parse_node_unit, parse_unit
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_open_quote_in_a_file_from_the_user_is_refused() -> None:
     with pytest.raises(InputError, match="closing quotation"):
         parse_unit('Environment="A=1')
     with pytest.raises(InputError, match="closing quotation"):
-        parse_environment('A="1\n', strict=True)
+        parse_passed_environment('A="1\n')
 
 
 @pytest.mark.parametrize(
@@ -102,13 +102,13 @@ def test_export_counts_only_in_a_file_that_could_be_a_script() -> None:
     text = "export A=1\nB='2'\n"
 
     assert parse_environment(text) == {"B": "2"}
-    assert parse_environment(text, strict=True) == {"A": "1", "B": "2"}
+    assert parse_passed_environment(text) == {"A": "1", "B": "2"}
 
 
 @pytest.mark.parametrize("line", ["A='1' b", 'A="1" b', "source a"])
 def test_shell_command_is_refused(line: str) -> None:
     with pytest.raises(InputError, match="line 2"):
-        parse_environment(f"\n{line}", strict=True)
+        parse_passed_environment(f"\n{line}")
 
 
 @pytest.mark.parametrize(
