@@ -2,7 +2,8 @@
 
 An *edit* is a flag whose value in the files of kubelet's unit differs from that in its process.
 If those files show the *full command*, the startup checks have used the new values, and the edits
-help to explain a failure. Otherwise, they have used the running flags, and each edit is a warning.
+help to explain a failure. Otherwise, they have used the running flags, and each edit leaves the
+result open.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Report the mistakes with which kubelet's systemd unit does not start at all.
 
 No other fix helps until the unit is corrected, and correcting it can change kubelet's flags. Its
-fix therefore comes before any other advice.
+fix therefore comes before any other advice. A mistake is an error if systemd is known to refuse
+the unit, and otherwise a warning that leaves the result open.
 """
 
 from __future__ import annotations
@@ -10,11 +11,11 @@ from attrs import evolve
 
 from memqos.base.wording import sentence
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.faults import NextStart
-from memqos.kubelet.validation.reload import RELOAD_CAUTION
+from memqos.kubelet.faults import NextStart, TextFault
+from memqos.kubelet.validation.reload import RELOAD, RELOAD_CAUTION, is_unit_file
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, Location
-from memqos.reporting.rules.memory_manager import FLAG_EDITED
+from memqos.reporting.rules.memory_manager import FLAG_EDITED, UNIT_INVALID
 
 
 _MASKED = Finding(
@@ -29,7 +30,7 @@ _MASKED = Finding(
     ),
 )
 _NO_COMMAND = Finding(
-    rule=FLAG_EDITED,
+    rule=UNIT_INVALID,
     message="This file leaves kubelet's unit without an ExecStart command, so systemd will refuse "
     "to start kubelet once it has loaded the file.",
     summary="kubelet's unit has no ExecStart command",
@@ -39,7 +40,7 @@ _NO_COMMAND = Finding(
     ),
 )
 _SECOND_COMMAND = Finding(
-    rule=FLAG_EDITED,
+    rule=UNIT_INVALID,
     message="kubelet's unit and its drop-ins have more than one ExecStart command, so systemd "
     "will refuse to restart kubelet once it has loaded them.",
     summary="kubelet's unit has more than one ExecStart command",
@@ -51,10 +52,13 @@ _SECOND_COMMAND = Finding(
 )
 _MISSING_FILE = Finding(
     rule=FLAG_EDITED,
-    message="kubelet's unit requires this environment file, which does not exist, so a restart "
-    "will probably fail.",
+    message="kubelet's unit requires this environment file, which memqos did not find. If the "
+    "node lacks the file, systemd will not start kubelet.",
     summary="an environment file of kubelet's unit is missing",
-    advice=fix("Restore the file before you restart kubelet."),
+    advice=fix(
+        "Restore the file before you restart kubelet. If only a copy of the node lacks it, add it "
+        "to the copy."
+    ),
 )
 _MALFORMED_FILE = Finding(
     rule=FLAG_EDITED,
@@ -70,6 +74,11 @@ def unit_mistakes(config: KubeletConfig | None) -> list[Finding]:
     return mistakes_in(start) if start else []
 
 
+def unit_errors(config: KubeletConfig | None) -> list[Finding]:
+    """Return those of the `unit_mistakes` for which systemd is known not to start kubelet."""
+    return [mistake for mistake in unit_mistakes(config) if mistake.prevents_startup]
+
+
 def mistakes_in(start: NextStart) -> list[Finding]:
     """Return a finding for each file that keeps the unit from starting."""
     mistakes = (
@@ -79,7 +88,32 @@ def mistakes_in(start: NextStart) -> list[Finding]:
         (_MISSING_FILE, start.missing_file),
         (_MALFORMED_FILE, start.malformed_file),
     )
-    return [evolve(finding, location=Location(file)) for finding, file in mistakes if file]
+    in_files = [evolve(finding, location=Location(file)) for finding, file in mistakes if file]
+    return [*map(_text_finding, start.text_faults), *in_files]
+
+
+def _text_finding(fault: TextFault) -> Finding:
+    advice = fix(fault.fix)
+    if is_unit_file(fault.file):
+        advice = fix(f"{fault.fix} {RELOAD}", side_effects=[RELOAD_CAUTION])
+    if fault.stops_service:
+        rule, effect = UNIT_INVALID, "systemd will not start kubelet"
+        summary = "systemd cannot read a file that it needs to start kubelet"
+    elif fault.depends_on_version:
+        rule, effect = FLAG_EDITED, "kubelet's flags depend on the version of systemd"
+        summary = "systemd may skip some of kubelet's flags"
+    else:
+        rule, effect = FLAG_EDITED, "systemd skips settings in this file"
+        summary = "systemd skips settings in a file of kubelet's unit"
+    return Finding(
+        rule=rule,
+        # If systemd is known to skip the text, the checks have skipped it too.
+        leaves_open=fault.depends_on_version,
+        message=f"{effect} because {fault.cause}.",
+        summary=summary,
+        advice=advice,
+        location=Location(fault.file, fault.line),
+    )
 
 
 def after_unit_fix(advice: Advice | None, config: KubeletConfig | None) -> Advice:

@@ -12,7 +12,11 @@ from memqos.memory_manager.reasons import UnknownReason
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.startup.assumed_version import startup_uncertainty
 from memqos.memory_manager.startup.inputs import ValidationInput
-from memqos.memory_manager.startup.prediction import UnknownVerdictError, predict_startup
+from memqos.memory_manager.startup.prediction import (
+    UnknownVerdictError,
+    predict_startup,
+    with_unit_errors,
+)
 from memqos.memory_manager.startup.validate import evaluate
 from memqos.reporting.advice import MissingInput
 
@@ -79,7 +83,7 @@ def after_update(inputs: ValidationInput, update: RebaselineResult, *, written: 
 
 def _scenario(inputs: ValidationInput) -> Scenario:
     try:
-        result = predict_startup(inputs, first_start=True)
+        result = with_unit_errors(predict_startup(inputs, first_start=True), inputs)
     except UnknownVerdictError as error:
         return Scenario(
             evaluate(inputs), error.reason

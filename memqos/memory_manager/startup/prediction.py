@@ -7,12 +7,15 @@ an error that names the missing input instead, but only if that input could chan
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from memqos.base.arguments import require_booleans, require_type
 from memqos.base.quantity import is_hugepages
 from memqos.core.iomem import why_size_is_unknown
 from memqos.kubelet.config import KubeletConfig, require_settings, unknown_reservations
 from memqos.kubelet.validation.choices import require_known_policy
 from memqos.kubelet.validation.decoding import decode_errors
+from memqos.kubelet.validation.unit_mistakes import unit_errors
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.policy.config import ToleranceSource, reservation_uncertainty
 from memqos.memory_manager.policy.result import STARTING, ValidationResult
@@ -85,6 +88,16 @@ def predict_startup(inputs: ValidationInput, *, first_start: bool = False) -> Va
         _require_hugepages(inputs, result)
         _require_kernel_image(inputs, result)
     return result
+
+
+def with_unit_errors(result: ValidationResult, inputs: ValidationInput) -> ValidationResult:
+    """Count it as a failure if systemd will not start a node's kubelet at all.
+
+    Call this after the remedy is chosen, because no setting or checkpoint corrects the unit.
+    """
+    if not inputs.coverage.is_node or inputs.coverage.is_repair:
+        return result
+    return evolve(result, other_failures=(*unit_errors(inputs.config), *result.other_failures))
 
 
 def require_verdict(inputs: ValidationInput) -> None:

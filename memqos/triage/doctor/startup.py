@@ -108,7 +108,7 @@ def reboot_area(
         return Area(
             name, sentence(risk.summary), Report(findings=[risk], unchecked=report.unchecked)
         )
-    if not report.is_conclusive:
+    if report.unchecked:
         return Area(name, INCOMPLETE, Report(unchecked=report.unchecked))
     return Area(name, _describe_safeguard(validation, distribution, is_rebaselined=is_rebaselined))
 

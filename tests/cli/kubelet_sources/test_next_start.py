@@ -106,7 +106,7 @@ def test_leftovers_do_not_count_after_kubelet_stops(
     "line",
     [
         "ExecStartPre=/opt/bin/sizes /etc/default/kubelet",
-        "EnvironmentFile=-/etc/default/*.env",
+        "EnvironmentFile=-/etc/default/%H.env",
         "EnvironmentFile=-/unseen/kubelet.env",
         "EnvironmentFile=-/etc/default",
         f"ExecStart=\nExecStart=/bin/sh -c '{' '.join(nodes.KUBELET)} `/opt/bin/sizes`'",
@@ -146,17 +146,16 @@ def test_unit_of_another_service_is_ignored(tmp_path: Path) -> None:
         (with_drop_in("ExecStart=", f'{nodes.START} "--v=2'), nodes.HEALTHY),
         (with_drop_in("ExecStart=", "ExecStart=/opt/start --v=2 \\ "), nodes.HEALTHY),
         (with_drop_in("EnvironmentFile=/etc/default/gone"), nodes.HEALTHY),
-        (with_drop_in(f"{nodes.START} $KUBELET_EXTRA_ARGS"), nodes.HEALTHY),
     ],
 )
-def test_unchecked_edit_is_a_warning_and_unknown_in_the_metrics(
+def test_unchecked_edit_is_unknown_in_the_result_and_the_metrics(
     tmp_path: Path, make: Layout, edit: Edit
 ) -> None:
     root = snapshot(write_node(tmp_path / "node", make, edit))
 
     metrics = memqos("validate-checkpoint", "--root", root, "-oprometheus").out
 
-    assert verdict(root) == ("OK", ["flag-edited"])
+    assert verdict(root) == ("UNKNOWN", ["flag-edited"])
     assert 'reason="edited-flags-not-checked",starts="unknown"' in metrics
     assert "\nmemqos_kubelet_starts " not in metrics
 
@@ -284,7 +283,7 @@ def test_snapshot_keeps_the_key_that_0_8_0_wrote(
     edit: Any = {"flag": "system-reserved", "values": [], "file": f"/{nodes.UNIT}", "line": None}
     record.write_text(json.dumps({"isWhole": has_full_command, "edits": [edit]}))
 
-    assert verdict(root) == ("OK", codes)
+    assert verdict(root) == ("UNKNOWN" if codes else "OK", codes)
 
 
 def test_snapshot_of_0_7_0_keeps_its_warning(tmp_path: Path) -> None:
@@ -292,7 +291,7 @@ def test_snapshot_of_0_7_0_keeps_its_warning(tmp_path: Path) -> None:
     edit: Any = {"flag": "system-reserved", "values": [], "file": f"/{nodes.UNIT}", "line": None}
     (root / NEXT_START_RECORD).write_text(json.dumps([edit]))
 
-    assert verdict(root) == ("OK", ["flag-edited"])
+    assert verdict(root) == ("UNKNOWN", ["flag-edited"])
 
 
 def test_snapshot_of_0_7_0_without_an_edit_has_only_the_running_flags(tmp_path: Path) -> None:
@@ -352,7 +351,9 @@ def test_rke2_before_1_32_passes_the_file_on(tmp_path: Path, edit: Edit, codes: 
         argv = [word for word in node.argv if not word.startswith("--config-dir")]
         return node._replace(argv=[*argv, "--config=/etc/rancher/rke2/kubelet.yaml"], generated={})
 
-    assert verdict(write_node(tmp_path, make, edit._replace(installed="1.31"))) == ("OK", codes)
+    root = write_node(tmp_path, make, edit._replace(installed="1.31"))
+
+    assert verdict(root) == ("UNKNOWN" if codes else "OK", codes)
 
 
 def test_fix_questions_that_an_overriding_flag_was_deleted(tmp_path: Path) -> None:
@@ -504,9 +505,12 @@ def test_syntax_error_is_named_and_stops_no_audit_or_snapshot(tmp_path: Path, fi
     assert KubeletReader(open_host(root)).for_audit().config is not None
 
 
-@pytest.mark.parametrize("line", ["EnvironmentFile=/etc/default/sizes", nodes.START])
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [("EnvironmentFile=/etc/default/sizes", "flag-edited"), (nodes.START, "unit-invalid")],
+)
 def test_drift_behind_a_unit_that_cannot_start_is_still_repaired(
-    tmp_path: Path, line: str
+    tmp_path: Path, line: str, code: str
 ) -> None:
     root = shutil.copytree(EXAMPLES / "worker-1/rebooted", tmp_path / "node")
     command = "ExecStart=/usr/bin/kubelet --config=/var/lib/kubelet/config.yaml"
@@ -514,7 +518,7 @@ def test_drift_behind_a_unit_that_cannot_start_is_still_repaired(
 
     drift, unit = check(root)["findings"]
 
-    assert (drift["code"], unit["code"]) == ("total-differs", "flag-edited")
+    assert (drift["code"], unit["code"]) == ("total-differs", code)
     assert drift["advice"]["condition"]
     assert any("--write" in (step["argv"] or ()) for step in drift["advice"]["steps"])
     assert memqos("rebaseline-checkpoint", "--root", root, "--write", "-ojson").json["written"]

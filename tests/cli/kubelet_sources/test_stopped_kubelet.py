@@ -118,7 +118,7 @@ def test_healthy_node_passes_and_is_repaired(tmp_path: Path, name: str) -> None:
 @pytest.mark.parametrize(
     ("files", "code"),
     [
-        (kubeadm_with(f"{START} $KUBELET_EXTRA_ARGS"), "flag-edited"),
+        (kubeadm_with(f"{START} $KUBELET_EXTRA_ARGS"), "unit-invalid"),
         (kubeadm_with("EnvironmentFile=/etc/proxy/env"), "flag-edited"),
         (kubeadm_with("Environment=GOMAXPROCS=4", name="10-kubeadm"), "flag-edited"),
         (kubeadm_with("ExecStart=", ONLY_FLAGS), "flag-edited"),
@@ -232,8 +232,9 @@ def test_refused_unit_is_named(tmp_path: Path, name: str, is_running: bool) -> N
 
     report = memqos("validate-checkpoint", "--root", tmp_path, "-ojson").json
 
-    warnings = [item for item in report["findings"] if item["code"] == "flag-edited"]
-    assert [item["location"]["file"] for item in warnings] == [str(file)]
+    code = "unit-invalid" if "ExecStart" in name else "flag-edited"
+    mistakes = [item for item in report["findings"] if item["code"] == code]
+    assert [item["location"]["file"] for item in mistakes] == [str(file)]
 
 
 @pytest.mark.parametrize("name", REFUSED)
@@ -254,7 +255,7 @@ def test_refused_unit_comes_before_a_drain(tmp_path: Path, name: str) -> None:
 def test_relative_link_masks_the_unit(tmp_path: Path) -> None:
     (stopped_node(tmp_path, KUBEADM) / UNIT).symlink_to("../../../dev/null")
 
-    assert verdict(tmp_path) == ("OK", ["flag-edited"])
+    assert verdict(tmp_path) == ("UNKNOWN", ["flag-edited"])
 
 
 def test_drift_is_repaired_although_the_unit_is_masked(tmp_path: Path) -> None:

@@ -283,7 +283,8 @@ def test_unit_that_cannot_start_is_fixed_first_and_only_a_drift_gets_steps(
 ) -> None:
     report = validate_checkpoint(on_node(static_node(**changes), next_start=start)).report
 
-    errors = [item for item in report.findings if item.prevents_startup]
+    others = [item for item in report.findings if item.code != "unit-invalid"]
+    errors = [item for item in others if item.prevents_startup]
     assert errors
     for error in errors:
         assert "/etc/broken" in error.advice.explanation.partition(". ")[0]
