@@ -16,13 +16,13 @@ from typing import Any, NamedTuple
 
 from memqos import parse_iomem, parse_manifests, parse_oom_config
 from memqos.adapters.fs.archive import Archive, Listing
+from memqos.adapters.fs.files import decode_input
 from memqos.adapters.oom.reader import read_history
 from memqos.adapters.repository.kustomize_loader import KustomizationLoader
 from memqos.base import duration, quantity
 from memqos.cgroup.listing import table_to_listing
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.values import parse_flat, parse_size
-from memqos.formats import compression as gzipped
 from memqos.formats import documents, gojson, log_documents, log_envelope
 from memqos.formats.cpu_list import parse_cpu_list
 from memqos.formats.journal import indent_binary_fields
@@ -309,7 +309,7 @@ TARGETS = (
     ),
     Target(
         "gzip",
-        lambda data: gzipped.decompress_gzip(data, 1 << 20),
+        lambda data: decode_input(data, "input", limit=1 << 20),
         files("tests/data/reports/*/*/node.tar.gz"),
     ),
     Target(

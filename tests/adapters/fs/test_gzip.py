@@ -4,8 +4,8 @@ from gzip import compress
 
 import pytest
 
-from memqos.errors import InputError
-from memqos.formats.compression import decompress_gzip
+from memqos.adapters.fs.files import decode_input
+from memqos.errors import HostIOError
 
 
 TEXT = bytes(range(256)) * 50
@@ -21,9 +21,9 @@ TEXT = bytes(range(256)) * 50
     ids=["one", "several", "padded"],
 )
 def test_all_members_are_decompressed_up_to_the_limit(data: bytes) -> None:
-    assert decompress_gzip(data, len(TEXT)) == TEXT
-    with pytest.raises(InputError, match="larger than 12799 bytes after decompression"):
-        decompress_gzip(data, len(TEXT) - 1)
+    assert decode_input(data, "log.gz", limit=len(TEXT)) == TEXT
+    with pytest.raises(HostIOError, match="larger than 12799 bytes after decompression"):
+        decode_input(data, "log.gz", limit=len(TEXT) - 1)
 
 
 @pytest.mark.parametrize(
@@ -31,13 +31,13 @@ def test_all_members_are_decompressed_up_to_the_limit(data: bytes) -> None:
     [
         (compress(TEXT)[:-1], "truncated"),
         (compress(TEXT)[:5], "truncated"),
-        (compress(TEXT) * 2 + b"\x1f", "truncated"),
+        (compress(TEXT) * 2 + b"\x1f", "corrupt"),
         (compress(TEXT) + b"more", "corrupt"),
-        (b"\x1f\x8bno", "corrupt"),
+        (b"\x1f\x8bno gzip header", "corrupt"),
     ],
     # The default IDs would contain gzip's timestamp.
     ids=["short trailer", "short header", "short member", "trailing text", "bad header"],
 )
 def test_truncated_or_corrupt_data_raises(data: bytes, problem: str) -> None:
-    with pytest.raises(InputError, match=problem):
-        decompress_gzip(data, 10**6)
+    with pytest.raises(HostIOError, match=problem):
+        decode_input(data, "log.gz", limit=10**6)
