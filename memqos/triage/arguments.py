@@ -25,7 +25,7 @@ def as_log(text: str, name: str) -> str:
         InputError: The log is a journal export whose binary fields may have been damaged.
     """
     require_type(text, str, name)
-    text = text.removeprefix("\ufeff")
+    text = text.removeprefix("\ufeff")  # The caller decoded the file, and `open` keeps this mark.
     if "\0" not in text:  # Every binary field has this byte in its length.
         return text
     data = text.encode("utf-8", "replace")

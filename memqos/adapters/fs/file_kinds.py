@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-from codecs import BOM_UTF8
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
@@ -24,6 +23,7 @@ from memqos.adapters.fs.files import (
 from memqos.errors import EncryptedError, FileKind, MemqosError
 from memqos.formats.compression import is_tar
 from memqos.formats.long_logs import shorten_log
+from memqos.formats.text_encoding import as_utf8
 from memqos.kubelet.sources.files.loader import parse_fragment
 from memqos.manifests.kinds import WORKLOAD_KINDS
 from memqos.manifests.kustomization import KUSTOMIZATIONS
@@ -81,7 +81,7 @@ def _recognize_regular_file(name: str) -> tuple[FileKind, ...]:
     with open_file(name) as file:
         head = file.read(HEAD_BYTES)
     if is_plain(head):
-        return _recognize_content(head.removeprefix(BOM_UTF8), read_pieces(name, limit), name)
+        return _recognize_content(as_utf8(head), read_pieces(name, limit), name)
     data = read_input(name, limit=limit)
     return _recognize_content(data, iter([data]), name)
 

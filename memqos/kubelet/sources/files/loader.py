@@ -18,6 +18,7 @@ from attrs import evolve
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
+from memqos.formats.text_encoding import decode_text
 from memqos.kubelet.config import FIELDS, KubeletConfig, with_source
 from memqos.kubelet.sources.files.objects import extract_settings
 from memqos.kubelet.sources.files.refusals import (
@@ -223,7 +224,7 @@ def _parse_invalid_yaml(
 def _parse_text(data: bytes) -> ConfigFragment | None:
     from memqos.kubelet.sources.files.text_formats import parse_text  # noqa: PLC0415 - slow to import
 
-    return parse_text(data.decode("utf-8-sig", "replace"))
+    return parse_text(decode_text(data))
 
 
 def _is_json_patch(document: Document) -> bool:

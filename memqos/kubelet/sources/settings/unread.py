@@ -14,6 +14,7 @@ from typing import Final, NamedTuple, Union
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
 from memqos.formats.fields import member
+from memqos.formats.text_encoding import decode_text
 from memqos.kubelet.sources.settings.names import (
     OTHER_COMPONENT,
     OTHER_PROGRAM,
@@ -102,7 +103,7 @@ def settings_in_data(
 def first_setting(data: bytes) -> NamedSetting | None:
     """Return the first setting that a file in any format names, or None."""
     # Terraform and RKE write the names of flags with underscores.
-    text = data.decode("utf-8-sig", "replace").replace("_", "-")
+    text = decode_text(data).replace("_", "-")
     places = _scan_yaml_or_text(text, skip=())
     return places[0] if places else None
 
