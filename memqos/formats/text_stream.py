@@ -42,14 +42,14 @@ class Stream(Protocol):
 
 
 class TextStream:
-    """A UTF-8 stream with lookahead."""
+    """A UTF-8 stream with lookahead. `errors` means the same as for `open`."""
 
-    def __init__(self, stream: Stream, source: str) -> None:
+    def __init__(self, stream: Stream, source: str, *, errors: str = "strict") -> None:
         self.source = source
         self.has_template_syntax = False
         self.helm_sources = _HelmSources()
         self._stream = stream
-        self._decoder = getincrementaldecoder("utf-8-sig")()
+        self._decoder = getincrementaldecoder("utf-8-sig")(errors)
         self._line = 1
         self._lookahead = ""
         self._tail = "\n"
@@ -109,9 +109,8 @@ class TextStream:
                 text = self._decoder.decode(chunk, final=not chunk)
             except UnicodeDecodeError as error:
                 line = self._line + error.object.count(b"\n", 0, error.start)
-                raise InputError(
-                    "the input is not UTF-8 text", source=self.source, line=line
-                ) from None
+                message = "the input is not UTF-8 text; save it as UTF-8"
+                raise InputError(message, source=self.source, line=line) from None
             self._line += chunk.count(b"\n")
             if text or not chunk:
                 return text
