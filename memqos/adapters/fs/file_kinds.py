@@ -29,6 +29,7 @@ from memqos.manifests.kinds import WORKLOAD_KINDS
 from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.memory_manager.checkpoint.cpu import is_cpu_checkpoint
 from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
+from memqos.memory_manager.log_parsing.wrapped_lines import RECORD_HEADER
 from memqos.memory_manager.reports.kubelet_log import is_kubelet_log, shows_failed_start
 
 
@@ -89,11 +90,14 @@ def _recognize_regular_file(name: str) -> tuple[FileKind, ...]:
 def _recognize_content(start: bytes, pieces: Iterator[bytes], name: str) -> tuple[FileKind, ...]:
     """Recognize an input by its start. Only a log of kubelet takes all of its pieces."""
     head = start[:HEAD_BYTES]
-    if not _TOP_LEVEL_KIND.search(head):  # A comment in a YAML file can quote kubelet's error.
-        log = shorten_log(decode_log_pieces(pieces, name), lines_about_starts)
-        if shows_failed_start(log):
-            return (FileKind.STARTUP_LOG,)
-    return _recognize_text(head, name)
+    kinds = _recognize_text(head, name)
+    if _TOP_LEVEL_KIND.search(head):  # A comment in a YAML file can quote kubelet's error.
+        return kinds
+    log = shorten_log(decode_log_pieces(pieces, name), lines_about_starts)
+    if shows_failed_start(log):
+        return (FileKind.STARTUP_LOG,)
+    is_whole_journal = FileKind.KERNEL_LOG in kinds and RECORD_HEADER.search(log.text)
+    return () if is_whole_journal else kinds
 
 
 def _holds_manifests(directory: str) -> bool:

@@ -19,10 +19,14 @@ from memqos.adapters.fs.files import (
     read_pieces,
 )
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.checkpoint.state_files import CheckpointFile, read_named_checkpoint
+from memqos.adapters.node.checkpoint.state_files import (
+    CheckpointFile,
+    has_checkpoint_name,
+    read_named_checkpoint,
+)
 from memqos.formats.long_logs import ShortLog, shorten_log
 from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
-from memqos.memory_manager.reports.kubelet_log import is_kubelet_log
+from memqos.memory_manager.reports.kubelet_log import SEARCHED_BYTES, is_kubelet_log
 
 
 def read_checkpoint_or_log(host: Host, path: str) -> tuple[CheckpointFile, ShortLog | None]:
@@ -31,7 +35,7 @@ def read_checkpoint_or_log(host: Host, path: str) -> tuple[CheckpointFile, Short
     with explaining_log_size():
         pieces = read_pieces(path, MAX_LOG_BYTES)
         head = next(pieces, b"") if path == "-" or os.path.isfile(path) else b""
-        if is_plain(head) and is_kubelet_log(head):
+        if is_plain(head) and _is_log(head, path):
             log = shorten_log(decode_log_pieces(chain([head], pieces), name), lines_about_starts)
             return CheckpointFile(head, name, writable_path=None), log
 
@@ -41,6 +45,15 @@ def read_checkpoint_or_log(host: Host, path: str) -> tuple[CheckpointFile, Short
         else:
             file = read_named_checkpoint(host, path)
 
-    if file.data and is_kubelet_log(file.data):  # The log was compressed, or in UTF-16.
+    if file.data and _is_log(file.data, path):  # The log was compressed, or in UTF-16.
         return file, shorten_log([decode_log(file.data, name)], lines_about_starts)
     return file, None
+
+
+def _is_log(data: bytes, path: str) -> bool:
+    """Return whether an input is a log. In that of a whole boot, kubelet's lines can come late."""
+    head = data[:SEARCHED_BYTES]
+    # An archive has a NUL in its first bytes. A log can have some where the node crashed.
+    is_long_text = len(data) > len(head) and b"\0" not in head[:512]
+    may_be_checkpoint = has_checkpoint_name(path) or b"policyName" in head
+    return is_kubelet_log(head) or (is_long_text and not may_be_checkpoint)

@@ -53,7 +53,7 @@ def read_named_checkpoint(host: Host, path: str) -> CheckpointFile:
         raise MissingInputError(MissingInput.MATCHING_MACHINE, "is a directory", source=path)
     with explaining_log_size():
         raw = read_checkpoint(host, path, limit=MAX_LOG_BYTES)
-        if raw is None or _has_checkpoint_name(path):  # kubelet would read these very bytes.
+        if raw is None or has_checkpoint_name(path):  # kubelet would read these very bytes.
             return CheckpointFile(raw, path, writable_path=path)
         # The file may be compressed, or re-encoded by a Windows tool.
         decoded = decode_input(raw, path, limit=MAX_LOG_BYTES)
@@ -81,7 +81,7 @@ def checkpoint_content(
             raise MissingInputError(MissingInput.EXISTING_CHECKPOINT, "no such file", source=path)
         problem = "there is no such file, so memqos assumes that this is kubelet's first start"
         return None, (evolve(Note.for_file(path, problem), is_detail=True),)
-    has_other_name = is_named and not _has_checkpoint_name(path)
+    has_other_name = is_named and not has_checkpoint_name(path)
     try:
         content, warning = extract_checkpoint(data, has_other_name=has_other_name, is_live=is_live)
     except InputError as error:
@@ -99,7 +99,7 @@ def read_adjacent_cpu_checkpoint(
     """
     if checkpoint is None:
         return read_cpu_checkpoint(host, root_dir)
-    if _has_checkpoint_name(checkpoint):
+    if has_checkpoint_name(checkpoint):
         directory = Host(os.path.dirname(checkpoint) or ".")
         return read_cpu_checkpoint(directory, root_dir="")
     return None
@@ -114,5 +114,6 @@ def is_checkpoint_file(path: str) -> bool:
     return b"policyName" in head and b"\0" not in head  # a tar header has NULs
 
 
-def _has_checkpoint_name(path: str) -> bool:
+def has_checkpoint_name(path: str) -> bool:
+    """Return whether a file has the name under which kubelet reads it."""
     return os.path.basename(path) == os.path.basename(CHECKPOINT)

@@ -3,6 +3,7 @@
 import gzip
 import json
 import re
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -183,3 +184,13 @@ def test_case_holds_among_many_unrelated_lines(
 
     for step in load_case(directory).steps:
         check_step(step)
+
+
+@pytest.mark.parametrize("encode", [bytes, gzip.compress])
+def test_piped_journal_can_have_kubelet_late(encode: Callable[[bytes], bytes]) -> None:
+    journal = CASES / "validate-checkpoint/kubelet-late-in-journal/boot.log"
+
+    result = memqos("validate-checkpoint", "-", stdin=encode(journal.read_bytes()))
+
+    assert result.code == 1
+    assert "[total-differs]" in result.out
