@@ -69,10 +69,11 @@ class Prometheus:
         response = self._post(urlencode(parameters).encode())
         if response["status"] != "success":
             raise HostIOError(self.url, f"{response['errorType']}: {response['error']}")
-        if response.get("warnings"):  # Thanos warns when some of its stores are unavailable.
-            raise HostIOError(
-                self.url, f"Prometheus sent an incomplete response: {response['warnings'][0]}"
-            )
+        # Thanos warns when some of its stores are unavailable. Prometheus 2.48 to 2.53 also put
+        # hints about the query there, although the data is complete.
+        for warning in response.get("warnings") or ():
+            if not warning.startswith("PromQL info:"):
+                raise HostIOError(self.url, f"Prometheus sent an incomplete response: {warning}")
         return response["data"]["result"]
 
     def _post(self, form: bytes) -> Any:

@@ -78,6 +78,12 @@ def test_query_sends_expression_time_and_token(tmp_path: Path) -> None:
     }
 
 
+def test_hint_about_the_query_is_not_an_incomplete_response() -> None:
+    hint = 'PromQL info: metric might not be a counter, name does not end in _total: "requests"'
+    with serving((200, {}, matrix_response(warnings=[hint]))) as (url, _):
+        assert Prometheus(url=url).mean("rate(requests[1m])", 0, 600) == 1.5
+
+
 def test_redirect_does_not_forward_the_token(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("hunter2")
     with (
@@ -120,7 +126,7 @@ FAILURE = b'{"status":"error","errorType":"bad_data","error":"1:3: parse error"}
             "not a Prometheus API response; check the URL",
         ),
         (
-            (200, {}, matrix_response(warnings=["store 2 is down"])),
+            (200, {}, matrix_response(warnings=["PromQL info: a hint", "store 2 is down"])),
             "incomplete response: store 2 is down",
         ),
         ((200, {}, matrix_response() + b" " * 5000), "larger than 4000 bytes"),
