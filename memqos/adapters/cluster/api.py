@@ -13,7 +13,7 @@ from contextlib import closing, suppress
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
 from attrs import field, frozen
@@ -28,10 +28,16 @@ _PAGE_SIZE: Final = 500
 _PAGE_TIMEOUT_SECONDS: Final = 90  # longer than the API server's own limit
 _MAX_PAGE_BYTES: Final = 1 << 30
 _MAX_OBJECT_BYTES: Final = 4 << 20
-_MAX_RETRIES: Final = 5
+_MAX_RETRIES: Final = 10  # as in kubectl
 _IPV4_ADDRESS: Final = re.compile(r"([0-9]{1,3}\.){3}[0-9]{1,3}")  # such as 192.0.2.7
 _PROXY_DENIED: Final = re.compile(r'User "[^"]*" cannot get resource "nodes/proxy"')
 _SERVICE_ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
+
+
+class _Response(NamedTuple):
+    status: int
+    body: bytearray
+    retry_after: str  # the Retry-After header, or "" if there is none
 
 
 @frozen
@@ -52,7 +58,7 @@ class APIClient:
         while True:
             path = f"/api/v1/{resource}?{urlencode(query)}"
             page = self._get(f"list {resource}", path, _PAGE_TIMEOUT_SECONDS, _MAX_PAGE_BYTES)
-            yield from page["items"]
+            yield from page["items"] or ()
             query["continue"] = page["metadata"].get("continue")
             if not query["continue"]:
                 return
@@ -104,12 +110,13 @@ class APIClient:
     def _get(self, action: str, path: str, timeout: float, max_bytes: int) -> Any:
         deadline = time.monotonic() + timeout
         try:
-            status, body = self._request(path, deadline, max_bytes)
+            response = self._request(path, deadline, max_bytes)
             for _ in range(_MAX_RETRIES):
-                if status != HTTPStatus.TOO_MANY_REQUESTS:
+                seconds = _retry_delay(response)
+                if seconds is None or seconds >= deadline - time.monotonic():
                     break
-                time.sleep(1)
-                status, body = self._request(path, deadline, max_bytes)
+                time.sleep(seconds)
+                response = self._request(path, deadline, max_bytes)
         except (OSError, HTTPException) as error:
             reason = (
                 f"the request timed out after {timeout:g}s"
@@ -117,14 +124,14 @@ class APIClient:
                 else error
             )
             raise HostIOError(action, str(reason)) from None
-        if status != HTTPStatus.OK:
-            raise HostIOError(action, _error_message(status, body))
+        if response.status != HTTPStatus.OK:
+            raise HostIOError(action, _error_message(response.status, response.body))
         try:
-            return json.loads(body)
+            return json.loads(response.body)
         except (ValueError, RecursionError):
             raise HostIOError(action, "the response is not valid JSON") from None
 
-    def _request(self, path: str, deadline: float, max_bytes: int) -> tuple[int, bytearray]:
+    def _request(self, path: str, deadline: float, max_bytes: int) -> _Response:
         with closing(self.connect(_seconds_until(deadline))) as connection:
             connection.request("GET", path, headers=self.headers)
             response = connection.getresponse()
@@ -134,7 +141,7 @@ class APIClient:
                 body += chunk
                 if len(body) > max_bytes:
                     raise HTTPException("the API server's response is too large")
-            return response.status, body
+            return _Response(response.status, body, response.getheader("Retry-After", ""))
 
 
 def in_cluster_client() -> APIClient:
@@ -156,10 +163,26 @@ def in_cluster_client() -> APIClient:
         tls = ssl.create_default_context(cafile=f"{_SERVICE_ACCOUNT}/ca.crt")
     except OSError as error:
         raise host_io_error(_SERVICE_ACCOUNT, error) from error
+    # Since Python 3.13, the default rejects certificates that kubectl accepts, such as MicroK8s'
+    # CA without a key usage. The chain and the host name are still verified.
+    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return APIClient(
         lambda timeout: HTTPSConnection(host, port, timeout=timeout, context=tls),
         {"Authorization": f"Bearer {token}"},
     )
+
+
+def _retry_delay(response: _Response) -> int | None:
+    """Return the seconds to wait before another attempt, or None if the response is final.
+
+    Source: ``checkWait`` in client-go's rest/with_retry.go.
+    """
+    is_throttled = response.status == HTTPStatus.TOO_MANY_REQUESTS
+    if not is_throttled and response.status < HTTPStatus.INTERNAL_SERVER_ERROR:
+        return None
+    if re.fullmatch("[0-9]{1,9}", response.retry_after):
+        return parse_int(response.retry_after)
+    return 1 if is_throttled else None
 
 
 def _seconds_until(deadline: float) -> float:
