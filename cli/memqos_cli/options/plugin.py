@@ -6,6 +6,7 @@ It needs a custom parser, because click would read the last letter of ``-ojson``
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Collection, Sequence
 from typing import Final
 
@@ -46,6 +47,8 @@ _SHORT_NAMES: Final = {
     "-n": "--namespace",
     "-s": "--server",
 }
+# A short option without a value, and then more, if one of them is the plugin's: -Aojson or -vl.
+_COMBINED_OPTIONS: Final = re.compile(r"-(A|[qv](?=[qv]*[Alns]))([A-Za-z].*)")
 
 
 @frozen(kw_only=True)
@@ -134,20 +137,30 @@ def parse_arguments(arguments: Sequence[str]) -> PluginArguments:
     """Extract the plugin's options, in any of the spellings that kubectl accepts.
 
     Raises:
-        click.UsageError: an option has no value.
+        click.UsageError: an option has no value, or sets kubectl's log level.
     """
     options = []
     rest = []
-    words = iter(arguments)
-    for word in words:
+    words = deque(arguments)
+    while words:
+        word = words.popleft()
+        if combined := _COMBINED_OPTIONS.fullmatch(word):
+            word = f"-{combined[1]}"
+            words.appendleft(f"-{combined[2]}")
+        if re.fullmatch("-v=?[0-9]+|--v(=.*)?", word):
+            raise click.UsageError(
+                f"kubectl's log level ({word}) is not supported; for more detail, pass only -v"
+            )
         # As in kubectl, "-nshop" means "-n=shop".
         name, equals, value = re.sub("^(-[lns])(?=[^=])", r"\1=", word).partition("=")
         name = long_name(name)
         if name not in PLUGIN_OPTIONS:
             rest.append(word)
             continue
-        if not equals:
-            value = "true" if name in _FLAGS else next(words, "")
+        if not equals and name in _FLAGS:
+            value = "true"
+        elif not equals and words:
+            value = words.popleft()
         if not value or (value.startswith("-") and name in NODE_OPTIONS):
             raise click.UsageError(f"{name} requires a value")
         if name == "--node":

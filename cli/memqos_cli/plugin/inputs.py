@@ -12,6 +12,7 @@ from typing import Any, Final
 import click
 
 from memqos.adapters.cluster.kubectl import Kubectl
+from memqos.adapters.cluster.proxy import open_proxy
 from memqos.adapters.cluster.reader_pod import PodStartTimeoutError, reader_pod
 from memqos.adapters.cluster.reader_snapshot import record_node_name, without_pod_cgroups
 from memqos.adapters.fs.roots import open_piped
@@ -161,11 +162,16 @@ def _require_facts(node: NodeFacts, inputs: CommandInputs) -> None:
 
 def _get_configz(kubectl: Kubectl, node: NodeFacts, *, keeps_factor: bool) -> ConfigFragment:
     """Return kubelet's running configuration."""
-    url = f"/api/v1/nodes/{node.name}/proxy/configz"
     try:
-        response = kubectl.read("get", "--raw", url, timeout=_CONFIGZ_TIMEOUT_SECONDS)
-        return parse_configz(json.loads(response), node.minor_version, keeps_factor=keeps_factor)
-    except (MemqosError, ValueError) as error:
+        # Before kubectl 1.34, "get --raw" would drop the path of the server's URL.
+        with open_proxy(kubectl) as api:
+            ((_, response),) = api.fetch_configz(
+                [node.name or ""], concurrency=1, timeout=_CONFIGZ_TIMEOUT_SECONDS
+            )
+        if isinstance(response, MemqosError):
+            raise response
+        return parse_configz(response, node.minor_version, keeps_factor=keeps_factor)
+    except MemqosError as error:
         raise HostIOError(
             f"node {node.name}",
             f"cannot read the running kubelet configuration: {error}. Check that kubelet is "

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 from collections.abc import Iterator
 from tempfile import TemporaryFile
@@ -34,9 +35,19 @@ class Kubectl:
         """Return the full kubectl command line for the arguments."""
         return ["kubectl", *self.options, *arguments]
 
+    def environment(self) -> dict[str, str]:
+        """Return the environment for kubectl, in which the user's kuberc has no effect.
+
+        That file can add options to any command. Kubernetes recommends one that makes ``delete``
+        ask first, and without an answer, kubectl then deletes nothing and exits with 0.
+        """
+        return {**os.environ, "KUBERC": "off"}
+
     def connect(self) -> None:
         """Check the connection to the API server. A credential plugin may prompt the user."""
-        if self.run("get", "--raw=/version", stderr=None).returncode:
+        # Only this first call reads kuberc, because that file can also forbid a credential plugin.
+        # It avoids "get --raw", which drops the path of the server's URL before kubectl 1.34.
+        if self.run("api-versions", stderr=None, env=os.environ).returncode:
             raise HostIOError("kubectl", "cannot connect to the cluster; check your kubeconfig")
 
     def get(self, *arguments: str) -> Any:
@@ -75,6 +86,7 @@ class Kubectl:
         """
         process_options.setdefault("stdout", subprocess.PIPE)
         process_options.setdefault("stderr", subprocess.PIPE)
+        process_options.setdefault("env", self.environment())
         timeout = process_options.setdefault("timeout", _TIMEOUT_SECONDS)
         try:
             return subprocess.run(  # noqa: S603  # the user's own program and arguments

@@ -59,6 +59,7 @@ def open_proxy(kubectl: Kubectl) -> Iterator[APIClient]:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=log,
+            env=kubectl.environment(),
             start_new_session=True,
         ) as proxy:
             try:

@@ -8,6 +8,7 @@ import signal
 import sys
 from collections.abc import Callable
 from contextlib import nullcontext
+from http.client import HTTPConnection
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Any
@@ -75,6 +76,30 @@ def test_plugin_supplies_the_kubelet_version_if_the_command_uses_it(name: str) -
     assert bool(inputs.node or inputs.version) == ("--kubelet-version" in memqos(name, "-h").out)
 
 
+@pytest.mark.parametrize(
+    ("words", "rest"),
+    [
+        ("-Al app=web", ()),
+        ("-Alapp=web", ()),
+        ("-vAl=app=web", ("-v",)),
+        ("-Aojson -ql app=web", ("-ojson", "-q")),
+    ],
+)
+def test_short_options_can_be_combined(words: str, rest: tuple[str, ...]) -> None:
+    arguments = parse_arguments(words.split())
+
+    assert (arguments.all_namespaces, arguments.value("--selector")) == (True, "app=web")
+    assert arguments.rest == rest
+
+
+@pytest.mark.parametrize("level", ["-v=6", "-v6", "--v=6", "--v 6"])
+def test_log_level_of_kubectl_is_refused_by_name(plugin: Plugin, level: str) -> None:
+    result = plugin(f"list-killable -A {level}")
+
+    assert result.code == 2
+    assert f"log level ({level.partition(' ')[0]})" in result.err
+
+
 def test_repeated_options_are_all_forwarded() -> None:
     arguments = parse_arguments(["--as-group", "a", "--as-group=b", "-lapp=web", "-A=false"])
 
@@ -131,6 +156,21 @@ def test_help_needs_no_cluster(plugin: Plugin, arguments: str, text: str) -> Non
     assert text in result.out
 
 
+def fake_configz(monkeypatch: pytest.MonkeyPatch, current: Callable[[], object]) -> None:
+    """Answer the proxy's requests with `current()`. Bytes are unchanged, and None is forbidden."""
+
+    def connect(_timeout: float) -> HTTPConnection:
+        response = current()
+        body = response if isinstance(response, bytes) else json.dumps(response).encode()
+        reply = b"403\r\n\r\nForbidden" if response is None else b"200\r\n\r\n" + body
+        connection = HTTPConnection("localhost")
+        connection.sock = Mock(makefile=lambda _mode: io.BytesIO(b"HTTP/1.1 " + reply))
+        return connection
+
+    api = APIClient(connect)
+    monkeypatch.setattr("memqos_cli.plugin.inputs.open_proxy", lambda _: nullcontext(api))
+
+
 def fake_kubectl(monkeypatch: pytest.MonkeyPatch, system: str) -> Mock:
     """Replace kubectl with a mock that knows one node, which runs the given operating system."""
     mock = Mock()
@@ -148,7 +188,7 @@ def test_only_the_pods_of_the_named_node_are_requested(
     plugin: Plugin, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     mock = fake_kubectl(monkeypatch, "linux")
-    mock.read.return_value = json.dumps({"kubeletconfig": TIERED}).encode()
+    fake_configz(monkeypatch, lambda: {"kubeletconfig": TIERED})
     pod = {"kind": "Pod", **pod_object("shop/web", "node-1", "1Gi", "2Gi")}
     mock.items.return_value = iter([pod])
 
@@ -162,7 +202,7 @@ def test_edited_configz_leads_to_diff_which_finds_its_fault(
     plugin: Plugin, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     mock = fake_kubectl(monkeypatch, "linux")
-    mock.read.return_value = json.dumps({"kubeletconfig": TIERED}).encode()
+    fake_configz(monkeypatch, lambda: {"kubeletconfig": TIERED})
     mock.items.return_value = []
     monkeypatch.chdir(tmp_path)
     edited = Path("edited.json")
@@ -280,7 +320,7 @@ def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
     """
     pod = {"apiVersion": "v1", "kind": "Pod"} | pod_object("shop/web", "node-1", "1Gi", "2Gi")
     responses: dict[str, object] = {
-        "version": {},
+        "api-versions": b"v1",
         "node-1": {"apiVersion": "v1", "kind": "Node"} | node_object("node-1"),
         "configz": {"kubeletconfig": TIERED},
         "pods": {"kind": "List", "items": [pod]},
@@ -288,7 +328,7 @@ def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
     }
 
     def run(_self: Kubectl, *words: str, **options: Any) -> CompletedProcess[bytes]:
-        resource = words[2] if words[1] == "--raw" else words[1]
+        resource = words[1] if words[0] == "get" else words[0]
         response = responses.get(resource.rpartition("/")[2])
         if response is None:
             return CompletedProcess(words, 1, b"", b"Error from server (Forbidden)")
@@ -298,6 +338,7 @@ def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
         return CompletedProcess(words, 0, output, b"")
 
     monkeypatch.setattr(Kubectl, "run", run)
+    fake_configz(monkeypatch, lambda: responses["configz"])
     return responses
 
 
@@ -542,7 +583,7 @@ def test_quiet_hides_the_notes_of_the_plugin(
 @pytest.mark.parametrize(
     ("resource", "response"),
     [
-        ("version", None),
+        ("api-versions", None),
         ("configz", None),
         ("configz", b"<html>"),
         ("configz", {"kubeletconfig": {}}),
