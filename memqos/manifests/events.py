@@ -16,8 +16,8 @@ LOW_ON_RESOURCE = "The node was low on resource: "
 SYSTEM_OOM = "SystemOOM"
 #: The reason with which node-problem-detector quotes the kernel's report of a kill.
 OOM_KILLING = "OOMKilling"
-#: The reasons of the Events that report an eviction or a kill.
-KILL_REASONS = (EVICTED, SYSTEM_OOM, OOM_KILLING)
+# The reasons of the Events that report an eviction or a kill.
+_KILL_REASONS = (EVICTED, SYSTEM_OOM, OOM_KILLING)
 #: All of those are warnings. A field selector cannot select several reasons.
 SELECT_WARNINGS = "--field-selector=type=Warning"
 #: The command that prints them.
@@ -39,7 +39,7 @@ def may_concern_memory(event: Mapping[str, object]) -> bool:
 
 def concerns_kill(event: Mapping[str, object]) -> bool:
     """Return whether an Event reports a kill or an eviction, or a start that can repeat one."""
-    return event.get("reason") in KILL_REASONS or mentions_kill(event) or reports_start(event)
+    return event.get("reason") in _KILL_REASONS or mentions_kill(event) or reports_start(event)
 
 
 def mentions_kill(event: Mapping[str, object]) -> bool:

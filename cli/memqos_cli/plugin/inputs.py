@@ -20,7 +20,7 @@ from memqos.base.wording import counted
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.sources.settings.configz import parse_configz
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
-from memqos.manifests.events import KILL_REASONS, SELECT_WARNINGS
+from memqos.manifests.events import SELECT_WARNINGS, concerns_kill
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
@@ -194,7 +194,7 @@ def _kill_events(kubectl: Kubectl, node: str) -> list[Any]:
     return [
         event
         for event in kubectl.items("events", "--all-namespaces", SELECT_WARNINGS)
-        if event.get("reason") in KILL_REASONS and event.get("source", {}).get("host") == node
+        if concerns_kill(event) and event.get("source", {}).get("host") == node
     ]
 
 

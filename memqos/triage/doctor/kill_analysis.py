@@ -27,6 +27,7 @@ if TYPE_CHECKING:  # The postmortem package is slow to import, and a healthy nod
     from memqos.cgroup.tree import CgroupTree
     from memqos.manifests.pod import Pod
     from memqos.memory_qos.audit.result import Audit
+    from memqos.triage.doctor.possible_kills import NodeLog
     from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.causes.incident import KnownNode
     from memqos.triage.postmortem.current_node import CurrentNode
@@ -43,7 +44,7 @@ class KillRecords(NamedTuple):
     """What was read from a node about its kills.
 
     Attributes:
-        log: The kernel log, or None if it was not read or mentions no kill.
+        log: The kernel log, or None if it was not read or is not needed.
         source: The name of that log.
         gaps: Why it was not read.
         node_name: The name of the Node, or None if it is unknown.
@@ -71,6 +72,7 @@ class AnalyzedKills(NamedTuple):
     analysis: OOMAnalysis | None  # None if there is neither a log nor an object to read
     current_node: CurrentNode | None  # None without an analysis, or without the cgroups
     gaps: Report
+    node_log: NodeLog | None = None  # None without an analysis
 
 
 def analyze_kills(
@@ -108,6 +110,7 @@ def analyze_kills(
         return AnalyzedKills(None, None, gaps)
 
     # These modules are slow to import.
+    from memqos.triage.doctor.possible_kills import NodeLog  # noqa: PLC0415
     from memqos.triage.postmortem.parsing.parser import ParsedLog  # noqa: PLC0415
     from memqos.triage.postmortem.parsing.pod_statuses import add_statuses  # noqa: PLC0415
     from memqos.triage.postmortem.rejections import find_rejections  # noqa: PLC0415
@@ -130,10 +133,13 @@ def analyze_kills(
     # The statuses also show the pods that kubelet refused because of the Memory Manager.
     rejections = find_rejections(node_pods, objects, may_be_static=may_be_static(config))
     analysis = evolve(analysis, node_findings=(*analysis.node_findings, *rejections))
+    node_log = NodeLog(
+        log, site_of(config, log.distribution, site.distribution, node=node_name or "")
+    )
     if tree is None:
-        return AnalyzedKills(analysis, None, gaps)
+        return AnalyzedKills(analysis, None, gaps, node_log)
     node = _current_node(records, tree, names_in_logs, node_pods, hidden_pods)
-    return AnalyzedKills(analysis, node, gaps)
+    return AnalyzedKills(analysis, node, gaps, node_log)
 
 
 def _known_node(

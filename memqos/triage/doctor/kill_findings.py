@@ -15,7 +15,7 @@ from attrs import evolve
 
 from memqos.base.wording import counted
 from memqos.memory_qos.audit.headroom.shortage import missing_threshold
-from memqos.reporting.findings import Finding
+from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.triage.doctor.areas import as_warning, findings_of
 from memqos.triage.doctor.kill_times import RECENT_SECONDS, ReadTime, is_recent
@@ -24,6 +24,7 @@ from memqos.triage.doctor.memory_min import without_outdated_advice
 
 if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.
     from memqos.memory_qos.audit.result import Audit
+    from memqos.triage.doctor.possible_kills import NodeLog
     from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.changes import ChangeSinceKill
     from memqos.triage.postmortem.current_node import CurrentNode
@@ -39,7 +40,11 @@ class _DatedGroup(NamedTuple):
 
 
 def kill_findings(
-    analysis: OOMAnalysis, audit: Audit | None, node: CurrentNode | None, read_time: ReadTime
+    analysis: OOMAnalysis,
+    audit: Audit | None,
+    node: CurrentNode | None,
+    read_time: ReadTime,
+    node_log: NodeLog | None,
 ) -> Iterator[Finding]:
     """Yield the causes of the kills, latest first, and then the findings about the whole node.
 
@@ -50,7 +55,8 @@ def kill_findings(
     latest_eviction = next(filter(_is_unresolved_eviction, groups), None)
     for group in groups:
         main, *further = group.kills.findings
-        yield _update_main_cause(main, group, audit, names_running_pods=group is latest_eviction)
+        main = _update_main_cause(main, group, audit, names_running_pods=group is latest_eviction)
+        yield _leave_open_if_undated(main, group, node_log, read_time) if node_log else main
         for finding in further:
             yield _update_further_cause(finding, group, audit)
 
@@ -124,6 +130,19 @@ def _update_main_cause(
     return group.change.apply(finding) if group.change else finding
 
 
+def _leave_open_if_undated(
+    finding: Finding, group: _DatedGroup, node_log: NodeLog, read_time: ReadTime
+) -> Finding:
+    """Leave the result open if a kill may be recent, and would then be an error."""
+    if is_recent(group.age) or (group.change and group.change.severity < Severity.ERROR):
+        return finding
+    for kill in reversed(group.kills.events):
+        if step := node_log.step_to_date(kill, read_time):
+            question = f"To find out whether this happened within the last hour, {step}."
+            return evolve(finding, message=f"{finding.message} {question}", leaves_open=True)
+    return finding
+
+
 def _update_further_cause(finding: Finding, group: _DatedGroup, audit: Audit | None) -> Finding:
     """Update a finding but keep its message, which must not repeat that of the main cause."""
     kill = group.kills.example
@@ -188,6 +207,8 @@ def _with_pods_above_request(eviction: Finding, kill: KillExplanation) -> Findin
 
 def _describe_occurrences(group: _DatedGroup) -> str:
     kills, when = group.kills, _describe_age(group.age)
+    if is_recent(group.age) and kills.events[-1].event.period:
+        when = "within the last hour"
     if not (times := kills.count.times()):
         return f"This happened {when}."
     # For kills that recur in new pods, the sentence about the change already counts the pods.

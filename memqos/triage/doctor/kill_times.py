@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from memqos.formats.timestamps import parse_log_time
+from memqos.formats.timestamps import format_timestamp, parse_log_time
+from memqos.triage.postmortem.parsing.log_times import latest_wall_time
 
 
 if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.
+    from memqos.triage.postmortem.events import OOMEvent
     from memqos.triage.postmortem.explanations import KillExplanation
 
 
@@ -32,10 +34,32 @@ class ReadTime(NamedTuple):
 
         The age is negative if the kill happened after the node's snapshot was taken.
         """
-        age = self._seconds_since(kill.event.when)
-        if age is None:  # The pod's status can date a kill that the log cannot.
-            return self._seconds_since(kill.event.status.when) if kill.event.status else None
-        return age
+        for record in _records_of(kill):
+            if (age := self._seconds_since(record.when)) is not None:
+                return age
+            # The exact time does not matter if the container's whole life was recent.
+            if record.period and is_recent(age := self._seconds_since(record.period.start)):
+                return age
+        return None
+
+    def may_be_recent(self, record: OOMEvent) -> bool:
+        """Return whether a record fails to prove that it is old, in any time zone."""
+        if (age := self._seconds_since(record.latest_time)) is not None:
+            return is_recent(age)
+        if self.since_epoch is None:
+            return True
+        latest = latest_wall_time(record.latest_time, near=self.recent_since())
+        return latest is None or is_recent(self.since_epoch - latest)
+
+    def recent_since(self) -> str:
+        """Return the timestamp from which a kill is recent, or "" if it is unknown."""
+        if self.since_epoch is None:
+            return ""
+        return format_timestamp(int(self.since_epoch - RECENT_SECONDS) * 10**9)
+
+    def lacks_age_of(self, kill: KillExplanation) -> bool:
+        """Return whether a kill has no usable time, and can be recent."""
+        return self.age_of(kill) is None and all(map(self.may_be_recent, _records_of(kill)))
 
     def _seconds_since(self, timestamp: str) -> float | None:
         logged_at = parse_log_time(timestamp)
@@ -46,6 +70,11 @@ class ReadTime(NamedTuple):
         if read_at is None or logged_at > read_at + RECENT_SECONDS:
             return None
         return read_at - logged_at
+
+
+def _records_of(kill: KillExplanation) -> list[OOMEvent]:
+    """Return the records of a kill. The pod's status can date a kill that the log cannot."""
+    return [kill.event, kill.event.status] if kill.event.status else [kill.event]
 
 
 def is_recent(age: float | None) -> bool:

@@ -26,6 +26,7 @@ from memqos.triage.doctor.kill_times import ReadTime, is_recent
 
 if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.
     from memqos.memory_qos.audit.result import Audit
+    from memqos.triage.doctor.possible_kills import NodeLog
     from memqos.triage.postmortem.analysis import OOMAnalysis
     from memqos.triage.postmortem.current_node import CurrentNode
 
@@ -42,9 +43,10 @@ def oom_area(
     names: CgroupNames | None,
     now: float | None,
     uptime: float | None,
+    node_log: NodeLog | None = None,
     suppressions: Suppressions = ANNOTATIONS,
 ) -> Area:
-    """Summarize the kills and evictions. Those older than an hour, or undated, are warnings.
+    """Summarize the kills and evictions. Those older than an hour are warnings.
 
     Args:
         analysis: The analysis of the node's kernel log and pod statuses; None without any event.
@@ -54,23 +56,29 @@ def oom_area(
         names: The names of the cgroups, if they were read.
         now: When the node was read, in seconds since the epoch; None if unknown.
         uptime: The same time in seconds since boot; None if unknown.
+        node_log: The source of `analysis`. If it may have a recent kill, the result is open.
         suppressions: The user's ignore rules.
     """
     if analysis is None:
         return _area_without_findings(report=gaps, gaps=gaps)
 
     read_time = ReadTime(since_epoch=now, since_boot=uptime)
-    findings = kill_findings(analysis, audit, node, read_time)
+    findings = kill_findings(analysis, audit, node, read_time, node_log)
     if names:
         findings = map(names.add_subject, findings)
     report = _apply_ignore_rules(gaps + evolve(analysis.report, findings=findings), suppressions)
+    signs = []
+    if node_log and not report.failures():
+        signs = list(node_log.unexplained_signs(read_time))
     if report.findings:
         area = _area_with_findings(report, gaps, analysis)
+    elif signs:
+        area = Area(AreaName.OOM_KILLS, "memqos cannot rule out a recent OOM kill.")
     else:
         area = _area_without_findings(report, gaps)
 
     # Exit code 137 without an OOM event is only information, so it does not affect the summary.
-    report += Report(findings=analysis.exits)
+    report += Report(findings=analysis.exits, unchecked=signs)
     recent_kills = tuple(kill for kill in analysis.events if is_recent(read_time.age_of(kill)))
     return evolve(area, report=report, recent_kills=recent_kills)
 

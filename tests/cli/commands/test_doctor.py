@@ -356,7 +356,7 @@ def test_unusable_log_does_not_stop_the_other_areas(tmp_path: Path) -> None:
     assert (result.code, statuses(result)) == (3, ["OK", "OK", "OK", "UNKNOWN"])
 
 
-@pytest.mark.parametrize(("age", "code"), [(60, 1), (3590, 1), (3610, 0), (None, 0)])
+@pytest.mark.parametrize(("age", "code"), [(60, 1), (3590, 1), (3610, 0), (None, 3)])
 def test_only_a_kill_within_the_last_hour_fails(node: Path, age: int | None, code: int) -> None:
     killed_at = float(re.findall(r"(\d+\.\d+)\].*Killed process", KILL_LOG.read_text())[0])
     if age is not None:
@@ -365,7 +365,7 @@ def test_only_a_kill_within_the_last_hour_fails(node: Path, age: int | None, cod
     result = run(node, "--kernel-log", KILL_LOG)
 
     assert result.code == code
-    assert ("numa-exhausted", "error" if code else "warning") in problems(result)
+    assert ("numa-exhausted", "error" if code == 1 else "warning") in problems(result)
 
 
 @pytest.mark.parametrize(
@@ -377,7 +377,7 @@ def test_only_a_kill_within_the_last_hour_fails(node: Path, age: int | None, cod
         (1_767_225_600 + 3601, 0),
         # A log can be saved after the snapshot, but a much later kill has an unknown age.
         (1_767_225_600 - 3600, 1),
-        (1_767_225_600 - 3601, 0),
+        (1_767_225_600 - 3601, 3),
     ],
 )
 def test_calendar_time_is_compared_with_the_time_of_the_snapshot(
@@ -388,6 +388,90 @@ def test_calendar_time_is_compared_with_the_time_of_the_snapshot(
     (node / "memqos/captured-at").write_text(f"{captured_at}\n")
 
     assert run(node, "--kernel-log", log).code == code
+
+
+@pytest.mark.parametrize(("hours", "code"), [(-14, 3), (0, 3), (13, 3), (14, 0)])
+def test_kill_without_a_time_zone_is_open_unless_it_is_old_in_every_zone(
+    node: Path, hours: int, code: int
+) -> None:
+    log = node.parent / "dmesg.txt"
+    text = re.sub(r"\[ *\d+\.\d{6}\]", "[Thu Jan  1 00:00:00 2026]", KILL_LOG.read_text())
+    log.write_text(text)
+    (node / "memqos/captured-at").write_text(f"{1_767_225_600 + hours * 3600}\n")
+
+    assert run(node, "--kernel-log", log).code == code
+
+
+TALOS_EXIT = CASES / "doctor/exit-137-on-talos"
+CHILD_KILL = CASES / "explain-oom/oomkilled-with-exit-143"
+
+
+@pytest.mark.parametrize(
+    ("case", "pods", "line", "code"),
+    [
+        (TALOS_EXIT, "pods.json", "10.0.0.9: kern: info: [2026-12-28T01:00:00.1Z]: up", 0),
+        (TALOS_EXIT, "pods.json", "10.0.0.9: kern: info: [2026-12-28T01:55:00.1Z]: up", 3),
+        (CHILD_KILL, "now.json", "2026-12-28T00:00:00+0000 node-1 kernel: up", 0),
+        (CHILD_KILL, "now.json", "2026-12-28T01:30:00+0000 node-1 kernel: up", 3),
+    ],
+)
+def test_quiet_log_settles_a_possible_kill_if_it_starts_early_enough(
+    case: Path, pods: str, line: str, code: int, tmp_path: Path
+) -> None:
+    log = tmp_path / "dmesg.txt"
+    log.write_text(f"{line}\n")
+
+    assert run(case / "node.tar.gz", "-f", case / pods, "--kernel-log", log).code == code
+
+
+def test_live_log_without_a_kill_settles_an_exit_on_talos(
+    kmsg: Callable[[str], None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kmsg("eth0: link up")
+    monkeypatch.setattr(doctor.time, "monotonic", lambda: 9000.0)
+
+    assert run(TALOS_EXIT / "node.tar.gz", "-f", TALOS_EXIT / "pods.json").code == 0
+
+
+@pytest.mark.parametrize(
+    ("case", "pods", "key", "when", "code"),
+    [
+        (TALOS_EXIT, "pods.json", "finishedAt", "2026-12-28T00:00:00Z", 0),
+        (CHILD_KILL, "now.json", "finishedAt", "2026-12-28T00:00:00Z", 0),
+        (CHILD_KILL, "now.json", "startedAt", "2026-12-28T01:50:00Z", 1),
+    ],
+)
+def test_times_of_a_container_can_show_whether_its_kill_is_recent(
+    case: Path, pods: str, key: str, when: str, code: int, tmp_path: Path
+) -> None:
+    text = re.sub(f'"{key}": "[^"]+"', f'"{key}": "{when}"', (case / pods).read_text())
+    (tmp_path / pods).write_text(text)
+
+    assert run(case / "node.tar.gz", "-f", tmp_path / pods).code == code
+
+
+@pytest.mark.parametrize(
+    ("host", "when", "status"),
+    [("node-1", "01:50", "UNKNOWN"), ("node-1", "00:50", "SKIPPED"), ("", "01:50", "SKIPPED")],
+)
+def test_unread_event_about_a_recent_kill_on_this_node_leaves_the_result_open(
+    host: str, when: str, status: str, tmp_path: Path
+) -> None:
+    event = {
+        "apiVersion": "v1",
+        "kind": "Event",
+        "involvedObject": {"kind": "Pod", "namespace": "data", "name": "etl"},
+        "reason": "PodOOMKilling",
+        "source": {"host": host},
+        "lastTimestamp": f"2026-12-28T{when}:00Z",
+    }
+    (tmp_path / "events.json").write_text(json.dumps(event))
+    pods = (CHILD_KILL / "now.json").read_text().replace("OOMKilled", "Error")
+    (tmp_path / "pods.json").write_text(pods)
+
+    result = run(CHILD_KILL / "node.tar.gz", "-f", tmp_path)
+
+    assert statuses(result)[-1] == status
 
 
 def test_counter_of_a_pod_is_reported_only_if_no_log_explains_its_kills(node: Path) -> None:

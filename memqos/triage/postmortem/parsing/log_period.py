@@ -10,6 +10,7 @@ import re
 from collections.abc import Sequence
 
 from memqos.formats.long_logs import ORDER_SAMPLE_SIZE
+from memqos.formats.timestamps import parse_timestamp
 from memqos.triage.postmortem.parsing.kernel_patterns import KILLED_PROCESS
 from memqos.triage.postmortem.parsing.log_lines import LogLine
 from memqos.triage.postmortem.parsing.log_times import seconds_between
@@ -24,8 +25,10 @@ CLOCK_MESSAGE = re.compile(
     r"(?:audit: type=[0-9]+ audit|\S+ \S+: setting system clock to [0-9: T-]+UTC )"
     r"\(([0-9]{10})[.)]"
 )
-# Seconds since boot: `123.456789`. Seconds since the epoch have ten digits.
-_UPTIME = re.compile(r"[0-9]{1,9}\.[0-9]+")
+# The line of /proc/stat that can be saved with dmesg: `btime 1767614400`.
+_BOOT_TIME = re.compile(r"btime ([0-9]{10})")
+#: Seconds since boot: `123.456789`. Seconds since the epoch have ten digits.
+UPTIME = re.compile(r"[0-9]{1,9}\.[0-9]+")
 
 
 def is_newest_first(lines: Sequence[LogLine]) -> bool:
@@ -61,14 +64,22 @@ def is_from_kernel(line: LogLine) -> bool:
 
 
 def kernel_starts(lines: Sequence[LogLine]) -> dict[str, str]:
-    """Return when each node's kernel log starts, as epoch time if a clock message dates it."""
-    starts = {line.node: line.when for line in reversed(lines)}  # A node's first line wins.
-    for line in lines:
+    """Return when each node's kernel log starts, as epoch time if another line dates it."""
+    starts: dict[str, str] = {}
+    dated: dict[str, str] = {}
+    for line in filter(is_from_kernel, lines):
+        start = starts.setdefault(line.node, line.when)
         clock = CLOCK_MESSAGE.match(line.text)
-        if clock and _UPTIME.fullmatch(starts[line.node]) and _UPTIME.fullmatch(line.when):
-            elapsed = float(line.when) - float(starts[line.node])
-            starts[line.node] = f"{float(clock[1]) - elapsed:.6f}"
-    return starts
+        if clock and line.node not in dated and parse_timestamp(start) is None:
+            elapsed = seconds_between(start, line.when)
+            if elapsed is not None:
+                dated[line.node] = f"{float(clock[1]) - elapsed:.6f}"
+
+    if UPTIME.fullmatch(start := starts.get("", "")):
+        for line in lines:
+            if not line.has_prefix and (boot := _BOOT_TIME.fullmatch(line.text)):
+                dated[""] = f"{float(boot[1]) + float(start):.6f}"
+    return starts | dated
 
 
 def starts_at_boot(lines: Sequence[LogLine]) -> bool:

@@ -6,10 +6,11 @@ import re
 from typing import NamedTuple
 
 from memqos.base._util import parse_int
-from memqos.formats.timestamps import parse_timestamp
+from memqos.formats.timestamps import parse_log_time, parse_timestamp
 
 
 _SECONDS_PER_DAY = 24 * 3600
+_MAX_SECONDS_BEHIND_UTC = 12 * 3600
 # `12:00:00`, in `Dec 17 12:00:00` or `2026-12-17T12:00:00.1Z`.
 _TIME_OF_DAY = re.compile(r"([0-9]{2}):([0-9]{2}):([0-9]{2})")
 # "1767229000.192"
@@ -73,6 +74,14 @@ def wall_time(when: str, *, near: str) -> float | None:
         return None
     times = filter(None, (parse_timestamp(f"{candidate}-{rest}") for candidate in years))
     return min(times, key=lambda time: abs(time - moment), default=None)
+
+
+def latest_wall_time(when: str, *, near: str) -> float | None:
+    """Return the `wall_time`, or for a time without a zone, the latest that it is in any zone."""
+    seconds = wall_time(when, near=near)
+    if seconds is None or parse_log_time(when) is not None:
+        return seconds
+    return seconds + _MAX_SECONDS_BEHIND_UTC
 
 
 def _split_timestamp(when: str) -> _Timestamp | None:

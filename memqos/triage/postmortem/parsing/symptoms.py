@@ -49,41 +49,42 @@ _EVICTION_NOTICE = re.compile(
 _HEAP_ERROR = re.compile(r"MemoryError\b|heap out of memory|runtime: out of memory")
 
 
-def reject_symptoms(text: str, lines: Sequence[LogLine]) -> None:
-    """Raise InputError if an input without OOM events still hints at a kill or an eviction.
+def describe_symptom(text: str, lines: Sequence[LogLine]) -> str | None:
+    """Say how an input without OOM events still hints at a kill or an eviction, if it does.
 
     An input can have several symptoms. The most specific ones come first, and choose the advice.
     """
     # The parsed lines lack quoted objects, whose text a pod controls. A notice that is only in the
     # raw text gets the general advice of `_KILL_NOTICE`.
     if any(_RUNTIME_NOTICE.search(line.text) for line in lines):
-        raise InputError(
+        return (
             "the input says that the container runtime was OOM-killed, which suggests that a "
             f"memory limit is too low, but memqos cannot tell for which pod; {_USE_OBJECTS}"
         )
     if _KERNEL_KILL_LINE.search(text):
-        raise InputError(
+        return (
             "the input has a kill that could be part of a quoted string; pass the output of "
             "'journalctl -k -o json'"
         )
     if _ACTION_TABLE.search(text):
-        raise InputError(
+        return (
             "the table that talosctl prints omits the details of each OOM action; pass the "
             "output of 'talosctl get oomactions -o yaml'"
         )
     if _KILL_NOTICE.search(text):
-        raise InputError(f"the input reports an OOM kill but not its cause; {USE_KERNEL_LOG}")
+        return f"the input reports an OOM kill but not its cause; {USE_KERNEL_LOG}"
     # If the input has the kernel's log, the lack of a kill in it is the answer.
     if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):
-        raise InputError(
+        return (
             "exit code 137 can come from any SIGKILL, for example after a failed probe; "
             f"{USE_KERNEL_LOG}"
         )
     if _EVICTION_NOTICE.search(text):
-        raise InputError(
+        return (
             "the input mentions an eviction in an unsupported format; pass the output of "
             "'kubectl get pods,events -A -o json'"
         )
+    return None
 
 
 def reject_describe_output(text: str) -> None:

@@ -152,7 +152,7 @@ def test_only_the_statuses_of_the_nodes_own_pods_are_analyzed(
         is_live=False,
     )
 
-    analysis, _, gaps = analyze_kills(
+    analysis, _, gaps, _ = analyze_kills(
         records, [pod], {}, names=None, audit=None, tree=None, hidden_pods=()
     )
 

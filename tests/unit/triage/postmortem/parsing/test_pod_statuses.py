@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 
 from memqos import explain_oom
-from memqos.errors import InputError
 from memqos.manifests.clients import as_documents
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Entry, ReadOptions, read_manifests
@@ -117,8 +116,27 @@ def test_only_events_about_the_memory_of_this_node_count(item: Any, status: str)
 
 
 def test_warning_of_another_component_about_a_kill_prevents_an_ok() -> None:
-    with pytest.raises(InputError, match="default/etl"):
-        explain(json.dumps(WORKFLOW_KILL), [HEALTHY])
+    (note,) = explain(json.dumps(WORKFLOW_KILL), [HEALTHY]).report.unchecked
+
+    assert "default/etl" in note.message
+
+
+@pytest.mark.parametrize(("node", "status"), [("node", "UNKNOWN"), ("other", "OK")])
+def test_unread_event_about_a_kill_counts_only_for_its_node(node: str, status: str) -> None:
+    item = event("PodOOMKilling", "pod was OOM killed", node=node)
+
+    assert explain(journal("node"), [HEALTHY, item]).report.status() == status
+
+
+@pytest.mark.parametrize("reason", ["OOMKilled", "Error"])
+def test_record_of_another_node_in_the_log_hides_no_notice_of_a_kill(reason: str) -> None:
+    pod = killed_pod("web", node="other")
+    pod["status"]["containerStatuses"][0]["lastState"]["terminated"]["reason"] = reason
+    pods = json.dumps({"apiVersion": "v1", "kind": "List", "items": [HEALTHY, pod]})
+    notice = 'Jan  1 00:00:09 node containerd[7]: msg="TaskOOM event container_id"\n'
+
+    assert explain_text(journal("node") + pods).report.status() == "OK"
+    assert explain_text(journal("node") + notice + pods).report.status() == "UNKNOWN"
 
 
 def test_warning_of_another_component_does_not_hide_a_kill_in_the_pod_list() -> None:
@@ -147,6 +165,7 @@ def test_normal_event_or_output_of_a_probe_reports_no_kill(change: dict[str, str
     [
         (["node"], ["node"]),
         (["localhost", "node"], ["node"]),
+        (["ubuntu", "node"], ["node"]),
         (["node", "other"], ["node", "other"]),
         (["renamed"], ["node", "other", "third"]),
         (["node", "renamed"], ["node", "other", "third"]),
