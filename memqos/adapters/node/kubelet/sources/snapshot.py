@@ -8,8 +8,9 @@ saved leaves a trace, so that it is not mistaken for a node that runs with defau
 from __future__ import annotations
 
 import errno
+import re
 
-from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.kubelet.service.installation import find_malformed_file, read_next_start
 from memqos.adapters.node.records import (
     FAULTS_RECORD,
@@ -18,11 +19,23 @@ from memqos.adapters.node.records import (
     OVERRIDES_RECORD,
     RUNNING_PREFIX,
 )
-from memqos.errors import HostIOError, InputError
+from memqos.errors import HostIOError, InputError, UnreadSettingError
 from memqos.kubelet.faults import NextStart
 from memqos.kubelet.sources.node.kubeadm import KUBEADM_CONFIG_FILE
 from memqos.kubelet.sources.node.snapshot_records import decode_faults, decode_overrides
 from memqos.kubelet.sources.node.sources import NodeSources
+
+
+#: The directories in which installers keep kubelet's settings.
+_SETTINGS_DIRECTORIES = ("etc", "home", "lib", "run", "usr/lib", "var/lib", "var/snap")
+#: A file in them that can have such settings, apart from the merged one of a snapshot.
+_SETTINGS_FILE = r"""(?x)
+    (?!.*memqos)  # memqos-rebaseline.service sets none.
+    (?: var/lib/kubelet/.*\.(?:conf|env)                 # var/lib/kubelet/kubeadm-flags.env
+      | etc/kubernetes/.*\.conf                          # etc/kubernetes/conf.d/20-memory.conf
+      | (?!var/lib/kubelet).*(?:kubelet|k0s|k3s|rke2).*  # etc/default/kubelet
+    )
+"""
 
 
 def saved_next_sources(host: Host) -> NodeSources | None:
@@ -30,6 +43,7 @@ def saved_next_sources(host: Host) -> NodeSources | None:
     sources = _read_saved_sources(host, prefix="")
     if sources is None:
         return None
+    _require_no_added_file(host)
     start = read_next_start(host)
     was_running = sources.overrides.command.running_gates is not None
     if start is None and was_running:
@@ -59,6 +73,23 @@ def _read_saved_sources(host: Host, prefix: str) -> NodeSources | None:
         return sources
     in_file, in_drop_ins = decode_faults(host.read(faults_record), host.display(faults_record))
     return sources.with_command(faults=in_drop_ins)._replace(file_faults=in_file)
+
+
+def _require_no_added_file(host: Host) -> None:
+    """Refuse a unit or a drop-in that someone added to a snapshot, whose records would hide it."""
+    pending = list(_SETTINGS_DIRECTORIES)
+    while pending:
+        path = pending.pop()
+        is_link = host.is_link(path)
+        if not is_link:
+            pending += [f"{path}/{name}" for name in list_or_empty(host, path)]
+        if re.fullmatch(_SETTINGS_FILE, path) and (is_link or host.find_text(path)):
+            raise UnreadSettingError(
+                "memqos cannot apply a file that was added to a snapshot. Remove it. To try the "
+                "change, make it in a copy of the node's own files, as memqos' guide "
+                "docs/any-node.md#collect-files-with-a-shell-script shows",
+                source=host.display(path),
+            )
 
 
 def require_saved_flags(host: Host) -> None:
