@@ -2,8 +2,8 @@
 # Collect the files that memqos reads from a node without Python. Needs POSIX sh or BusyBox.
 #
 #   ssh node sudo sh -s -- [--root-dir DIR] [--no-cgroups] < collect.sh > node.tar
-#   memqos validate-checkpoint --root node.tar --kubelet-config FILE --kubelet-version VERSION
 #
+# To check the node, add kubelet's files to the result as memqos' guide docs/any-node.md shows.
 # --root-dir is kubelet's --root-dir. Set ROOT=/host if the node is mounted there.
 # The script inspects no other process, executes nothing it finds, and copies no configuration.
 # Exit code 3 means that the archive is incomplete. Its file memqos/not-collected says why.
@@ -13,7 +13,7 @@ export LC_ALL=C
 
 CGROUP_FILES='cgroup.events memory.current memory.events memory.events.local memory.high memory.low
 memory.max memory.min memory.oom.group memory.peak memory.pressure memory.stat
-memory.swap.max cpuset.mems'
+memory.swap.max cpuset.mems cgroup.controllers'
 
 fail() { printf 'collect.sh: %s\n' "$2" >&2; exit "$1"; }
 missing() { printf '%s\n' "$1" >>"$work/memqos/not-collected" || exit 3; }
@@ -148,7 +148,7 @@ if [ -n "$cgroups" ]; then
     errors=$(WORK=$work FILES=$CGROUP_FILES find sys/fs/cgroup -type d -exec sh -c '
         for cgroup; do
             mkdir -p "$WORK/$cgroup" || echo error
-            for name in $FILES cgroup.controllers; do
+            for name in $FILES; do
                 file=$cgroup/$name
                 [ -r "$cgroup/." ] && [ ! -f "$file" ] && continue
                 cat "$file" >"$WORK/$file" && continue

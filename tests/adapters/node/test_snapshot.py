@@ -587,7 +587,7 @@ def test_grep_listing_is_read_as_a_cgroup_tree(above: str, tmp_path: Path) -> No
     (tmp_path / "cgroups.txt").write_text("\r\n".join(lines))
 
     tree = read_cgroups(tmp_path / "cgroups.txt", TREE_FILES)
-    assert tree.cgroups[0].files == {"memory.max": "1"}
+    assert tree.cgroups[0].files == {"memory.max": "1", "cgroup.controllers": ""}
     assert tree.cgroups[-1].path == f"/{inner.removeprefix(above)}"
     assert tree.cgroups[-1].files == {
         "memory.min": "4096",

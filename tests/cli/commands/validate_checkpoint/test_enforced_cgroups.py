@@ -208,12 +208,43 @@ def test_advice_links_to_a_heading_of_the_guide(nested: Path) -> None:
     assert f"## {anchor.replace('-', ' ')}\n" in (ROOT / page).read_text().lower()
 
 
-def test_snapshot_skips_the_controllers_and_the_node_shows_the_fault(nested: Path) -> None:
+def test_snapshot_shows_a_missing_controller_as_its_node_does(nested: Path) -> None:
     archive = nested.with_suffix(".tar.gz")
     memqos("snapshot", "--root", nested, "--allow-incomplete", archive)
 
-    assert controllers_outcome(archive) == ("OK", "node-root")
-    assert controllers_outcome(nested) == ("UNKNOWN", None)
+    assert controllers_outcome(archive) == controllers_outcome(nested) == ("UNKNOWN", None)
+    assert "lacks" in validate(archive).out
+
+
+def test_snapshot_of_a_usable_nested_cgroup_is_ok(nested: Path) -> None:
+    write_files(nested / TREE, {CONTROLLERS: "cpu cpuset hugetlb memory pids"})
+    archive = nested.with_suffix(".tar.gz")
+    memqos("snapshot", "--root", nested, "--allow-incomplete", archive)
+
+    assert controllers_outcome(archive) == ("OK", None)
+
+
+@pytest.mark.parametrize(
+    ("driver", "cgroup", "controllers", "status"),
+    [
+        ("cgroupfs", "capped", "cpu cpuset hugetlb memory pids", "OK"),
+        ("cgroupfs", "capped", "hugetlb memory pids", "OK"),
+        ("cgroupfs", "capped", "cpu cpuset memory pids", "UNKNOWN"),
+        ("cgroupfs", "capped", "", "UNKNOWN"),
+        ("cgroupfs", "capped.slice", "cpu cpuset hugetlb memory pids", "UNKNOWN"),
+        ("systemd", "capped.slice", "cpu cpuset hugetlb memory pids", "OK"),
+    ],
+)
+def test_cgroup_root_must_exist_and_have_its_controllers(
+    nested, driver, cgroup, controllers, status
+):
+    fields = {"cgroupRoot": "/capped", "cgroupDriver": driver, "enforceNodeAllocatable": ["pods"]}
+    configure(nested, fields)
+    write_files(nested / TREE, {f"{cgroup}/cgroup.controllers": controllers})
+    archive = nested.with_suffix(".tar.gz")
+    memqos("snapshot", "--root", nested, "--allow-incomplete", archive)
+
+    assert outcome(nested) == outcome(archive) == (status, [])
 
 
 @pytest.mark.parametrize("kind", ["kube", "system"])
@@ -240,7 +271,7 @@ def test_advised_slice_passes_and_is_still_compared_with_its_limit(
 
 @pytest.mark.parametrize(
     ("controllers", "afterward"),
-    [("memory", ("UNKNOWN", None)), ("hugetlb memory", ("OK", "cgroup-controllers"))],
+    [("memory", ("UNKNOWN", None)), ("hugetlb memory pids", ("OK", "cgroup-controllers"))],
 )
 def test_missing_controller_does_not_block_a_repair(
     tmp_path: Path, controllers: str, afterward: object
