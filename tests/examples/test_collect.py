@@ -46,13 +46,14 @@ FILES = {
 def node(tmp_path: Path) -> Path:
     """Create a complete node root that also contains secrets."""
     root = tmp_path / "node"
-    shutil.copytree(EXAMPLES / "kep-6232", root)
+    shutil.copytree(EXAMPLES / "kep-6232", root, ignore=shutil.ignore_patterns("memqos"))
     for name, text in FILES.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)
     config = (root / "var/lib/kubelet/config.yaml").read_text()
     (root / "etc").mkdir()
     (root / "etc/own.yaml").write_text(f"staticPodURLHeader:\n  A:\n  - {SECRET}\n{config}")
+    (root / "etc/command.txt").write_text("kubelet --config=/etc/own.yaml\n")
     (root / "var/lib/kubelet/config.yaml").write_text(HEAD)
     return root
 
@@ -88,6 +89,7 @@ def assert_same_results(
             arguments += ["--kubelet-config", str(root / "etc/own.yaml")]
         if command == "validate-checkpoint":  # or it notes that the archive lacks the version
             arguments += ["--kubelet-version", NEXT_RELEASE]
+            arguments += ["--kubelet-config", str(root / "etc/command.txt")]
         on_node = memqos(*arguments, "--root", root)
         # The configuration enables no Memory QoS, so the audit finds stale values.
         assert on_node.code == (1 if command == "audit-cgroups" else 0), on_node.err

@@ -44,9 +44,9 @@ def kubelet(request: pytest.FixtureRequest) -> bytes:
     return program.read_bytes()
 
 
-def boot(guest: Guest, command: str, files: dict[str, bytes]) -> dict[str, Any]:
+def boot(guest: Guest, command: str, files: dict[str, bytes], **options) -> dict[str, Any]:
     """Boot and run the script."""
-    result = guest.run(SCRIPT, command, memory_mib=4096, files=files, timeout=1800)
+    result = guest.run(SCRIPT, command, memory_mib=4096, files=files, timeout=1800, **options)
     assert result.status == 0, result.stderr[-4000:]
     results: dict[str, Any] = json.loads(result.files["answer"])
     return results
@@ -67,6 +67,12 @@ def later(guest: Guest, kubelet: bytes, first: dict[str, Any]) -> dict[str, Any]
         if "refused" in results:
             return results
     pytest.fail(f"the memory of each node was the same in {MAX_BOOTS} boots")
+
+
+@pytest.fixture(scope="module")
+def refusals(guest, kubelet):
+    """Start kubelet with swap, and with several cgroups in cgroupRoot."""
+    return boot(guest, "refusals", {"kubelet": kubelet}, scratch_mib=64)
 
 
 def containers(results: dict[str, Any]) -> dict[str, str]:
@@ -212,3 +218,33 @@ def test_kubelet_keeps_assignments_after_rebaseline(
     assert entries == json.loads(first["checkpoint"])["entries"]
     (blocks,) = [block for pod in entries.values() for block in pod.values()]
     assert [block["size"] for block in blocks] == [64 * MIB]
+
+
+@pytest.mark.parametrize("name", ["swap-running", "swap-in-meminfo"])
+def test_swap_fails_if_the_running_command_line_shows_no_flag_for_it(refusals, name):
+    assert refusals[name]["code"] == 1
+    assert [finding["code"] for finding in refusals[name]["findings"]] == ["swap-refused"]
+
+
+@pytest.mark.parametrize(
+    ("name", "error"),
+    [
+        ("swap", "running with swap on is not supported"),
+        ("/absent", "could not read controllers"),
+        ("/parent/nested", "has some missing controllers: hugetlb"),
+    ],
+)
+def test_exit_of_kubelet_is_unknown_beforehand_and_a_failure_in_its_log(refusals, name, error):
+    """The guest has no unit, which could add a flag or prepare the cgroup."""
+    attempt = refusals[name]
+
+    assert not attempt["starts"]
+    assert error in attempt["log"]
+    assert (attempt["predicted"]["code"], attempt["predicted"]["kubeletStarts"]) == (3, None)
+    assert attempt["explained"]["code"] == 1
+
+
+@pytest.mark.parametrize("name", ["swap-allowed", "/capped"])
+def test_allowed_swap_and_usable_cgroup_root_pass(refusals, name):
+    assert refusals[name]["starts"]
+    assert refusals[name]["predicted"]["code"] == 0

@@ -8,7 +8,9 @@ from typing import Any
 
 import yaml
 
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
 from tests.support import vectors as of
+from tests.support.releases import NEXT_RELEASE
 from tests.support.vectors import Case, named
 
 
@@ -31,6 +33,15 @@ def kubelet_config(case: Case) -> dict[str, Any]:
         "systemReserved": {"memory": str(memory)} if memory else {},
         "evictionHard": {"memory.available": "0%"},
     }
+
+
+def settings(file: Path) -> list[str | Path]:
+    """Return the options that pass a file, kubelet's flags, and a version that accepts both."""
+    flags = file.with_name("flags.env")
+    flags.write_text('KUBELET_EXTRA_ARGS="--v=2"\n')
+    has_gate = DRIFT_TOLERANCE_GATE in file.read_text()
+    version = ["--kubelet-version", NEXT_RELEASE] if has_gate else []
+    return ["--kubelet-config", file, "--kubelet-config", flags, *version]
 
 
 def machine_info(case: Case) -> dict[str, Any]:

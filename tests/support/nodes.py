@@ -13,6 +13,8 @@ from tests.support.program import CommandResult, memqos
 
 KUBELET = "var/lib/kubelet"
 SWAPS_HEADER = "Filename Type Size Used Priority\n"
+#: A node that has drift and the feature gate of KEP-6232, but records no kubelet version.
+GATE_WITHOUT_VERSION = CASES / "validate-checkpoint/proposed-gate-with-unknown-version/node"
 
 
 def write_files(root: Path, files: dict[str, str]) -> None:
@@ -26,6 +28,17 @@ def copy_node(case: str, directory: Path, **fields: object) -> Path:
     configure(root, fields)
     write_files(root, {"proc/swaps": SWAPS_HEADER, "sys/fs/cgroup/cgroup.controllers": "memory"})
     return root
+
+
+def add_unit(root: Path) -> None:
+    """Show that kubelet has no flags besides those in its usual environment files."""
+    lines = (
+        "[Service]",
+        f"EnvironmentFile=-/{KUBELET}/kubeadm-flags.env",
+        "EnvironmentFile=-/etc/default/kubelet",
+        f"ExecStart=/usr/bin/kubelet --config=/{KUBELET}/config.yaml $KUBELET_EXTRA_ARGS",
+    )
+    write_files(root, {"etc/systemd/system/kubelet.service": "\n".join(lines)})
 
 
 def configure(root: Path, fields: dict[str, Any]) -> None:

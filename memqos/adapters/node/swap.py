@@ -13,12 +13,11 @@ SWAPS = "proc/swaps"
 def has_swap(host: Host) -> bool | None:
     """Return whether the node has active swap, based on ``/proc/swaps`` as in kubelet.
 
-    If that file is missing, fall back to ``/proc/meminfo``. Return False if SwapTotal is 0.
-    Otherwise, return None for unknown. The fallback never returns True, because a snapshot without
-    ``/proc/swaps`` also lacks the kubelet flags that could allow swap.
+    A copy of a node or a pod's mounts can lack that file, and then ``/proc/meminfo`` decides.
+    Return None if neither shows it.
     """
-    if host.exists(SWAPS):
-        return len(host.find_text(SWAPS).strip().splitlines()) > 1
-    # `SwapTotal:             0 kB`
-    has_none = re.search(r"^SwapTotal: *0 ", host.find_text("proc/meminfo"), re.MULTILINE)
-    return False if has_none else None
+    if swaps := host.find_text(SWAPS).strip():
+        return len(swaps.splitlines()) > 1  # The first line is a header.
+    # `SwapTotal:       2097148 kB`
+    total = re.search(r"^SwapTotal:\s*([0-9]+) ", host.find_text("proc/meminfo"), re.MULTILINE)
+    return None if total is None else total[1] != "0"

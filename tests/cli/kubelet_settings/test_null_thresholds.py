@@ -64,4 +64,5 @@ def test_drop_in_beside_a_node_without_settings_gets_no_default_threshold(tmp_pa
         "validate-checkpoint", "--root", root, "--first-start", "--kubelet-config", drop_in
     )
 
-    assert result.code == 0
+    assert result.code == 3  # Nothing fails, but the node's flags are unseen.
+    assert "did not see kubelet's flags" in result.out

@@ -8,7 +8,7 @@ import pytest
 from memqos import plan_cgroups
 from memqos.adapters import validate_node
 from tests.support.cgroups import capture
-from tests.support.examples import EXAMPLES
+from tests.support.nodes import GATE_WITHOUT_VERSION
 from tests.support.program import memqos
 
 
@@ -20,17 +20,19 @@ def test_plan_does_not_say_that_kubelet_starts(value: bool) -> None:
         assert (plan.to_dict()["status"], plan.kubelet_starts) == ("UNKNOWN", False)
 
 
-def test_only_validation_without_a_checkpoint_is_unknown(tmp_path: Path) -> None:
-    root = shutil.copytree(EXAMPLES / "kep-6232", tmp_path / "node")
-    assert validate_node(root).report.is_conclusive
+@pytest.mark.parametrize("has_checkpoint", [True, False])
+def test_node_is_unknown_unless_a_tolerance_is_simulated(has_checkpoint, tmp_path: Path) -> None:
+    root = shutil.copytree(GATE_WITHOUT_VERSION, tmp_path / "node")
+    if not has_checkpoint:
+        (root / "var/lib/kubelet/memory_manager_state").unlink()
 
-    (root / "var/lib/kubelet/memory_manager_state").unlink()
     metrics = memqos("validate-checkpoint", "--root", root, "-o", "prometheus")
 
     assert not validate_node(root).report.is_conclusive
-    assert "memqos_kubelet_starts 1" not in metrics.out
+    assert metrics.code == 3
+    assert "memqos_kubelet_starts" not in metrics.out
     assert validate_node(root, drift_tolerance="auto").report.is_conclusive
-    for command in ("doctor", "reserve-memory", "rebaseline-checkpoint"):
+    for command in ("reserve-memory", "rebaseline-checkpoint"):
         notes = memqos(command, "--root", root, "-o", "json").json["notes"]
         assert not any(note["unchecked"] for note in notes if "KEP-6232" in note["message"])
 
@@ -44,17 +46,19 @@ def test_other_error_is_not_attributed_to_a_release() -> None:
     assert "1.37" not in finding.message
 
 
-@pytest.mark.parametrize("command", ["validate-checkpoint", "rebaseline-checkpoint"])
-def test_result_that_assumes_the_kep_names_only_a_known_version(command: str) -> None:
-    run = (command, "--root", EXAMPLES / "kep-6232", "-o", "json")
+@pytest.mark.parametrize(
+    ("command", "code"), [("validate-checkpoint", 3), ("rebaseline-checkpoint", 0)]
+)
+def test_result_that_assumes_the_kep_names_only_a_known_version(command: str, code: int) -> None:
+    run = (command, "--root", GATE_WITHOUT_VERSION, "-o", "json")
     unknown = memqos(*run)
 
-    assert (unknown.code, unknown.json["kubeletVersion"]) == (0, None)
+    assert (unknown.code, unknown.json["kubeletVersion"]) == (code, None)
     assert memqos(*run, "--kubelet-version", "1.99").json["kubeletVersion"] == "1.99"
 
 
 def test_details_of_a_result_that_assumes_the_kep_name_no_version() -> None:
-    screen = memqos("validate-checkpoint", "--root", EXAMPLES / "kep-6232", "-v").out
+    screen = memqos("validate-checkpoint", "--root", GATE_WITHOUT_VERSION, "-v").out
 
     assert "Format" in screen
     assert "1.37" not in screen

@@ -4,6 +4,7 @@ Usage:
     real_kubelet.py first    start kubelet, compare its cgroup values, disable Memory QoS,
                              follow the advice to reset its state files
     real_kubelet.py later    start kubelet after a reboot, with the first boot's checkpoint
+    real_kubelet.py refusals start kubelet with swap, and with several cgroups in cgroupRoot
 
 Writes the results as JSON to the file `answer`.
 """
@@ -33,6 +34,7 @@ VERSION = VERSION_RESULT.stdout.split()[-1]
 # memqos supports Memory QoS for kubelet 1.34 and later.
 HAS_QOS = int(VERSION.split(".")[1]) >= 34
 SOCKET = "/run/containerd/containerd.sock"
+SCRATCH_DISK = "/dev/vdd"
 IMAGE = "memqos.example/busybox:1"
 # Startup can take minutes under emulation on a busy host.
 TIMEOUT_SECONDS = 900
@@ -387,11 +389,59 @@ def later() -> dict[str, Any]:
     return answer
 
 
+def attempt(name: str, **changes: Any) -> dict[str, Any]:
+    """Start kubelet with changed settings, and compare that with memqos' prediction and log."""
+    config = {**CONFIG, **changes}
+    (KUBELET / "config.yaml").write_text(json.dumps(config))
+    predicted = memqos("validate-checkpoint")
+    kubelet = Kubelet(name, **changes)
+
+    def has_started() -> bool:
+        return "Started kubelet" in kubelet.log.read_text()
+
+    wait_for("kubelet", lambda: kubelet.process.poll() is not None or has_started())
+    starts = has_started()
+    kubelet.stop()
+    explained = None if starts else memqos("validate-checkpoint", str(kubelet.log))
+    return {
+        "predicted": predicted,
+        "starts": starts,
+        "explained": explained,
+        "log": kubelet.log.read_text()[-600:],
+    }
+
+
+def refusals() -> dict[str, Any]:
+    """Turn swap on under a running kubelet and restart it, and then vary cgroupRoot."""
+    kubelet = Kubelet("running")
+    wait_for("kubelet", lambda: "Started kubelet" in kubelet.log.read_text())
+    subprocess.run(["busybox", "umount", "/scratch"], check=True)
+    subprocess.run(["busybox", "mkswap", SCRATCH_DISK], check=True)
+    subprocess.run(["busybox", "swapon", SCRATCH_DISK], check=True)
+    answer = {"swap-running": memqos("validate-checkpoint")}
+    subprocess.run(["memqos", "snapshot", "--no-cgroups", WORK / "copy"], check=True)
+    (WORK / "copy/proc/swaps").unlink()
+    answer["swap-in-meminfo"] = memqos("validate-checkpoint", "--root", str(WORK / "copy"))
+    kubelet.stop()
+    answer["swap"] = attempt("swap")
+    answer["swap-allowed"] = attempt("swap-allowed", failSwapOn=False)
+    subprocess.run(["busybox", "swapoff", SCRATCH_DISK], check=True)
+
+    # A cgroup has the controllers that its parent enables. kubelet enabled all at the top.
+    (CGROUPS / "parent/nested").mkdir(parents=True)
+    (CGROUPS / "parent/cgroup.subtree_control").write_text("+cpu +cpuset +memory +pids")
+    (CGROUPS / "capped").mkdir()
+    for name in ("/absent", "/parent/nested", "/capped"):
+        answer[name] = attempt("cgroup-root", cgroupRoot=name)
+    return answer
+
+
 def main(command: str) -> None:
     WORK.mkdir()
     start_containerd()
-    write_pods()
-    answer = first() if command == "first" else later()
+    if command != "refusals":
+        write_pods()
+    answer = {"first": first, "later": later, "refusals": refusals}[command]()
     Path("answer").write_text(json.dumps(answer))
 
 

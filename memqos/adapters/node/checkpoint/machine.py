@@ -113,11 +113,12 @@ def _with_warning(image: KernelImage, path: str) -> tuple[KernelImage, Note | No
 
 
 def with_node_state(
-    validation: ValidationInput, host: Host, kubelet: KubeletReader
+    validation: ValidationInput, host: Host, kubelet: KubeletReader, *, is_live: bool
 ) -> ValidationInput:
     """Add the node's online CPUs, swap state and cgroup facts to `validation`.
 
-    kubelet's startup checks outside the Memory Manager need these values.
+    kubelet's startup checks outside the Memory Manager need these values. `is_live` is false for a
+    copy of the node.
     """
     config = validation.config
     may_have_pods = config is None or may_run_guaranteed_pods(host, config.cgroup_root)
@@ -130,6 +131,8 @@ def with_node_state(
         with_coverage(
             validation,
             is_node=True,
+            is_pod_view=is_live and not host.is_local and not host.exists("etc/systemd"),
+            has_file_of_flags=kubelet.has_file_of_flags,
             own_config=kubelet.own_config if config else None,  # only to compare with `config`
             may_run_guaranteed_pods=may_have_pods,
             cgroups=_read_enforced_cgroups(host, config) if config else None,

@@ -90,7 +90,7 @@ def read_reservation_input(
         coverage=Coverage(machine_known=machine is not None, missing_inputs=missing),
     )
     if is_node:
-        inputs = with_node_state(inputs, host, kubelet)
+        inputs = with_node_state(inputs, host, kubelet, is_live=origin.is_live)
         with suppress(HostIOError):  # Only root can read this file.
             cpu_checkpoint = read_adjacent_cpu_checkpoint(host, root_dir, checkpoint)
             inputs = evolve(inputs, cpu_checkpoint=cpu_checkpoint)

@@ -22,6 +22,7 @@ from memqos.errors import HostIOError, InputError
 from memqos.memory_manager.reports.validation import validate_checkpoint
 from memqos.memory_manager.startup.prediction import OtherMachineError
 from memqos.reporting.advice import MissingInput
+from tests.support.nodes import GATE_WITHOUT_VERSION
 from tests.support.processes import add_process
 
 
@@ -47,7 +48,7 @@ def test_unit_comes_from_the_kubelet_cgroup_on_systemd_nodes(
 
 
 def test_saved_node_is_read_with_an_assumed_version() -> None:
-    start = read_validation_input(str(DRIFTED))
+    start = read_validation_input(str(GATE_WITHOUT_VERSION))
 
     assert (start.minor_version, start.version_assumed) == (37, True)
     assert validate_checkpoint(start).starts

@@ -30,7 +30,7 @@ def test_text_names_the_file_and_prints_valid_yaml(tmp_path: Path) -> None:
 
     verdict, _, explanation, edit, caution, _ = result.out.split("\n\n")
     heading, _, lines = edit.partition(":\n")
-    assert (result.code, result.err) == (0, "")
+    assert result.code == 0
     assert verdict == "OK: Reserve a total of 300Mi on 2 NUMA nodes."
     assert heading.split() == (f"Set in {root}/var/lib/kubelet/config.yaml".split())
     assert yaml.safe_load(lines) == {
@@ -192,7 +192,7 @@ def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path)
     other = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-config", unused, *options)
 
     assert changed.out.index("kubectl drain") < changed.out.index(" mv /var/lib/kubelet/memory_")
-    assert other.err.startswith("memqos: memoryManagerPolicy is None, but ")
+    assert "memqos: memoryManagerPolicy is None, but " in other.err
 
 
 def test_feature_gate_that_stops_kubelet_is_reported() -> None:

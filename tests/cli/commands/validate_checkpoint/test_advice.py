@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from memqos.memory_manager.reasons import Reason
-from tests.support.checkpoint_command import SEEN, inputs
+from tests.support.checkpoint_command import SEEN, inputs, settings
 from tests.support.examples import EXAMPLES
 from tests.support.fixes import first_fix
 from tests.support.nodes import HEAD
@@ -95,11 +95,11 @@ def repair(command: list[str | Path], config: Path) -> str:
         assert "Run memqos again" in document["findings"][0]["advice"]["explanation"]
     else:
         follow(fix, config, Path(command[1]))
-        after = memqos(*command, "--kubelet-config", config)
-        # Without a checkpoint to compare, as after a reset, KEP-6232's gate needs a version.
-        gate = "MemoryManagerDriftTolerance"
-        needs_version = gate in after.out and not Path(command[1]).exists()
-        assert after.code == (3 if needs_version else 0), document
+        after = memqos(*command, *settings(config))
+        # After a reset, only the node itself shows that a newer version accepts KEP-6232's gate.
+        is_config_alone = "--root" not in command and not Path(command[1]).exists()
+        is_unknown = is_config_alone and "MemoryManagerDriftTolerance" in after.out
+        assert after.code == (3 if is_unknown else 0), document
     return str(document["reason"])
 
 

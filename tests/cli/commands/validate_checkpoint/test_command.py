@@ -19,13 +19,22 @@ import pytest
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
 from memqos.kubelet.validation.policy_options import option_error
 from memqos.memory_manager.checkpoint.encoder import encode_v3
 from tests.support import vectors as of
 from tests.support.boots import Boot, boots, configs
-from tests.support.checkpoint_command import COMMAND, MISSING_IOMEM, SEEN, QuotingDumper, inputs
+from tests.support.checkpoint_command import (
+    COMMAND,
+    MISSING_IOMEM,
+    SEEN,
+    QuotingDumper,
+    inputs,
+    settings,
+)
 from tests.support.nodes import HEAD
 from tests.support.program import CommandResult, memqos, run_program, validator
+from tests.support.releases import NEXT_RELEASE
 from tests.support.vectors import Case
 
 
@@ -137,8 +146,8 @@ def test_textfile_reports_unknown_when_iomem_is_hidden(tmp_path: Path) -> None:
 @pytest.mark.parametrize("case", SEEN)
 def test_vector_has_the_expected_result_in_every_format(case: Case, tmp_path: Path) -> None:
     arguments = inputs(case, tmp_path)
-    from_json = [*arguments, "--kubelet-config", tmp_path / "kubelet.json"]
-    from_yaml = [*arguments, "--kubelet-config", tmp_path / "kubelet.yaml"]
+    from_json = [*arguments, *settings(tmp_path / "kubelet.json")]
+    from_yaml = [*arguments, *settings(tmp_path / "kubelet.yaml")]
 
     document = check(memqos(*from_json, "-o", "json"), case)
 
@@ -183,6 +192,7 @@ def test_vector_has_the_expected_result_with_kubelet_flags(case: Case, tmp_path:
     arguments += [f"--system-reserved=memory={memory}"] if memory else []
     arguments += ["--eviction-hard=memory.available<0%"]
     arguments += [f"--feature-gates={name}={str(on).lower()}" for name, on in gates.items()]
+    arguments += ["--kubelet-version", NEXT_RELEASE] if DRIFT_TOLERANCE_GATE in gates else []
     arguments += [] if value is None else [f"--drift-tolerance={value}"]
 
     result = memqos(*arguments, "-o", "json")
@@ -493,7 +503,7 @@ def test_all_inputs_are_found_under_the_root(root: Path) -> None:
     result = memqos(COMMAND, "--root", root, "-o", "json")
 
     document = result.json
-    assert (result.code, document["reason"]) == (0, "equal")
+    assert (result.code, document["reason"]) == (3, "equal")
     assert [note["needs"] for note in document["notes"]] == ["kubelet-version"]  # for KEP-6232
     assert document["checkpoint"] == {
         "format": "v3",

@@ -38,7 +38,7 @@ def test_flags_in_an_environment_file_override_any_configuration_file(
 ) -> None:
     root = copy_node("cpu-state", tmp_path, cpuManagerPolicy=None)
     write_files(root, {"sys/devices/system/cpu/online": "0-3\n", "proc/swaps": ACTIVE_SWAP})
-    assert len(other_failures(validate(root).json)) == 2
+    assert len(other_failures(validate(root).json)) == 1  # Without flags, swap is unknown.
 
     write_files(
         root, {file: 'KUBELET_EXTRA_ARGS="--fail-swap-on=false --cpu-manager-policy=static"\n'}

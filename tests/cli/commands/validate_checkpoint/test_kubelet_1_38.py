@@ -12,6 +12,7 @@ from memqos.base.versions import LAST_WITHOUT_KEP_6232, NEWEST_KUBELET, Feature,
 from tests.support.cases import CASES
 from tests.support.fixes import first_fix
 from tests.support.kubelet_1_38 import DRIFT_GATE, configure, run
+from tests.support.nodes import GATE_WITHOUT_VERSION
 from tests.support.program import memqos
 from tests.support.releases import NEXT_RELEASE
 
@@ -65,7 +66,7 @@ def test_drift_option_alone_is_ignored_by_a_known_version(drifted: Path, version
 @pytest.mark.parametrize(
     "command",
     [
-        ("validate-checkpoint", "--root", EXAMPLES / "kep-6232"),
+        ("validate-checkpoint", "--root", GATE_WITHOUT_VERSION),
         ("plan-cgroups", "--kubelet-config", EXAMPLES / "kep-6232" / CONFIG),
     ],
     ids=lambda command: command[0],
@@ -75,7 +76,7 @@ def test_drift_gate_on_an_unverified_version_states_the_assumption(
 ) -> None:
     status, output = run(*command, *version)
 
-    assert status == (3 if command[0] == "plan-cgroups" and not version else 0)
+    assert status == (0 if version else 3)
     assert ("newer than the versions" if version else "--kubelet-version") in output
     assumption = re.search(rf"assumes .*KEP-6232.* up to 1\.{LAST_WITHOUT_KEP_6232} rej", output)
     assert bool(assumption) is not (bool(version) and IS_RELEASED)

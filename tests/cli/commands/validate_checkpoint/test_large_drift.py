@@ -10,6 +10,7 @@ from memqos.adapters.node.records import VERSION_RECORD
 from memqos.memory_manager.reasons import SIZE_DIFFERS
 from tests.support.nodes import configure, copy_node, follow, resize, validate, write_files
 from tests.support.program import memqos
+from tests.support.releases import NEXT_RELEASE
 from tests.support.static_node import GIB, MIB, machine, static_node
 
 
@@ -65,7 +66,7 @@ def test_tolerance_that_is_one_page_too_small_does_not_look_sufficient(root: Pat
     options = {"memory-drift-tolerance": str(TOLERANCE - PAGE)}
     gates = {"MemoryManagerDriftTolerance": True}
     configure(root, {"featureGates": gates, "memoryManagerPolicyOptions": options})
-    (root / VERSION_RECORD).unlink()
+    write_files(root, {VERSION_RECORD: f"v{NEXT_RELEASE}.0"})
 
     result = memqos("validate-checkpoint", "--root", root)
 

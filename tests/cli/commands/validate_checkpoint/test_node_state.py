@@ -18,6 +18,7 @@ from tests.support.nodes import (
     KUBELET,
     STRICT,
     SWAPS_HEADER,
+    add_unit,
     configure,
     copy_node,
     follow,
@@ -270,10 +271,10 @@ def test_drain_step_names_the_node_of_a_snapshot(name: str, drained: str, tmp_pa
         (ACTIVE_SWAP, {"failSwapOn": False}, 0, None),
         (ACTIVE_SWAP, None, 3, "kubelet-config"),
         (SWAPS_HEADER, {}, 0, None),
-        (None, {}, 0, "swap-devices"),
+        (None, {}, 1, None),
     ],
 )
-def test_swap_fails_only_with_a_swap_device_and_a_known_configuration(
+def test_swap_fails_only_with_a_known_configuration(
     swaps: str | None, fields: Any, exit_code: int, needs: str | None, tmp_path: Path
 ) -> None:
     root = copy_node("admission", tmp_path, **fields or {})
@@ -284,6 +285,8 @@ def test_swap_fails_only_with_a_swap_device_and_a_known_configuration(
         (root / "proc/swaps").write_text(swaps)
     if fields is None:
         (root / KUBELET / "config.yaml").unlink()
+    else:
+        add_unit(root)
     memqos("snapshot", "--root", root, tmp_path / "node.tar")
 
     for result in (validate(root), validate(tmp_path / "node.tar")):
@@ -673,6 +676,7 @@ def test_kubelet_with_kep_6232_needs_an_option_in_quotes(
 @pytest.mark.parametrize("command", ["validate-checkpoint", "doctor"])
 def test_fix_for_active_swap_also_offers_to_turn_it_off(command: str, tmp_path: Path) -> None:
     root = copy_node("admission", tmp_path)
+    add_unit(root)
     (root / "proc/swaps").write_text(ACTIVE_SWAP)
 
     screen = " ".join(memqos(command, "--root", root).out.split())
@@ -685,6 +689,7 @@ def test_fix_for_active_swap_also_offers_to_turn_it_off(command: str, tmp_path: 
 
 def test_turning_swap_off_is_still_offered_if_one_fix_also_repairs_a_drift(tmp_path: Path) -> None:
     root = copy_node("admission", tmp_path)
+    add_unit(root)
     (root / "proc/swaps").write_text(ACTIVE_SWAP)
     resize(root, -1)
 

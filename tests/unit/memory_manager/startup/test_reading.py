@@ -14,7 +14,8 @@ from memqos.reporting.findings import Note
 from tests.support.static_node import machine, static_node
 
 
-NODE = read_validation_input(Path(__file__).parents[4] / "examples/kep-6232")
+EXAMPLE = Path(__file__).parents[4] / "examples/kep-6232"
+NODE = evolve(read_validation_input(EXAMPLE), kubelet_version=None)
 
 
 def test_mismatch_on_a_machine_without_kubelet_raises() -> None:

@@ -1,0 +1,57 @@
+"""Decide what it means for a node's result that memqos did not see kubelet's flags.
+
+Flags override the configuration file, and a copy of a node shows them only if it has kubelet's
+unit. The user can usually supply them, so a result that depends on them is unknown. A pod and a
+copy of a Talos node can never show them, so there they are only a skipped check.
+"""
+
+from __future__ import annotations
+
+from memqos.memory_manager.startup.inputs import ValidationInput
+from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.findings import Finding, Note
+
+
+def check_unseen_flags(inputs: ValidationInput) -> Note | SkippedCheck | None:
+    """Report that a node may have flags or drop-ins that override what the user passed."""
+    config = inputs.config
+    has_read_own_settings = inputs.coverage.own_config is not None
+    if config is None or has_read_own_settings or not _may_have_unseen_flags(inputs):
+        return None
+
+    # If the node's own file is checked, the user has passed only flags, to supply those unseen.
+    has_passed_file = not config.source.node_file_by_field
+    if config.memory_manager_policy == "Static" and has_passed_file and _can_show_flags(inputs):
+        return Note(
+            "memqos did not see kubelet's flags and drop-ins. With the Static policy, one flag "
+            "such as --kube-reserved can keep kubelet from starting",
+            MissingInput.KUBELET_FLAGS,
+        )
+    return SkippedCheck("flags-and-drop-ins", MissingInput.KUBELET_FLAGS)
+
+
+def confirm_swap_error(inputs: ValidationInput, error: Finding) -> Finding | Note | SkippedCheck:
+    """Keep the error about swap only if kubelet cannot have an unseen ``--fail-swap-on=false``."""
+    may_lack_flag = inputs.coverage.has_file_of_flags or _may_have_unseen_flags(inputs)
+    if not may_lack_flag:
+        return error
+    if not _can_show_flags(inputs):
+        return SkippedCheck(error.code, MissingInput.KUBELET_FLAGS)
+    return Note(
+        "the node has swap, so kubelet will exit unless it has the flag --fail-swap-on=false, and "
+        "memqos did not see all of its flags",
+        MissingInput.KUBELET_FLAGS,
+    )
+
+
+def _may_have_unseen_flags(inputs: ValidationInput) -> bool:
+    source = inputs.resolved.config.source
+    if not inputs.coverage.is_node or source.shows_flags or source.is_flags_only:
+        return False
+    # Some distributions generate all of a node's settings from its node pool's configuration.
+    is_only_source = source.is_pool and source.distribution.generates_config
+    return not is_only_source
+
+
+def _can_show_flags(inputs: ValidationInput) -> bool:
+    return not inputs.coverage.is_pod_view and not inputs.resolved.config.source.is_talos
