@@ -24,10 +24,13 @@ class Usage(NamedTuple):
     Attributes:
         total_bytes: memory.current, which includes page cache.
         anon_bytes: The part that the kernel can reclaim only by swapping.
+        possible_tmpfs_bytes: A further part that is either active page cache, or tmpfs and shared
+            memory. Only the Summary API does not tell them apart.
     """
 
     total_bytes: int
     anon_bytes: int
+    possible_tmpfs_bytes: int = 0
 
 
 @frozen(kw_only=True)
@@ -107,9 +110,13 @@ def _summary_usage(memory: Mapping[str, Any]) -> Usage | None:
     total, anon = memory.get("usageBytes"), memory.get("rssBytes")
     if not total or anon is None:  # kubelet reports zeros for a container without statistics.
         return None
-    if not all(type(size) is int and 0 <= size <= MAX_INT64 for size in (total, anon)):
+    # The working set leaves out only inactive page cache, which tmpfs never is.
+    working_set = memory.get("workingSetBytes", total)
+    if not all(
+        type(size) is int and 0 <= size <= MAX_INT64 for size in (total, anon, working_set)
+    ):
         raise ValueError
-    return Usage(total, anon)
+    return Usage(total, anon, max(0, working_set - anon))
 
 
 def unread_usage(files: Collection[str]) -> tuple[Note, ...]:

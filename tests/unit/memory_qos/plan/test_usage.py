@@ -138,7 +138,7 @@ def test_shared_memory_is_not_page_cache() -> None:
     tree = CgroupTree(cgroups=(CgroupFiles(f"/kubepods/pod{uid}/{identifier}", 0, files),))
     running = evolve(planned({}, WEB).pods[0], uid=uid, container_ids=(("c0", identifier),))
 
-    assert usage_from_cgroups(tree, [running]).readings == {(uid, "c0"): (900, 700)}
+    assert usage_from_cgroups(tree, [running]).readings == {(uid, "c0"): Usage(900, 700)}
     with pytest.raises(InputError):
         usage_from_cgroups(tree, [evolve(running, uid="other")])
 
@@ -146,7 +146,8 @@ def test_shared_memory_is_not_page_cache() -> None:
 def test_real_summary_is_parsed() -> None:
     usage = parse_summary(json.loads((ROOT / "tests/data/usage/summary.json").read_text()))
 
-    assert usage.readings["dfe26d53bb6ae86971c02f6ed0868ab6", "web"] == (273453056, 104910848)
+    web = usage.readings["dfe26d53bb6ae86971c02f6ed0868ab6", "web"]
+    assert web == Usage(273453056, 104910848, possible_tmpfs_bytes=105676800 - 104910848)
     assert len(usage.readings) == 8
 
 
@@ -157,6 +158,37 @@ def test_real_summary_is_parsed() -> None:
 def test_malformed_summary_is_rejected(response: object) -> None:
     with pytest.raises(InputError):
         parse_summary(response)
+
+
+@pytest.mark.parametrize(
+    ("rss_mib", "working_set_mib", "accepted", "expected", "codes"),
+    [
+        (50, 200, "", "OK", ["cache-above-high"]),
+        (50, 201, "", "UNKNOWN", ["cache-above-high"]),
+        (50, 201, "cache-above-high: it has no tmpfs", "OK", []),
+        (190, 201, "", "UNKNOWN", ["cache-above-high", "near-memory-high"]),
+        (201, 250, "", "FAIL", ["would-stall"]),
+    ],
+)
+def test_preview_is_unknown_if_tmpfs_decides_whether_a_container_stalls(
+    rss_mib: int, working_set_mib: int, accepted: str, expected: str, codes: list[str]
+) -> None:
+    item = pod_object("shop/a", "a", "100Mi", "300Mi")  # memory.high will be 200Mi.
+    item["metadata"] |= {"uid": "a", "annotations": {"memqos/ignore": accepted}}
+    sizes = {"usageBytes": 280, "workingSetBytes": working_set_mib, "rssBytes": rss_mib}
+    container = {"name": "app", "memory": {key: mib * MIB for key, mib in sizes.items()}}
+    usage = parse_summary({"pods": [{"podRef": {"uid": "a"}, "containers": [container]}]})
+
+    report = cluster_status(
+        [parse_node(node_object("a"))],
+        {"a": {"kubeletconfig": {"maxPods": 9}}},
+        [item],
+        proposal=Proposal(patch=HALF),
+        usage={"a": usage},
+    ).report
+
+    assert report.status() == expected
+    assert sorted(item.code for item in report.findings if item.container) == codes
 
 
 def test_cluster_gets_one_factor_and_a_failed_request_is_unknown() -> None:
