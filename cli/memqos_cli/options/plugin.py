@@ -155,7 +155,7 @@ def parse_arguments(arguments: Sequence[str]) -> PluginArguments:
         name, equals, value = re.sub("^(-[lns])(?=[^=])", r"\1=", word).partition("=")
         name = long_name(name)
         if name not in PLUGIN_OPTIONS:
-            rest.append(word)
+            rest.append(re.sub("^(-[fo])=(?=.)", r"\1", word))  # click would keep the "=".
             continue
         if not equals and name in _FLAGS:
             value = "true"

@@ -82,6 +82,7 @@ def test_plugin_supplies_the_kubelet_version_if_the_command_uses_it(name: str) -
         ("-Al app=web", ()),
         ("-Alapp=web", ()),
         ("-vAl=app=web", ("-v",)),
+        ("-Ao=json -l app=web", ("-ojson",)),
         ("-Aojson -ql app=web", ("-ojson", "-q")),
     ],
 )
