@@ -26,9 +26,10 @@ from memqos.memory_qos.plan.diff import (
 )
 from memqos.memory_qos.plan.node_checks import swap_rejection
 from memqos.memory_qos.plan.planner import HIGH_ESTIMATED
-from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.advice import MissingInput, SkippedCheck, fix
 from memqos.reporting.findings import Finding, Note, Report, Severity
 from memqos.reporting.rules import kubelet as kubelet_rules
+from memqos.reporting.rules.manifests import NOT_CHECKED
 
 
 #: A preview reads no checkpoint, so it reports this for a change that kubelet compares with one.
@@ -66,17 +67,20 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         return evolve(proposed, report=proposed.report + unknown)
 
     report = _report_with_assumptions(current, proposed)
-    if not current.has_values:
-        findings = (*_errors_of_current_config(current), *report.findings)
-        return evolve(proposed, report=evolve(report, findings=findings))
     if not proposed.has_values:
-        findings = tuple(_blame_on_change(finding) for finding in report.findings)
+        if current.has_values:
+            findings = tuple(map(_blame_on_change, report.findings))
+        else:
+            findings = (*_errors_of_current_config(current), *report.findings)
         return evolve(proposed, report=evolve(report, findings=findings))
+
+    report += _unchecked_checkpoints(current.config.kubelet, proposed.config.kubelet)
+    if not current.has_values:
+        # The proposal is valid, so the errors that it corrects must not fail it.
+        return evolve(proposed, report=report + Report(notes=_correction_notes(current)))
 
     report = _recheck_swap_refusal(report, current, proposed)
     report += _unchecked_cgroup_version(current.config, proposed.config, proposed.node)
-    if _changes_checkpoint(current.config.kubelet, proposed.config.kubelet):
-        report += Report(skipped=[SKIPPED_CHECKPOINTS])
     return evolve(
         proposed,
         changes=changes,
@@ -126,6 +130,16 @@ def _errors_of_current_config(current: Plan) -> Iterator[Finding]:
         )
 
 
+def _correction_notes(current: Plan) -> Iterator[Note]:
+    for finding in current.report.findings:
+        if finding.prevents_startup:
+            yield Note(
+                "only the proposed configuration was checked, and nothing was compared, because "
+                f"kubelet rejects the current one: {finding.message.removesuffix('.')}",
+                is_essential=True,
+            )
+
+
 def _blame_on_change(finding: Finding) -> Finding:
     """Make the headline of a startup error say that it is the proposal that kubelet rejects."""
     if not finding.prevents_startup:
@@ -173,15 +187,37 @@ def _unchecked_cgroup_version(
     return Report() if node.knows_cgroup_version else Report(skipped=[skipped])
 
 
-def _changes_checkpoint(old: KubeletConfig, new: KubeletConfig) -> bool:
-    """Return whether a setting changes that kubelet compares with its checkpoint at startup."""
+def _unchecked_checkpoints(old: KubeletConfig, new: KubeletConfig) -> Report:
+    """Leave the result open if a change can conflict with the checkpoints of existing nodes."""
+    setting = _changed_checkpoint_setting(old, new)
+    if setting is None:
+        return Report()
+    finding = Finding(
+        rule=NOT_CHECKED,
+        message=f"kubelet does not start if {setting} differs from its Memory Manager checkpoint, "
+        "and a preview does not read the checkpoints of existing nodes.",
+        summary=f"the change of {setting} can stop kubelet on existing nodes",
+        advice=fix(
+            "Check the proposed configuration against the checkpoint of each node, and plan the "
+            "steps that this check prints. The preview itself stays open unless you accept it."
+        ),
+        setting=setting,
+        evidence={"reason": "checkpoint-changes"},
+    )
+    return Report(findings=[finding], skipped=[SKIPPED_CHECKPOINTS])
+
+
+def _changed_checkpoint_setting(old: KubeletConfig, new: KubeletConfig) -> str | None:
+    """Return the first changed setting that kubelet compares with its checkpoint at startup."""
     if old.memory_manager_policy != new.memory_manager_policy:
-        return True
+        return "memoryManagerPolicy"
     # Adding the None policy to a drop-in, or removing it, matters if another file has Static.
     both_are_partial = old.source.is_overlay and new.source.is_overlay
     if both_are_partial and _inherits_policy(old) != _inherits_policy(new):
-        return True
-    return _checkpointed_reservations(old) != _checkpointed_reservations(new)
+        return "memoryManagerPolicy"
+    if _checkpointed_reservations(old) != _checkpointed_reservations(new):
+        return "reservedMemory"
+    return None
 
 
 def _inherits_policy(config: KubeletConfig) -> bool:

@@ -80,7 +80,7 @@ def test_preview_warns_about_the_proposed_file_only(config: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("is_proposed", "codes"), [(False, {"factor-range"}), (True, {"factor-range", CODE})]
+    ("is_proposed", "codes"), [(False, set()), (True, {"factor-range", CODE})]
 )
 def test_misspelling_in_a_rejected_file_is_a_finding_only_if_it_is_proposed(
     is_proposed: bool, codes: set[str], tmp_path: Path

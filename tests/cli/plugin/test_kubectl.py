@@ -783,7 +783,7 @@ def test_hint_of_a_preview_leads_to_the_checkpoint_that_kubelet_will_reject(
     preview = plugin(f"{command} {upgrade}")
     screen = " ".join(preview.out.split())
 
-    assert preview.code == 0
+    assert preview.code == 3
     assert re.findall(r"validate-checkpoint (--\S+ [\w.]+(?: --\S+ [\w.]+)?)", screen) == checks
     assert ("two checks" in screen) == (len(checks) == 2)
     check = f"validate-checkpoint {checks[-1]}".replace("FILE", "edited.json")

@@ -354,7 +354,7 @@ def test_hint_of_a_preview_leads_to_the_checkpoint_that_kubelet_will_reject(
     preview = memqos("plan-cgroups", "--kubelet-config=old.yaml", "--diff=new.yaml")
     (command,) = re.findall(r"/configz' as FILE.*?'memqos (.*?)'", " ".join(preview.out.split()))
 
-    assert preview.code == 0
+    assert preview.code == 3
     assert preview.out.count("validate-checkpoint") == 1
     for root in ("node", take_snapshot("node.tar")):
         assert errors(memqos(*command.split(), "--root", root)) == [code]
@@ -372,7 +372,7 @@ def test_preview_of_a_drop_in_allows_for_the_static_policy_in_another_file(
 
     preview = memqos("plan-cgroups", "--kubelet-config=0.conf", "--diff=1.conf", "--fail-on=info")
 
-    assert (preview.code, "validate-checkpoint" in preview.out) == (0, has_hint)
+    assert (preview.code, "validate-checkpoint" in preview.out) == (1 if has_hint else 0, has_hint)
 
 
 @pytest.mark.parametrize(
@@ -387,4 +387,4 @@ def test_preview_skips_the_checkpoints_if_a_drop_in_gains_or_loses_the_none_poli
 
     preview = memqos("plan-cgroups", f"--kubelet-config={old}.conf", f"--diff={new}.conf")
 
-    assert (preview.code, "validate-checkpoint" in preview.out) == (0, has_hint)
+    assert (preview.code, "validate-checkpoint" in preview.out) == (3 if has_hint else 0, has_hint)

@@ -554,13 +554,13 @@ def test_diff_version_uses_the_node_in_the_manifests() -> None:
     assert codes(result) == ["kernel-livelock"]
 
 
-def test_diff_fails_if_either_config_is_rejected(write: Any) -> None:
+def test_diff_fails_only_if_the_proposed_config_is_rejected(write: Any) -> None:
     wrong, right = write("wrong.json", {"memoryThrottlingFactor": 2}), write("right.json", {})
 
-    for current, proposed in ((wrong, right), (right, wrong)):
+    for current, proposed, errors in ((wrong, right, 0), (right, wrong, 1)):
         result = plan(stream(pod()), "--kubelet-config", current, "--diff", proposed)
-        assert result.code == 1
-        assert codes(result).count("factor-range") == 1
+        assert result.code == errors
+        assert codes(result).count("factor-range") == errors
 
 
 @pytest.mark.parametrize(

@@ -143,7 +143,7 @@ def test_running_pods_in_a_directory_are_not_reported_as_checked(tmp_path: Path)
 def test_error_in_a_piped_configuration_does_not_point_to_the_proposed_one(tmp_path: Path) -> None:
     current = {"kind": "KubeletConfiguration", "memoryThrottlingFactor": 1.9}
     proposed = tmp_path / "next.json"
-    proposed.write_text(json.dumps({**current, "memoryThrottlingFactor": 0.9}))
+    proposed.write_text(json.dumps({"kind": "KubeletConfiguration", "memoryManagerPolicy": "x"}))
     options = ("--kubelet-config", "-", "--diff", proposed, "-o", "json")
 
     result = memqos("plan-cgroups", *options, stdin=json.dumps(current).encode())

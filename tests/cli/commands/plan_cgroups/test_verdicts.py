@@ -406,7 +406,7 @@ def test_change_that_stops_allowing_unknown_swap_is_listed_as_skipped() -> None:
 
 
 def test_error_in_the_current_configuration_is_not_located_in_the_proposed_one() -> None:
-    Path("next.yaml").write_text("kind: KubeletConfiguration\n")
+    Path("next.yaml").write_text("kind: KubeletConfiguration\nmemoryManagerPolicy: x\n")
 
     result = plan({"memoryThrottlingFactor": 90}, None, "--diff=next.yaml", output="github")
 
