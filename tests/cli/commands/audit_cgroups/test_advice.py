@@ -93,10 +93,7 @@ class Node:
 
     def run(self, command: str, finding: Any) -> None:
         """Run a command as root."""
-        if command.startswith("mount "):
-            assert (
-                command == "mount -o remount,nsdelegate,memory_recursiveprot none /sys/fs/cgroup"
-            )
+        if command == "grep cgroup2 /proc/mounts":  # The step after it remounts.
             self.arguments[self.arguments.index("--no-memory-recursiveprot")] = (
                 "--memory-recursiveprot"
             )

@@ -83,7 +83,27 @@ def test_missing_recursiveprot_is_a_warning_if_a_container_depends_on_it(
     findings = found(audit(cgroups | sandbox, tree={"recursive": False}), "recursiveprot-missing")
 
     assert [item.severity for item in findings] == severities
-    assert all(item.advice.commands[0].needs_root for item in findings)
+
+
+@pytest.mark.parametrize(
+    ("current", "command"),
+    [
+        ("rw", "mount -o remount,memory_recursiveprot none /sys/fs/cgroup"),
+        (
+            "ro,seclabel,nosuid,favordynmods",
+            "mount -o remount,nosuid,favordynmods,memory_recursiveprot none /sys/fs/cgroup",
+        ),
+        ("", "grep cgroup2 /proc/mounts"),
+    ],
+)
+def test_remount_keeps_the_current_options(current: str, command: str) -> None:
+    tree = {"recursive": False, "mount_options": tuple(filter(None, current.split(",")))}
+
+    result = audit({"/kubepods": memory(current=10, min=10)}, tree=tree)
+
+    (finding,) = found(result, "recursiveprot-missing")
+    (advised,) = finding.advice.commands
+    assert (" ".join(advised.argv), advised.needs_root) == (command, bool(current))
 
 
 def test_one_cgroup_with_memory_low_is_enough_to_report_mglru() -> None:
