@@ -7,8 +7,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from memqos.formats import fields
-from memqos.manifests.kinds import GROUPS_WITH_TEMPLATES
+from memqos.manifests.gitops import DEPLOYERS
+from memqos.manifests.kinds import GROUPS_WITH_TEMPLATES, creates_no_pods
 from memqos.manifests.objects import APIObject
+
+
+# The API groups of policies, whose patterns and patches have the shape of a pod template.
+_POLICY_GROUP = re.compile(r"kyverno|gatekeeper|kubewarden|polic(?:y|ies)")
 
 
 def split_templates(item: APIObject) -> list[APIObject]:
@@ -31,6 +36,22 @@ def split_templates(item: APIObject) -> list[APIObject]:
         body = {**spec, "metadata": metadata}
         objects.append(APIObject(item.qualified_kind, item.group, body, path))
     return objects
+
+
+def has_unplanned_template(item: APIObject) -> bool:
+    """Return whether an object that memqos skips has the whole template of a pod.
+
+    Containers without an image only adjust the pods that an operator defines.
+    """
+    if creates_no_pods(item.kind, item.group) or "uid" in item.metadata:
+        return False
+    if item.qualified_kind in DEPLOYERS or _POLICY_GROUP.search(item.qualified_kind.lower()):
+        return False
+    for _, spec in _find_templates(item.body, item.path):
+        containers = fields.lookup(spec, "template", "spec", "containers")
+        if isinstance(containers, list) and any(fields.lookup(c, "image") for c in containers):
+            return True
+    return False
 
 
 def _has_template(value: Mapping[str, object]) -> bool:

@@ -2,13 +2,13 @@
 
 In a cluster, a *path* such as ``Deployment/shop/web`` names one object. A repository can define
 it several times, for example in ``staging/web.yaml`` and ``prod/web.yaml``. Each *definition* is
-checked on its own, with the LimitRanges of its own environment.
+checked on its own, with the LimitRanges and quotas of its own environment.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
 from itertools import takewhile
 from operator import eq
@@ -16,10 +16,9 @@ from typing import TypeVar
 
 from attrs import evolve
 
-from memqos.manifests.admission import parse_limit_range
-from memqos.manifests.objects import APIObject
+from memqos.manifests.admission import QUOTA
 from memqos.manifests.pod import LimitRangeItem
-from memqos.manifests.pod_spec import namespace_of
+from memqos.manifests.policies import Policy
 from memqos.manifests.workload import Workload
 
 
@@ -98,51 +97,84 @@ class Definitions:
         return evolve(workload, pod=evolve(workload.pod, definition=definition))
 
 
-class LimitRanges:
-    """The LimitRanges that have been read. One without a namespace counts as in ``default``."""
+class Policies:
+    """The LimitRanges and quotas that have been read."""
 
     def __init__(self) -> None:
-        self.names_without_namespace: set[str] = set()
-        # The keys are the namespace, the name of the LimitRange, and the file that defines it.
-        self._items: dict[str, dict[str, dict[str, tuple[LimitRangeItem, ...]]]] = {}
+        # The keys are the namespace, the kind and name of the policy, and the file that has it.
+        self._policies: dict[str, dict[tuple[str, str], dict[str, Policy]]] = {}
 
-    def add(self, limit_range: APIObject, source: str) -> None:
-        """Add a LimitRange. It replaces an earlier one of the same name in the same file."""
-        metadata, json_path = limit_range.metadata, limit_range.path
-        by_name = self._items.setdefault(namespace_of(metadata, json_path), {})
-        name = str(metadata.get("name") or f"#{len(by_name)}")  # An unnamed one replaces none.
-        items = parse_limit_range(limit_range.body.get("spec"), f"{json_path}.spec")
-        by_name.setdefault(name, {})[source] = items
-        if items and not metadata.get("namespace"):
-            self.names_without_namespace.add(name)
+    def add(self, policy: Policy) -> None:
+        """Add a policy. It replaces an earlier one of the same name in the same file."""
+        by_name = self._policies.setdefault(policy.namespace, {})
+        if not policy.name:  # An unnamed one replaces none.
+            policy = evolve(policy, name=f"#{len(by_name)}")
+        by_name.setdefault((policy.kind, policy.name), {})[policy.source] = policy
 
-    def names_by_namespace(self) -> dict[str, list[str]]:
-        """Return the names of the LimitRanges that have an item for pods or containers."""
-        return {
-            namespace: [name for name, by_file in by_name.items() if any(by_file.values())]
-            for namespace, by_name in self._items.items()
-        }
+    def with_items(self) -> Iterator[Policy]:
+        """Yield the policies that concern pods or containers."""
+        for by_name in self._policies.values():
+            for by_file in by_name.values():
+                yield from (policy for policy in by_file.values() if policy.items)
 
     def attach_to(self, definitions: Definitions) -> None:
         """Set `Pod.limit_ranges` of each workload. Call this after all files have been read."""
 
-        @cache  # The pods of one namespace and file share a tuple, to save memory.
-        def items_for(namespace: str, source: str) -> tuple[LimitRangeItem, ...]:
-            items: list[LimitRangeItem] = []
-            for by_file in self._items.get(namespace, {}).values():
+        @cache
+        def policies_for(namespace: str, source: str) -> list[Policy]:
+            policies = []
+            for by_file in self._policies.get(namespace, {}).values():
                 applicable = {
                     file: by_file[file]
                     for file in by_file
                     if not definitions.are_different_environments(file, source)
                 }
                 if applicable:
-                    items += nearest_to(source, applicable)
-            return tuple(items)
+                    policies.append(nearest_to(source, applicable))
+            return policies
+
+        @cache  # The pods with the same policies share a tuple, to save memory.
+        def items_of(*policies: Policy) -> tuple[LimitRangeItem, ...]:
+            return tuple(item for policy in policies for item in policy.items)
 
         workloads = definitions.workloads
         for path, workload in workloads.items():  # In place, so that no pod is kept twice.
-            if items := items_for(workload.pod.namespace, workload.source):
+            policies = policies_for(workload.pod.namespace, workload.source)
+            if items := items_of(*(policy for policy in policies if policy.selects(workload))):
                 workloads[path] = evolve(workload, pod=evolve(workload.pod, limit_ranges=items))
+
+
+def without_distant_policies(
+    workloads: Mapping[str, Workload],
+    policies: Iterable[Policy],
+    deployed_folder_of: Callable[[str], str | None],
+) -> dict[str, Workload]:
+    """Detach the policies that Flux or Argo CD may put in another namespace than the workload.
+
+    They choose a namespace for each folder that they deploy. `deployed_folder_of` returns that
+    folder for a file, if it is known. Without one, a policy covers its own directory.
+    """
+    policy_by_item = {id(item): policy for policy in policies for item in policy.items}
+
+    def is_distant(policy: Policy, workload: Workload) -> bool:
+        if policy.has_namespace and workload.has_namespace:
+            return False
+        if folder := deployed_folder_of(workload.source):
+            return folder != deployed_folder_of(policy.source)
+        directory = _directory_of(policy.source)
+        return _directory_of(workload.source)[: len(directory)] != directory
+
+    results = dict(workloads)
+    for path, workload in workloads.items():
+        attached = {policy_by_item[id(item)] for item in workload.pod.limit_ranges}
+        if distant := {policy for policy in attached if is_distant(policy, workload)}:
+            items = (i for i in workload.pod.limit_ranges if policy_by_item[id(i)] not in distant)
+            results[path] = evolve(
+                workload,
+                pod=evolve(workload.pod, limit_ranges=tuple(items)),
+                distant_limit_ranges=tuple(item.name for item in distant if item.kind != QUOTA),
+            )
+    return results
 
 
 def nearest_to(source: str, by_file: Mapping[str, _T]) -> _T:

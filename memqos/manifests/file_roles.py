@@ -75,10 +75,11 @@ def is_kustomization_file(path: str) -> bool:
 
 def is_below(path: str, directories: AbstractSet[str]) -> bool:
     """Return whether one of the directories contains a path. All paths must be normalized."""
-    return not directories.isdisjoint(_parents(path))
+    return not directories.isdisjoint(parents_of(path))
 
 
-def _parents(path: str) -> Iterator[str]:
+def parents_of(path: str) -> Iterator[str]:
+    """Yield the directories that contain a normalized path, from the innermost one."""
     while (parent := posixpath.dirname(path)) != path:
         yield parent
         path = parent

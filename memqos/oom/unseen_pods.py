@@ -7,12 +7,12 @@ UNKNOWN, and leaves a failure as it is.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from attrs import evolve
 
 from memqos.base.wording import format_names, join_words
-from memqos.manifests.gitops import DEPLOYERS, FluxPatch
+from memqos.manifests.gitops import DEPLOYERS, DeployedSource
 from memqos.oom.killable import KillablePod, KillablePods
 from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note, Report, object_path
@@ -27,7 +27,7 @@ def with_doubts(
     protected: Collection[str],
     *,
     kinds: Collection[str],
-    patches: Sequence[FluxPatch],
+    changers: Mapping[str, DeployedSource],
     without_namespace: Collection[str],
 ) -> KillablePods:
     """Add one message that says why the protected pods may differ, and how to find out.
@@ -36,10 +36,10 @@ def with_doubts(
         result: The result for the manifests as they are written.
         protected: Glob patterns for the ``namespace/name`` of pods that must not be killed.
         kinds: The qualified kinds of the objects that are not workloads.
-        patches: The Flux patches, none of which was applied.
+        changers: A deployer that may change a workload's containers, by `KillablePod.pod`.
         without_namespace: The `KillablePod.pod` of each workload that states no namespace.
     """
-    pods = tuple(_unknown_if_patched(pod, patches, protected) for pod in result.pods)
+    pods = tuple(_unknown_if_patched(pod, changers.get(pod.pod), protected) for pod in result.pods)
     doubts = [
         *_deployer_doubts(kinds, protected),
         *_namespace_doubts([pod for pod in pods if pod.pod in without_namespace], protected),
@@ -95,17 +95,16 @@ def _namespace_doubts(pods: Sequence[KillablePod], protected: Collection[str]) -
 
 
 def _unknown_if_patched(
-    pod: KillablePod, patches: Sequence[FluxPatch], protected: Collection[str]
+    pod: KillablePod, changer: DeployedSource | None, protected: Collection[str]
 ) -> KillablePod:
     """Withdraw the claim that Talos spares a protected pod if a patch may apply to it."""
     # `eligible` is True if Talos can kill the pod, False if it cannot, and None if that is
     # unknown.
-    if pod.eligible is not False or not any(map(pod.matches, protected)):
+    if changer is None or pod.eligible is not False or not any(map(pod.matches, protected)):
         return pod
-    if files := {patch.file for patch in patches if patch.may_apply_to(_object_name(pod))}:
-        reason = f"a Flux patch in {min(files)} might change the containers of {pod.name}"
-        return evolve(pod, eligible=None, reason=reason)
-    return pod
+    change = "a patch" if changer.patches else "a Helm value"
+    reason = f"{change} in {changer.location.file} might change the containers of {pod.name}"
+    return evolve(pod, eligible=None, reason=reason)
 
 
 def _wildcards(patterns: Collection[str]) -> list[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 
 from attrs import evolve
@@ -14,7 +14,7 @@ from memqos.adapters.repository.discovery import Inventory, input_files
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError, MemqosError
-from memqos.manifests.gitops import FluxPatch
+from memqos.manifests.gitops import DeployedSource
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Role, read_manifests
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted, admit, admit_valid
@@ -89,16 +89,31 @@ def _with_scan_doubts(
     result: KillablePods, scan: Scan, protected: Collection[str]
 ) -> KillablePods:
     kinds: set[str] = set()
-    patches: list[FluxPatch] = []
+    sources: list[DeployedSource] = []
     # A file or a pipe can be Flux's rendered output, which has both Flux's objects and the
     # workloads that they create or patch.
     if protected and any(map(os.path.isdir, scan.paths)):
         kinds.update(_deployers_in_templates(scan))
         for manifests in (*scan.targets.values(), *_component_manifests(scan.inventory)):
             kinds.update(manifests.unknown_kinds)
-            patches += manifests.flux_patches
+            sources += manifests.deployed_sources
     paths = set(_paths_without_namespace(scan))
-    return with_doubts(result, protected, kinds=kinds, patches=patches, without_namespace=paths)
+    changers = dict(_changing_deployers(scan, sources))
+    return with_doubts(result, protected, kinds=kinds, changers=changers, without_namespace=paths)
+
+
+def _changing_deployers(
+    scan: Scan, sources: Sequence[DeployedSource]
+) -> Iterator[tuple[str, DeployedSource]]:
+    """Yield each workload whose containers a deployer may change, with one such deployer."""
+    if not sources:
+        return
+    for target in scan.targets.values():
+        for path, workload in target.definitions.items():
+            file = os.path.realpath(workload.origin or workload.source)
+            changers = [item for item in sources if item.may_change(workload.pod.name, file)]
+            if changers:
+                yield path, min(changers, key=lambda item: item.location.file)
 
 
 def _deployers_in_templates(scan: Scan) -> Iterator[str]:

@@ -136,7 +136,14 @@ class OutputReader:
             for amount in manifests.amounts
             if not self._inventory.is_left_out(amount.origin or name)
         )
-        manifests = evolve(manifests, amounts=amounts, description=_describe(target))
+        findings = tuple(
+            finding
+            for finding in manifests.findings
+            if not (finding.location and self._inventory.is_left_out(finding.location.file))
+        )
+        manifests = evolve(
+            manifests, amounts=amounts, findings=findings, description=_describe(target)
+        )
         if isinstance(target, Kustomization):
             return RenderedManifests(name, manifests, tuple(target.inputs.patches.values()))
 
@@ -154,7 +161,10 @@ class OutputReader:
         manifests = evolve(
             manifests,
             definitions=definitions,
-            limit_ranges_without_namespace=manifests.limit_range_names.get("default", ()),
+            policies=tuple(
+                evolve(item, has_namespace=item.namespace != "default")
+                for item in manifests.policies
+            ),
             templates=templates,
         )
         return RenderedManifests(name, manifests, patches=())

@@ -11,8 +11,9 @@ from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator
 
 from memqos.base._util import parse_int
-from memqos.manifests.amounts import SIDES, ResourcesBlock
+from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.wrong_keys import SIDES
 from memqos.memory_qos.model import (
     KUBE_RESERVED,
     SYSTEM_RESERVED,

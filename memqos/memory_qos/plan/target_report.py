@@ -7,16 +7,21 @@ checked nothing at all must not look OK.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import evolve
 
 from memqos.base.wording import counted, format_names
+from memqos.manifests.admission import QUOTA, limit_range_violation
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.policies import Policy
 from memqos.manifests.rendering import PIPE_TO_PLAN
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted
+from memqos.manifests.workload import Workload
 from memqos.reporting.advice import MissingInput, SkippedCheck, fix
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Location, Note, Report, object_path
+from memqos.reporting.rules.manifests import NOT_CHECKED
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 
 
@@ -79,14 +84,23 @@ def unapplied_limit_ranges(
     cluster. It also puts an object without a namespace in ``default``, whereas
     ``helm install -n shop`` would put it in ``shop``.
     """
-    limit_ranges = {item for target in targets.values() for item in _limit_ranges(target)}
+    limit_ranges = {
+        (policy.namespace if policy.has_namespace else None, policy.name)
+        for target in targets.values()
+        for policy in target.policies
+        if policy.kind != QUOTA
+    }
     unapplied, workloads = set(), set()
     for target_name, target in targets.items():
         for workload in admitted[target_name].workloads:
             if workload.is_stored:
                 continue
             pod = workload.pod
-            applied_names = target.limit_range_names.get(pod.namespace, ())
+            applied_names = {
+                policy.name
+                for policy in target.policies
+                if policy.kind != QUOTA and policy.namespace == pod.namespace
+            }.difference(workload.distant_limit_ranges)
             for namespace, name in limit_ranges:
                 if namespace in (None, pod.namespace):
                     # Overlays often each have a copy of one LimitRange. If the target has its
@@ -110,9 +124,54 @@ def unapplied_limit_ranges(
     )
 
 
-def _limit_ranges(target: ManifestSet) -> Iterator[tuple[str | None, str]]:
-    """Yield the namespace that each LimitRange states, if any, and its name."""
-    for namespace, names in target.limit_range_names.items():
-        for name in names:
-            is_unstated = namespace == "default" and name in target.limit_ranges_without_namespace
-            yield None if is_unstated else namespace, name
+def possible_rejections(
+    targets: Mapping[str, ManifestSet], admitted: Mapping[str, Admitted]
+) -> Iterator[Finding]:
+    """Yield a doubt for each workload that a LimitRange or quota of another target would reject.
+
+    Both must state the same namespace. Even then, they can be meant for different clusters.
+    """
+    by_namespace = defaultdict(list)
+    for target in targets.values():
+        for policy in target.policies:
+            if policy.has_namespace:
+                by_namespace[policy.namespace].append((policy, target))
+    if not by_namespace:
+        return
+    defined = {id(item): set(map(object_path, item.definitions)) for item in targets.values()}
+
+    for name, target in targets.items():
+        own = {(item.kind, item.namespace, item.name) for item in target.policies}
+        for path in (item.pod.path for item in admitted[name].workloads):
+            workload = target.definitions[path]  # It lacks the defaults, as a new pod does.
+            if workload.is_stored or not workload.has_namespace:
+                continue
+            for policy, owner in by_namespace[workload.pod.namespace]:
+                # Overlays for different clusters each define the policy, or the workload.
+                has_own_copy = (policy.kind, policy.namespace, policy.name) in own
+                if has_own_copy or object_path(path) in defined[id(owner)]:
+                    continue
+                if finding := _rejection(workload, policy):
+                    yield finding
+                    break
+
+
+def _rejection(workload: Workload, policy: Policy) -> Finding | None:
+    pod = evolve(workload.pod, limit_ranges=workload.pod.limit_ranges + policy.items)
+    violation = limit_range_violation(pod) if policy.selects(workload) else None
+    if violation is None:
+        return None
+    return Finding(
+        rule=NOT_CHECKED,
+        message=f"{policy.kind} {policy.namespace}/{policy.name} in {policy.source} would reject "
+        f"this pod: {violation}. memqos cannot tell whether both are for the same cluster.",
+        summary="a LimitRange or ResourceQuota in another folder might reject a pod",
+        predicate=f"might be rejected by a {policy.kind}",
+        advice=fix(
+            f"If they are for the same cluster, change the {policy.kind} or the pod's sizes, so "
+            "that it allows the pod. Otherwise, accept this finding."
+        ),
+        pod=pod.path,
+        location=Location(workload.source, workload.line),
+        evidence={"reason": "policy-of-another-target"},
+    )

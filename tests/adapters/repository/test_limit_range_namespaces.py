@@ -80,17 +80,17 @@ def test_hint_says_what_to_render_and_with_which_values_files() -> None:
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
 @pytest.mark.parametrize(
-    ("workload", "limit_range", "expected"),
+    ("workload", "limit_range", "code", "expected"),
     [
-        (web("shop"), ceiling("shop"), True),
-        (web("shop"), ceiling(""), True),
-        (web("shop"), ceiling("{{.Release.Namespace}}"), True),
-        (web(), ceiling(""), True),
-        (web("shop"), ceiling("billing"), False),
+        (web("shop"), ceiling("shop"), 3, True),
+        (web("shop"), ceiling(""), 0, True),
+        (web("shop"), ceiling("{{.Release.Namespace}}"), 0, True),
+        (web(), ceiling(""), 0, True),
+        (web("shop"), ceiling("billing"), 0, False),
     ],
 )
 def test_limit_range_of_a_separate_chart_is_listed_unless_it_is_for_another_namespace(
-    workload: str, limit_range: str, expected: bool
+    workload: str, limit_range: str, code: int, expected: bool
 ) -> None:
     write_files(
         {"web.yaml": workload, "chart/Chart.yaml": CHART, "chart/templates/max.yaml": limit_range}
@@ -98,7 +98,7 @@ def test_limit_range_of_a_separate_chart_is_listed_unless_it_is_for_another_name
 
     result = plan()
 
-    assert (result.code, is_listed(result)) == (0, expected)
+    assert (result.code, is_listed(result)) == (code, expected)
     assert is_listed(memqos("list-killable", ".", "-o", "json")) == expected
 
 
@@ -111,12 +111,12 @@ def test_one_line_remains_until_the_last_step_of_the_hint() -> None:
             "platform/kustomization.yaml": "resources: [ceiling.yaml]",
         }
     )
-    for workload, limit_range in [("", ""), ("shop", ""), ("shop", "shop")]:
+    for workload, limit_range, code in [("", "", 0), ("shop", "", 0), ("shop", "shop", 3)]:
         write_files(
             {"shop/web.yaml": web(workload), "platform/ceiling.yaml": ceiling(limit_range)}
         )
         result = memqos("plan-cgroups", ".")
-        assert (result.code, result.out.count("must satisfy")) == (0, 1)
+        assert (result.code, result.out.count("must satisfy")) == (code, 1)
         assert "LimitRange" not in result.err
 
     run_shell("kustomize build shop > a.yaml; kustomize build platform > b.yaml", Path.cwd())

@@ -1,0 +1,146 @@
+"""Read the LimitRanges and ResourceQuotas that restrict the size of a namespace's pods.
+
+Both are *policies*, and both are matched to workloads in the same way. A quota counts only as a
+maximum for each single pod, because manifests do not show what else runs in the namespace.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from attrs import frozen
+
+from memqos.base.quantity import NANO
+from memqos.formats import fields
+from memqos.manifests.admission import QUOTA, parse_limit_range
+from memqos.manifests.objects import APIObject
+from memqos.manifests.pod import LimitRangeItem
+from memqos.manifests.pod_spec import namespace_of
+from memqos.manifests.workload import Workload
+from memqos.reporting.findings import Finding, Location
+from memqos.reporting.rules.manifests import INVALID_WORKLOAD
+
+
+# The keys of a quota's ``hard``, each with what it restricts.
+_QUOTA_KEYS = {
+    "cpu": "requests.cpu",
+    "memory": "requests.memory",
+    "requests.cpu": "requests.cpu",
+    "requests.memory": "requests.memory",
+    "limits.cpu": "limits.cpu",
+    "limits.memory": "limits.memory",
+}
+
+
+class _Scope(NamedTuple):
+    """A condition that a pod must meet to count toward a quota."""
+
+    name: object
+    operator: object = "Exists"
+    values: tuple[object, ...] = ()
+
+    def matches(self, workload: Workload) -> bool:
+        if self.name == "PriorityClass":
+            if self.operator in ("In", "NotIn"):
+                return (workload.priority_class in self.values) == (self.operator == "In")
+            return bool(workload.priority_class) == (self.operator == "Exists")
+        if self.name in ("Terminating", "NotTerminating"):
+            return workload.has_deadline == (self.name == "Terminating")
+        return self.name == "NotBestEffort"  # A pod without sizes cannot exceed a quota anyway.
+
+
+@frozen(kw_only=True, eq=False)
+class Policy:
+    """A LimitRange or a ResourceQuota.
+
+    Attributes:
+        kind: Which of the two it is.
+        name: Its name, which is empty if it has none.
+        namespace: Its namespace, or ``default`` if it states none.
+        has_namespace: Whether it states one; see `Workload.has_namespace`.
+        source: The name of its file, or of the target that rendered it.
+        items: What it demands of pods and containers.
+        scopes: The conditions by which a quota selects pods.
+    """
+
+    kind: str
+    name: str
+    namespace: str
+    has_namespace: bool
+    source: str
+    items: tuple[LimitRangeItem, ...]
+    scopes: tuple[_Scope, ...] = ()
+
+    def selects(self, workload: Workload) -> bool:
+        """Return whether it applies to a workload that is in its namespace."""
+        return all(scope.matches(workload) for scope in self.scopes)
+
+
+def is_quota(item: APIObject) -> bool:
+    """Return whether an object is a ResourceQuota, and not a custom resource of that name."""
+    return item.kind == QUOTA and not item.group
+
+
+def parse_policy(item: APIObject, source: str) -> Policy:
+    """Parse a LimitRange or a ResourceQuota in the file `source`."""
+    path = f"{item.path}.spec"
+    spec = fields.mapping(item.body.get("spec"), path)
+    return Policy(
+        kind=item.kind,
+        name=str(item.metadata.get("name") or ""),
+        namespace=namespace_of(item.metadata, item.path),
+        has_namespace=bool(item.metadata.get("namespace")),
+        source=source,
+        items=_parse_quota(spec, path) if is_quota(item) else parse_limit_range(spec, path),
+        scopes=tuple(_parse_scopes(spec, path)) if is_quota(item) else (),
+    )
+
+
+def _parse_quota(spec: Mapping[str, object], path: str) -> tuple[LimitRangeItem, ...]:
+    hard = fields.mapping(spec.get("hard"), f"{path}.hard")
+    maximum: dict[str, int] = {}
+    for key, name in _QUOTA_KEYS.items():
+        if hard.get(key) is not None:
+            nanos = fields.quantity(hard[key], fields.member(f"{path}.hard", key)).nanos
+            maximum[name] = min(nanos, maximum.get(name, nanos))
+    if not maximum:
+        return ()
+    item = LimitRangeItem(
+        type=QUOTA, default={}, default_request={}, minimum={}, maximum=maximum, max_ratio={}
+    )
+    return (item,)
+
+
+def _parse_scopes(spec: Mapping[str, object], path: str) -> Iterator[_Scope]:
+    yield from map(_Scope, fields.items(spec.get("scopes"), f"{path}.scopes"))
+    path = f"{path}.scopeSelector.matchExpressions"
+    expressions = fields.items(fields.lookup(spec, "scopeSelector", "matchExpressions"), path)
+    for index, value in enumerate(expressions):
+        expression = fields.mapping(value, f"{path}[{index}]")
+        values = fields.items(expression.get("values"), f"{path}[{index}].values")
+        yield _Scope(expression.get("scopeName"), expression.get("operator"), tuple(values))
+
+
+def why_invalid(policy: Policy) -> Iterator[str]:
+    """Yield why the API server rejects a LimitRange, apart from sizes that are out of order.
+
+    Those are reported with its other amounts, at their lines. Source: ``ValidateLimitRange``.
+    """
+    types = [item.type for item in policy.items]
+    if len(set(types)) < len(types):
+        yield "Two items have the same type."
+    for item in policy.items:
+        if item.type == "Pod" and item.default_request:
+            yield "An item of type Pod cannot have default or defaultRequest."
+        for name, ratio in item.max_ratio.items():
+            smallest, largest = item.minimum.get(name), item.maximum.get(name)
+            if ratio < NANO:
+                yield f"The maxLimitRequestRatio for {name} is less than 1."
+            elif smallest and largest is not None and ratio * smallest > largest * NANO:
+                yield f"The maxLimitRequestRatio for {name} is more than max divided by min."
+
+
+def invalid_policy(reason: str, subject: str, location: Location) -> Finding:
+    """Return the finding for a result of `why_invalid`."""
+    return Finding(rule=INVALID_WORKLOAD, message=reason, pod=subject, location=location)

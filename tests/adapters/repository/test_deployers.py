@@ -1,0 +1,107 @@
+"""Tests for the changes that Flux and Argo CD make to the folders of a repository."""
+
+import json
+
+import pytest
+
+from tests.support.program import memqos
+from tests.support.repositories import CHART, deployment, plan, write_files
+
+
+pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
+
+CONTAINER = "/spec/template/spec/containers/0"
+REMOVAL = {
+    "target": {"kind": "Deployment"},
+    "patch": f"[{{op: remove, path: {CONTAINER}/resources}}]",
+}
+LABEL = {
+    "target": {"kind": "Deployment"},
+    "patch": "[{op: add, path: /metadata/labels, value: {}}]",
+}
+
+
+def deployer(version, kind, spec):
+    return json.dumps(
+        {"apiVersion": version, "kind": kind, "metadata": {"name": "a"}, "spec": spec}
+    )
+
+
+def flux(**spec):
+    return deployer("kustomize.toolkit.fluxcd.io/v1", "Kustomization", spec)
+
+
+def argo(**source):
+    return deployer("argoproj.io/v1alpha1", "Application", {"sources": [source]})
+
+
+def argo_set(**source):
+    template = {"spec": {"source": source}}
+    return deployer("argoproj.io/v1alpha1", "ApplicationSet", {"template": template})
+
+
+def release(values):
+    spec = {"chart": {"spec": {"chart": "./web"}}, "values": values}
+    return deployer("helm.toolkit.fluxcd.io/v2", "HelmRelease", spec)
+
+
+def component(patch):
+    return json.dumps({"kind": "Component", "patches": [patch]})
+
+
+def protect():
+    return memqos("list-killable", "-f", ".", "--protect", "default/web", "-o", "json")
+
+
+@pytest.mark.parametrize(
+    ("text", "plan_code", "protect_code"),
+    [
+        (flux(path="./web/", patches=[REMOVAL]), 3, 3),
+        (flux(path="web", components=["../removal"]), 3, 3),
+        (flux(path="web", components=["../label"], patches=[LABEL]), 0, 0),
+        (flux(path="web", components=["../missing"]), 0, 3),
+        (flux(path="elsewhere", patches=[REMOVAL]), 0, 3),
+        (argo(path="web", kustomize={"patches": [REMOVAL]}), 3, 3),
+        (argo(path="web", kustomize={"components": ["../removal"]}), 3, 3),
+        (argo_set(path="web", kustomize={"patches": [REMOVAL]}), 3, 3),
+    ],
+)
+def test_patch_that_can_remove_a_limit_leaves_the_result_open(text, plan_code, protect_code):
+    write_files(
+        {
+            "sync.yaml": text,
+            "web/kustomization.yaml": "resources: [web.yaml]",
+            "web/web.yaml": deployment("1Gi"),
+            "removal/kustomization.yaml": component(REMOVAL),
+            "label/kustomization.yaml": component(LABEL),
+        }
+    )
+
+    assert (plan(".").code, protect().code) == (plan_code, protect_code)
+
+
+@pytest.mark.parametrize(
+    ("text", "passes"),
+    [
+        (release({"resources": {"limits": None}}), False),
+        (release({"resources": {"limits": {"cpu": None}}}), True),
+        (argo(path="web", helm={"values": "resources:\n  limits: null"}), False),
+        (
+            argo(path="web", helm={"parameters": [{"name": "resources.limits", "value": "null"}]}),
+            False,
+        ),
+    ],
+)
+def test_values_that_remove_the_limit_of_a_local_chart_do_not_pass(text, passes):
+    write_files(
+        {
+            "sync.yaml": text,
+            "web/Chart.yaml": CHART,
+            "web/values.yaml": "resources: {limits: {memory: 1Gi}}",
+            "web/templates/web.yaml": deployment(None).replace(
+                "{}", "{{ toJson .Values.resources }}"
+            ),
+        }
+    )
+
+    assert (protect().code == 0) == passes

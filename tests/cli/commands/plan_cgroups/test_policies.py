@@ -1,0 +1,113 @@
+"""Tests for the LimitRanges and quotas that restrict a namespace's pods."""
+
+import json
+
+import pytest
+
+from tests.support.repositories import plan, write_files
+
+
+pytestmark = pytest.mark.usefixtures("work_tree")
+
+SMALL = {"limits": [{"type": "Container", "max": {"memory": "1Gi"}}]}
+SMALL_QUOTA = {"hard": {"limits.memory": "1Gi"}}
+
+
+def manifest(kind, spec, namespace="shop", version="v1", name="web"):
+    metadata = {"name": name, "namespace": namespace}
+    return json.dumps({"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec})
+
+
+def pod(namespace="shop", **spec):
+    """Return a pod with a request and a limit of 2Gi."""
+    container = {"name": "app", "image": "app", "resources": {"limits": {"memory": "2Gi"}}}
+    return manifest("Pod", {"containers": [container], **spec}, namespace)
+
+
+def for_priority(operator, *values):
+    expression = {"scopeName": "PriorityClass", "operator": operator, "values": values}
+    return {**SMALL_QUOTA, "scopeSelector": {"matchExpressions": [expression]}}
+
+
+def outcome():
+    result = plan(".")
+    return result.code, [item["code"] for item in result.json["findings"]]
+
+
+REJECTED = (1, ["invalid-workload"])
+ACCEPTED = (0, [])
+
+
+@pytest.mark.parametrize(
+    ("quota", "spec", "expected"),
+    [
+        ({"hard": {"memory": "1Gi"}}, {}, REJECTED),
+        ({"hard": {"memory": "2Gi", "limits.memory": "2Gi", "pods": 1}}, {}, ACCEPTED),
+        ({**SMALL_QUOTA, "scopes": ["NotTerminating", "NotBestEffort"]}, {}, REJECTED),
+        ({**SMALL_QUOTA, "scopes": ["Terminating"]}, {}, ACCEPTED),
+        ({**SMALL_QUOTA, "scopes": ["Terminating"]}, {"activeDeadlineSeconds": 9}, REJECTED),
+        (for_priority("In", "low"), {"priorityClassName": "low"}, REJECTED),
+        (for_priority("In", "low"), {}, ACCEPTED),
+        (for_priority("NotIn", "high"), {}, REJECTED),
+        (for_priority("Exists"), {}, ACCEPTED),
+    ],
+)
+def test_quota_rejects_a_pod_in_its_scope_that_exceeds_it(quota, spec, expected):
+    write_files({"quota.yaml": manifest("ResourceQuota", quota), "pod.yaml": pod(**spec)})
+
+    assert outcome() == expected
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize(
+    ("namespace", "expected"),
+    [("shop", (3, ["not-checked"])), ("other", ACCEPTED), ("", ACCEPTED)],
+)
+def test_quota_of_another_target_is_a_doubt_only_in_the_pods_namespace(namespace, expected):
+    write_files(
+        {
+            "quota.yaml": manifest("ResourceQuota", SMALL_QUOTA, namespace),
+            "web/kustomization.yaml": "resources: [pod.yaml]",
+            "web/pod.yaml": pod(),
+        }
+    )
+
+    assert outcome() == expected
+
+
+@pytest.mark.parametrize(
+    "items",
+    [
+        [{"type": "Container", "min": {"memory": "2Gi"}, "max": {"memory": "1Gi"}}],
+        [{"type": "Container", "min": {"memory": "2Gi"}, "defaultRequest": {"memory": "1Gi"}}],
+        [{"type": "Container", "default": {"cpu": 2}, "max": {"cpu": 1}}],
+        [{"type": "Container", "maxLimitRequestRatio": {"memory": "500m"}}],
+        [{"type": "Pod", "default": {"memory": "1Gi"}}],
+        SMALL["limits"] * 2,
+    ],
+)
+def test_limit_range_that_the_api_server_rejects_fails(items):
+    limits = manifest("LimitRange", {"limits": items})
+    write_files({"limits.yaml": limits, "pod.yaml": pod("other")})
+
+    assert outcome() == REJECTED
+
+
+@pytest.mark.parametrize(
+    ("path", "file", "expected"),
+    [
+        ("a", "a/apps/pod.yaml", REJECTED),
+        ("a", "b/pod.yaml", ACCEPTED),
+        ("{{path}}", "a/policy/more/pod.yaml", REJECTED),
+        ("{{path}}", "b/pod.yaml", ACCEPTED),
+    ],
+)
+def test_limit_range_without_a_namespace_stays_in_its_deployed_folder(path, file, expected):
+    application = manifest("Application", {"source": {"path": path}}, "argo", "argoproj.io/v1")
+    limits = manifest("LimitRange", SMALL, "")
+    write_files({"app.yaml": application, "a/policy/limits.yaml": limits, file: pod("")})
+
+    assert outcome() == expected
+    skipped = [item["check"] for item in plan(".").json["skippedChecks"]]
+    assert ("limit-ranges" in skipped) == (expected == ACCEPTED)
