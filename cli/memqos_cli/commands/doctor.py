@@ -102,7 +102,7 @@ def command(
     )
     if not diagnosis.report.is_conclusive:  # An area keeps its error to itself.
         kills = next(area for area in diagnosis.areas if area.name is AreaName.OOM_KILLS)
-        logs = [] if kills.report.is_conclusive else [kernel_log]  # Recognizing reads it whole.
+        logs = [kernel_log] if kills.report.unchecked else []  # Recognizing reads it whole.
         refuse_wrong_files(click.get_current_context(), [*logs, *kubelet_config])
     if output.format == "text" and not output.verbose:
         diagnosis = summarize_deleted_pods(diagnosis)

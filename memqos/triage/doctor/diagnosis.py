@@ -91,7 +91,9 @@ def _merge_deleted_pod_kills(area: Area) -> Area:
     gone: list[Finding] = []
     others: list[Finding] = []
     for finding in expand_findings(area.report.findings):
-        (gone if finding.evidence.get("change") == "pod-gone" else others).append(finding)
+        # An open finding stays apart, because its message says what settles it.
+        is_gone = finding.evidence.get("change") == "pod-gone" and not finding.is_open
+        (gone if is_gone else others).append(finding)
     if not gone:
         return area
     merged = [evolve(item, cause=("", "pod-gone")) for item in (_deleted_pods(gone), *gone)]

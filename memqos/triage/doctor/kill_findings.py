@@ -15,7 +15,7 @@ from attrs import evolve
 
 from memqos.base.wording import counted
 from memqos.memory_qos.audit.headroom.shortage import missing_threshold
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
 from memqos.reporting.rules import memory_qos as rules
 from memqos.triage.doctor.areas import as_warning, findings_of
 from memqos.triage.doctor.kill_times import RECENT_SECONDS, ReadTime, is_recent
@@ -134,7 +134,7 @@ def _leave_open_if_undated(
     finding: Finding, group: _DatedGroup, node_log: NodeLog, read_time: ReadTime
 ) -> Finding:
     """Leave the result open if a kill may be recent, and would then be an error."""
-    if is_recent(group.age) or (group.change and group.change.severity < Severity.ERROR):
+    if is_recent(group.age) or (group.change and not group.change.may_hide_series(group.kills)):
         return finding
     for kill in reversed(group.kills.events):
         if step := node_log.step_to_date(kill, read_time):

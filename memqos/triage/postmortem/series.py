@@ -15,7 +15,7 @@ from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 
 
-_MIN_SERIES_PODS = 3
+MIN_SERIES_PODS = 3
 # A series is over after this multiple of its longest gap.
 _QUIET_GAPS = 3
 _Kill = TypeVar("_Kill", bound=Incident)
@@ -112,7 +112,7 @@ def _ongoing_series(
 ) -> Series | None:
     gaps = _gaps(ages_by_pod.values(), max_seconds)
     pod_count = len(gaps) + 1
-    if pod_count < _MIN_SERIES_PODS:
+    if pod_count < MIN_SERIES_PODS:
         return None
     quiet_seconds = min(_QUIET_GAPS * max(gaps), max_seconds)
     last_pod = min(ages_by_pod, key=lambda pod: min(ages_by_pod[pod]))
@@ -134,7 +134,7 @@ def _gaps(ages_by_pod: Iterable[list[float]], max_seconds: float) -> list[float]
     last_kill_age, longest = min(oldest), 0.0
     for ages in others:
         gap = last_kill_age - max(ages)  # until this pod's first kill
-        is_established = len(gaps) + 1 >= _MIN_SERIES_PODS
+        is_established = len(gaps) + 1 >= MIN_SERIES_PODS
         if is_established and gap > max(_QUIET_GAPS * longest, max_seconds):
             gaps, longest = [], 0.0
         elif gap > 0:

@@ -402,6 +402,17 @@ def test_kill_without_a_time_zone_is_open_unless_it_is_old_in_every_zone(
     assert run(node, "--kernel-log", log).code == code
 
 
+def test_kills_without_a_time_zone_in_three_deleted_pods_may_be_recurring(tmp_path: Path) -> None:
+    case, log = CASES / "doctor/kills-recur-in-deleted-pods", tmp_path / "dmesg.txt"
+    text = (case / "cron-dmesg.txt").read_text()
+    log.write_text(re.sub(r"\[ *\d+\.\d{6}\]", "[Thu Jan  1 00:00:00 2099]", text))
+
+    result = run(case / "cron.tar.gz", "--kernel-log", log)
+
+    assert result.code == 3
+    assert result.json["findings"][0]["evidence"]["change"] == "pod-gone"
+
+
 TALOS_EXIT = CASES / "doctor/exit-137-on-talos"
 CHILD_KILL = CASES / "explain-oom/oomkilled-with-exit-143"
 

@@ -37,7 +37,7 @@ _ACTION_TABLE = re.compile(r" runtime +OOMAction +[0-9]")
 _KILL_NOTICE = re.compile(
     r"OOMKilled\b(?!\"?: *false)|System OOM encountered|Created an OOM event|Got sys oom event"
     r"|TaskOOM\b|/tasks/oom\b|container oom [0-9a-f]{12}|by the OOM killer|result 'oom-kill'"
-    rf"|Container killed due to memory|{_RUNTIME_NOTICE.pattern}"
+    rf"|Warning +PodOOMKilling|Container killed due to memory|{_RUNTIME_NOTICE.pattern}"
 )
 # `exit code 137`, `"exitCode": 137` or `containerExitCode=137`
 _EXIT_137 = re.compile(r"[Ee]xit[ _]?(?:[Cc]ode|status)\"?[:= ] *137\b")

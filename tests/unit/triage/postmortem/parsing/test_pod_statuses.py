@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from memqos import explain_oom
+from memqos.errors import InputError
 from memqos.manifests.clients import as_documents
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Entry, ReadOptions, read_manifests
@@ -137,6 +138,20 @@ def test_record_of_another_node_in_the_log_hides_no_notice_of_a_kill(reason: str
 
     assert explain_text(journal("node") + pods).report.status() == "OK"
     assert explain_text(journal("node") + notice + pods).report.status() == "UNKNOWN"
+
+
+def test_row_of_a_vendors_event_beside_a_quiet_log_is_refused() -> None:
+    with pytest.raises(InputError):
+        explain_text(
+            journal("node") + "2m   Warning   PodOOMKilling   node/node   pod was killed\n"
+        )
+
+
+def test_kernel_log_that_lacks_a_kill_is_not_asked_for_again() -> None:
+    report = explain(journal("node"), [killed_pod("web")]).report
+
+    assert "memory-breakdown" not in [item.check for item in report.skipped]
+    assert (report.status(), len(report.notes)) == ("FAIL", 1)
 
 
 def test_warning_of_another_component_does_not_hide_a_kill_in_the_pod_list() -> None:
