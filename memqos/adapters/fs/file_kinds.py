@@ -41,6 +41,7 @@ _MARKERS = ("Chart.yaml", *KUSTOMIZATIONS)
 _CREATED = re.compile(rb'\b(?:uid|phase|containerStatuses)"?:')
 _KIND = re.compile(rb"""\bkind"?: {0,9}["']?(\w{1,63})""")  # kind: Pod, or "kind": "Pod"
 _TOP_LEVEL_KIND = re.compile(rb"(?m)^" + _KIND.pattern)
+_JSON_OBJECT = re.compile(rb'\s*\{\s*"apiVersion"')
 _CONTAINERS = re.compile(rb'\bcontainers"?:')
 # The line prefix of a kernel log, or the message of an OOM kill.
 _KERNEL_LINE = re.compile(
@@ -91,7 +92,8 @@ def _recognize_content(start: bytes, pieces: Iterator[bytes], name: str) -> tupl
     """Recognize an input by its start. Only a log of kubelet takes all of its pieces."""
     head = start[:HEAD_BYTES]
     kinds = _recognize_text(head, name)
-    if _TOP_LEVEL_KIND.search(head):  # A comment in a YAML file can quote kubelet's error.
+    # A comment in a YAML file can quote kubelet's error.
+    if _TOP_LEVEL_KIND.search(head) or _JSON_OBJECT.match(head):
         return kinds
     log = shorten_log(decode_log_pieces(pieces, name), lines_about_starts)
     if shows_failed_start(log):
