@@ -30,6 +30,7 @@ from tests.benchmarks._large_inputs import (
     make_kubelet_journal,
     make_mixed_journal,
     make_node_journal,
+    make_pod_list,
     with_prefix,
 )
 from tests.benchmarks.timing import Command, compare, format_ratios, measure
@@ -249,6 +250,7 @@ def print_peaks_for_long_logs(selected: str) -> None:
             as_k0s(make_kubelet_journal(size * 48 // 100)),
             with_validate,
         ),
+        "a pod list": (make_pod_list(size // 12_300), explain),
         "a crash loop": (make_crash_loop(size), with_validate),
         "a crash loop as JSON": (as_json(make_crash_loop(size * 44 // 100)), with_validate),
     }

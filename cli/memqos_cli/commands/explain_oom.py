@@ -15,6 +15,7 @@ from memqos.placement.site import site_of
 from memqos.reporting.findings import Report
 from memqos.reporting.rules.postmortem import CAUSES
 from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
+from memqos.triage.postmortem.parsing.long_pod_lists import without_quiet_pods
 from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills
 from memqos.triage.postmortem.report import FAILED_START, explain_text
 from memqos_cli.options.common import (
@@ -70,8 +71,7 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
         node = KnownNode(site=site_of(None, read_distribution(Host())))
     else:
         node = UNKNOWN_NODE  # The log can be that of another machine.
-        with explaining_argument():
-            content = shorten_log(read_log(log), lines_about_kills)
+        content = _read_argument(log)
         subject = "standard input" if log == "-" else log
     pods, pod_objects = load_pods(filenames, keep_objects=True, or_events=True)
     try:
@@ -80,6 +80,14 @@ def command(log: str | None, filenames: tuple[str, ...], output: Output) -> None
         raise error.locate(source=log) from None
     analysis = evolve(analysis, report=_with_startup_hint(analysis.report, log))
     finish(analysis, output, lambda: analysis_screen(analysis, log, output, subject=subject))
+
+
+def _read_argument(log: str) -> ShortLog:
+    try:
+        with explaining_argument():
+            return shorten_log(without_quiet_pods(read_log(log)), lines_about_kills)
+    except InputError as error:
+        raise error.locate(source=log) from None
 
 
 def _with_startup_hint(report: Report, log: str) -> Report:

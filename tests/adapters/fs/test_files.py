@@ -239,7 +239,7 @@ def test_limits_of_a_log_apply_to_all_pieces_together(
     log = tmp_path / "log"
     log.write_text("line\n" * 4)
     monkeypatch.setattr(files, "_PIECE_BYTES", 4)
-    for name, limit in (("MAX_LOG_BYTES", 20), ("_MAX_LOG_LINES", 4)):
+    for name, limit in (("MAX_LOG_BYTES", 20), ("_MAX_STREAMED_LINES", 4)):
         monkeypatch.setattr(files, name, limit - 1)
         with pytest.raises(HostIOError, match=f"more than {limit - 1} "):
             list(files.read_log(str(log)))

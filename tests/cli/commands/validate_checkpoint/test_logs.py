@@ -135,7 +135,7 @@ def test_refusal_of_a_long_log_says_what_to_pass(
 ) -> None:
     for module in (files, file_kinds, named_input, state_files):
         monkeypatch.setattr(module, "MAX_LOG_BYTES", 1000)
-    monkeypatch.setattr(files, "_MAX_LOG_LINES", 2)
+    monkeypatch.setattr(files, "_MAX_STREAMED_LINES", 2)
     data = f"{HEADER}a\n".encode() * (3 if form == "lines" else 100)
     log = tmp_path / "log"
     log.write_bytes(gzip.compress(data) if form == "gzip" else data)
