@@ -280,3 +280,11 @@ def test_split_string_hides_the_same_lines_in_a_mixed_journal(between: str) -> N
 
     assert_same_in_pieces(text)
     assert isinstance(outcome(parse_log, text), parser.ParsedLog) is bool(between)
+
+
+def test_log_is_refused_only_for_the_lines_that_remain(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(long_logs, "_MAX_KEPT_LINES", 10)
+
+    assert shorten(noise(KERNEL, [0] * 100)).count("Link") == 4
+    with pytest.raises(InputError, match="more than 10 lines"):
+        shorten(noise("", [0] * 100))

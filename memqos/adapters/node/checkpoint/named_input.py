@@ -7,6 +7,8 @@ it is read.
 from __future__ import annotations
 
 import os
+import re
+from collections.abc import Iterable
 from itertools import chain
 
 from memqos.adapters.fs.files import (
@@ -24,9 +26,14 @@ from memqos.adapters.node.checkpoint.state_files import (
     has_checkpoint_name,
     read_named_checkpoint,
 )
+from memqos.errors import InputError
 from memqos.formats.long_logs import ShortLog, shorten_log
 from memqos.memory_manager.log_parsing.wanted_lines import lines_about_starts
 from memqos.memory_manager.reports.kubelet_log import SEARCHED_BYTES, is_kubelet_log
+
+
+# The start of an archive or of Kubernetes objects. A log can have zeros later, after a crash.
+_OTHER_START = re.compile(rb'\0|\bapiVersion"?:')
 
 
 def read_checkpoint_or_log(host: Host, path: str) -> tuple[CheckpointFile, ShortLog | None]:
@@ -36,7 +43,7 @@ def read_checkpoint_or_log(host: Host, path: str) -> tuple[CheckpointFile, Short
         pieces = read_pieces(path, MAX_LOG_BYTES)
         head = next(pieces, b"") if path == "-" or os.path.isfile(path) else b""
         if is_plain(head) and _is_log(head, path):
-            log = shorten_log(decode_log_pieces(chain([head], pieces), name), lines_about_starts)
+            log = _shorten(decode_log_pieces(chain([head], pieces), name), name)
             return CheckpointFile(head, name, writable_path=None), log
 
         if path == "-":  # A pipe cannot be read again.
@@ -46,14 +53,20 @@ def read_checkpoint_or_log(host: Host, path: str) -> tuple[CheckpointFile, Short
             file = read_named_checkpoint(host, path)
 
     if file.data and _is_log(file.data, path):  # The log was compressed, or in UTF-16.
-        return file, shorten_log([decode_log(file.data, name)], lines_about_starts)
+        return file, _shorten([decode_log(file.data, name)], name)
     return file, None
+
+
+def _shorten(pieces: Iterable[str], name: str) -> ShortLog:
+    try:
+        return shorten_log(pieces, lines_about_starts)
+    except InputError as error:
+        raise error.locate(source=name) from None
 
 
 def _is_log(data: bytes, path: str) -> bool:
     """Return whether an input is a log. In that of a whole boot, kubelet's lines can come late."""
     head = data[:SEARCHED_BYTES]
-    # An archive has a NUL in its first bytes. A log can have some where the node crashed.
-    is_long_text = len(data) > len(head) and b"\0" not in head[:512]
+    is_long_text = len(data) > len(head) and not _OTHER_START.search(head[:512])
     may_be_checkpoint = has_checkpoint_name(path) or b"policyName" in head
     return is_kubelet_log(head) or (is_long_text and not may_be_checkpoint)

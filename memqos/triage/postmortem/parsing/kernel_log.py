@@ -84,7 +84,7 @@ class KernelLogParser:
         if not line.may_be_kernel:
             return False
         self._reports.line, self._reports.position = line, position
-        text = line.text.strip()
+        text = line.text.strip().replace("\t", " ")  # An editor can put tabs into the tables.
         for pattern, handler in self._handlers:
             if match := pattern.match(text):
                 handler(match)

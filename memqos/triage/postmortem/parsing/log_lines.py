@@ -59,7 +59,7 @@ _CLOCK = r"[0-9]{2}:[0-9]{2}:[0-9]{2}(?:[.,][0-9]{1,9})?"
 # `2026-12-17T12:00:00.123456+00:00`
 _ISO_TIME = rf"[0-9]{{4}}[-/][0-9]{{2}}[-/][0-9]{{2}}[T ]{_CLOCK}(?:Z|[+-][0-9:]{{2,5}})?"
 #: `Dec 17 12:00:00`, in any language.
-SYSLOG_TIME = rf"\w[\w.]{{1,5}} +[0-9]{{1,2}} {_CLOCK}"
+SYSLOG_TIME = rf"\w[\w.]{{1,5}}[ \t]+[0-9]{{1,2}} {_CLOCK}"
 _DMESG_TIME = (
     r"[0-9]{1,12}\.[0-9]{1,9}"  # seconds since boot: `123.456789`
     r"|[\w. ]{3,20} [0-9:]{8} (?:[A-Z]{3,5} )?[0-9]{4}"  # dmesg -T: `Thu Dec 17 12:00:00 2026`
@@ -86,12 +86,18 @@ _DECORATION = re.compile(
 # also looks like the name of one.
 _DMESG_PREFIX = re.compile(
     rf"(?:(?P<node>{HOST}): +)??{_FACILITY}"
-    rf"(?:\[ *)?(?P<when>{_DMESG_TIME})"  # The opening bracket is often lost in a copy.
+    rf"(?:\[\s*)?(?P<when>{_DMESG_TIME})"  # The opening bracket is often lost in a copy.
     r"(?: <[^>]{1,20}>)?\]:? ?"  # dmesg -d adds the time since the last line: ` <    0.000004>`
     r"(?:\[ *[TC][0-9]+\] ?)?"  # the thread or the CPU: `[ T7] `
 )
 # A time without brackets: `Dec 17 12:00:00 `.
 _JOURNAL_PREFIX = re.compile(rf"(?:(?P<node>{HOST}): )??{_FACILITY}(?P<when>{_JOURNAL_TIME})\s")
+# dmesg -t can still print the facility (-x), and the time since the last line (-d):
+# `kern  :warn  : [<    0.000004>] `. Both parts are optional.
+_TIMELESS_PREFIX = re.compile(
+    r"(?:(?P<facility>[a-z0-9]{3,8}) *:(?:emerg|alert|crit|err|warn|notice|info|debug) *: )?"
+    r"(?:\[< *[0-9]+\.[0-9]{6}>\] )?"
+)
 # `10.0.0.1: kern: warning: [2026-01-12T20:27:31.9Z]: `
 _TALOS_PREFIX = re.compile(rf"(?:{HOST}:)? *[a-z]{{3,8}}: +[a-z]{{3,7}}: \[{_ISO_TIME}\]: ")
 # `Mar 11 08:14:07 w7 kernel: [1.5] `, or only its space or its uptime.
@@ -152,8 +158,8 @@ def _parse_kmsg_line(prefix: re.Match[str], number: int) -> LogLine:
 def _split_time_prefix(line: str) -> tuple[str, str, str, str]:
     """Return the node, time and program that a line shows up to its timestamp, and the rest."""
     dmesg_prefix = _DMESG_PREFIX.match(line)
-    prefix = dmesg_prefix or _JOURNAL_PREFIX.match(line)
-    if prefix is None:
+    prefix = dmesg_prefix or _JOURNAL_PREFIX.match(line) or _TIMELESS_PREFIX.match(line)
+    if not prefix or not prefix[0]:
         return "", "", "", line
 
     rest = line[prefix.end() :]
@@ -165,7 +171,8 @@ def _split_time_prefix(line: str) -> tuple[str, str, str, str]:
         program = USERSPACE
     else:
         program = ""
-    return prefix["node"] or "", prefix["when"], program, rest
+    parts = prefix.groupdict()
+    return parts.get("node") or "", parts.get("when", ""), program, rest
 
 
 def strip_syslog_prefix(text: str) -> str:

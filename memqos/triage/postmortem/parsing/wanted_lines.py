@@ -23,7 +23,7 @@ from memqos.triage.postmortem.parsing.log_period import CLOCK_MESSAGE
 _WORDS = (
     "OOM(?!Score)",
     "oom(?!_score)",
-    "K(?:ill(?!ing)|(?<=SIGK)ILL|B +[0-9]+KB)",  # The last is a row of slab caches.
+    r"K(?:ill(?!ing)|(?<=SIGK)ILL|B[ \t]+[0-9]+KB)",  # The last is a row of slab caches.
     "emory(?:Pressure|Error|(?<=HasInsufficientMemory)|(?<=out of memory)|(?<=due to memory))",
     "vict(?:(?!ion)|ion manager: pods ranked)",
     "was low on",
@@ -38,7 +38,7 @@ _HANDLER_START = (
 # How the parts of an OOM report start, and the messages with the kernel's version.
 _REPORT_START = (
     r"Mem|memory[:+]|mem_cgroup_|swap:|kmem:|Free swap|Total swap|Node |Task|Out of|Kernel panic"
-    r"|sysrq:|.{0,16}: (?:page allocation |[0-9]+\*)|\[[ 0-9<p]|[0-9]|CPU: |Linux version"
+    r"|sysrq:|.{0,16}: (?:page allocation |[0-9]+\*)|\[[ \t0-9<p]|[0-9]|CPU: |Linux version"
     r"|active_|inactive_|anon |cache |file|free:|kernel|mapped:|pagetables |percpu |sec_|shmem "
     r"|slab|sock |total_"
 )
