@@ -42,12 +42,15 @@ def is_object(value: object) -> bool:
 def to_documents(manifests: object, name: str) -> Iterable[Document]:
     """Convert the `ManifestInput` argument called `name`. The result shares no data with it.
 
+    The output of Helm may repeat keys, so check `Document.repeated_keys`.
+
     Raises:
         TypeError: The argument or one of its items has the wrong type.
         InputError: The text is malformed.
     """
     if isinstance(manifests, str):
-        return parse_documents(manifests.encode("utf-8", "replace"), name, hint=FORMAT_HINT)
+        data = manifests.encode("utf-8", "replace")
+        return parse_documents(data, name, hint=FORMAT_HINT, helm_may_repeat=True)
     if is_object(manifests):
         manifests = [manifests]
     if isinstance(manifests, bytes) or not isinstance(manifests, Iterable):

@@ -32,6 +32,14 @@ _UNCLEAR_LINES = {
     r"\n---(?:#|[^\S \t\r\n])": "expected a space or a line break after '---'",
     r"\n\ufeff": "the line starts with a byte order mark; remove it",
 }
+# A comment, or a quoted string such as "{{ .host }}". An action with quotes of its own ends the
+# string early, so "{{ include "name" . }}" does not match.
+_QUOTED_TEXT = r"""(?<![^\s\[,])(?:(["'])(?:\{\{(?:(?!\1)[^}\n])*\}\}|(?!\1|\{\{).)*\1|#.*)"""
+
+
+def without_quoted_text(text: str) -> str:
+    """Remove the comments and quoted strings of YAML, in which braces cause no syntax error."""
+    return re.sub(_QUOTED_TEXT, "", text)
 
 
 class Stream(Protocol):
@@ -58,7 +66,8 @@ class TextStream:
         """Return the next chunk of text. PyYAML allows it to exceed the requested size."""
         text = self._lookahead or self._decode_chunk()
         self._lookahead = ""
-        self.has_template_syntax |= "{{" in text
+        if "{{" in text and not self.has_template_syntax:
+            self.has_template_syntax = "{{" in without_quoted_text(text)
         checked = self._check_separators(text)
         if text and not checked:  # It was only a byte order mark.
             return self.read(size)

@@ -17,6 +17,7 @@ from memqos.formats.client_objects import (
 )
 from memqos.formats.documents import Document
 from memqos.formats.fields import is_field_name, member
+from memqos.manifests.chart import require_unique_fields_in
 from memqos.manifests.kinds import is_supported
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import iterate_objects
@@ -33,10 +34,11 @@ def as_documents(manifests: object, name: str) -> Iterable[Document]:
         TypeError: The argument or one of its items has the wrong type.
         InputError: The text is malformed, or a mapping has snake_case fields.
     """
-    documents = to_documents(manifests, name)
-    if not isinstance(manifests, str):
-        documents = list(documents)
-        for document in documents:
+    documents = list(to_documents(manifests, name))
+    for document in documents:
+        if isinstance(manifests, str):
+            require_unique_fields_in(document, name)
+        else:
             _require_camel_case(document.data, name)
     return documents
 

@@ -29,20 +29,47 @@ _MAX_REASON_LENGTH = 600
 # How the tools reject their input, as in "Error: execution error at (app/templates/db.yaml:1:3)".
 # Running out of memory is a "fatal error", and an unknown flag means that the tool is too old.
 _REJECTION = rb"(?m)^(?:[Ee]rror|panic): (?!unknown flag)"
+# The first line of a script that looks up its interpreter on PATH: #!/usr/bin/env bash
+_NEEDS_PATH = rb"#! *(?:/usr)?/bin/env\s"
+# A shell exits with one of these if it cannot find or run a command.
+_COMMAND_NOT_RUN = (126, 127)
 
 
 def find_tool(*names: str) -> str:
     """Return the absolute path of the first of several programs that is on PATH.
 
+    A version manager's shim that starts with ``#!/usr/bin/env`` cannot run without a PATH, so the
+    search continues after it.
+
     Raises:
         MissingDependencyError: None of them is.
     """
     # A relative entry would find a program in the repository.
-    path = os.pathsep.join(filter(os.path.isabs, os.get_exec_path()))
-    for name in names:
-        if program := shutil.which(name, path=path):
+    directories = list(filter(os.path.isabs, os.get_exec_path()))
+    found = (shutil.which(name, path=directory) for name in names for directory in directories)
+    shims = []
+    for program in filter(None, found):
+        if not _starts_with(program, _NEEDS_PATH):
             return program
+        shims.append(program)
+    if shims:
+        raise MissingDependencyError(_describe_wrapper(shims[0]))
     raise MissingDependencyError(f"{' or '.join(names)} is not on PATH; install it")
+
+
+def _starts_with(program: str, pattern: bytes) -> bool:
+    with suppress(OSError), open(program, "rb") as file:  # It can be executable, but unreadable.
+        return re.match(pattern, file.read(64)) is not None
+    return False
+
+
+def _describe_wrapper(program: str) -> str:
+    name = os.path.basename(program)
+    return (
+        f"{program} is a wrapper script, which cannot run in the empty environment that memqos "
+        f"gives it; put the directory of the real {name} first on PATH ('asdf which {name}' or "
+        f"'mise which {name}' shows where it is)"
+    )
 
 
 def run_tool(argv: Sequence[str], scratch: str, stop: Event, *, noise: str = "") -> bytes:
@@ -85,6 +112,8 @@ def run_tool(argv: Sequence[str], scratch: str, stop: Event, *, noise: str = "")
             output, errors = _communicate(process, name, stop)
         finally:
             process.kill()
+    if process.returncode in _COMMAND_NOT_RUN and _starts_with(argv[0], b"#!"):
+        raise MissingDependencyError(_describe_wrapper(argv[0]))
     if process.returncode:
         reason = _reason(errors, noise) or f"status {process.returncode}"
         if process.returncode > 0 and re.search(_REJECTION, errors):

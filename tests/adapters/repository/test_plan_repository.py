@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos import NodeFacts, Status
+from memqos import NodeFacts, Status, plan_cgroups
 from memqos.adapters import PlanOptions, plan_repository
 from memqos.errors import InputError
 from tests.support.program import memqos
@@ -81,3 +81,19 @@ def test_refused_baseline_names_what_it_cannot_accept():
     assert result.code == 3
     assert "twice.yaml" in result.err
     assert not Path("accepted.json").exists()
+
+
+@pytest.mark.parametrize("start", ["", "# Generated.\n", "Pulled: a/b:1\nDigest: sha256:0\n"])
+def test_every_route_lets_helm_repeat_a_label_but_not_a_limit(start):
+    output = f"{start}---\n# Source: db/templates/pod.yaml{POD}"
+    label = output.replace("{name: db}", "{name: db, labels: {a: b, a: b}}")
+    limit = output.replace("memory: 8Gi", "memory: 512m, memory: 8Gi")
+
+    Path("db.yaml").write_text(label)
+    plans = [plan_cgroups(None, pods=label), *(plan_repository(p).plan for p in (".", "db.yaml"))]
+    assert [(len(plan.pods), plan.report.status()) for plan in plans] == [(1, Status.OK)] * 3
+
+    Path("db.yaml").write_text(limit)
+    assert plan_repository(".").status is Status.UNKNOWN
+    with pytest.raises(InputError, match="duplicate key"):
+        plan_cgroups(None, pods=limit)

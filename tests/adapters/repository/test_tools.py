@@ -45,3 +45,28 @@ def test_program_in_the_repository_is_not_found(
 
     with pytest.raises(MissingDependencyError):
         tools.find_tool("helm")
+
+
+def install_helm(directory, script):
+    directory.mkdir()
+    (directory / "helm").write_text(script)
+    (directory / "helm").chmod(0o755)
+    return str(directory)
+
+
+def test_shim_gives_way_to_the_next_program(tmp_path, monkeypatch):
+    shims = install_helm(tmp_path / "shims", "#!/usr/bin/env bash\n")
+    programs = install_helm(tmp_path / "bin", "#!/bin/sh\n")
+
+    monkeypatch.setenv("PATH", f"{shims}:{programs}")
+    assert tools.find_tool("helm") == f"{programs}/helm"
+    monkeypatch.setenv("PATH", shims)
+    with pytest.raises(MissingDependencyError, match="wrapper"):
+        tools.find_tool("helm")
+
+
+def test_wrapper_that_needs_the_path_is_named_as_the_cause(tmp_path):
+    shims = install_helm(tmp_path / "shims", "#!/bin/sh\nexec asdf exec helm\n")
+
+    with pytest.raises(MissingDependencyError, match="wrapper"):
+        tools.run_tool([f"{shims}/helm"], str(tmp_path), Event())
