@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 
 import click
@@ -23,9 +24,21 @@ def usage_text(error: click.UsageError) -> str:
         return _explain_unknown_option(error.option_name, error.ctx)
     if error.ctx and text.startswith("Got unexpected extra argument"):
         extra = text.partition("(")[2].removesuffix(")").split()
-        hint = suggest_command(extra) or argument_hint(error.ctx)
+        hint = _several_logs_hint(error.ctx, extra) or suggest_command(extra)
+        hint = hint or argument_hint(error.ctx)
         return f"{text}. {hint}".removesuffix(". ")
     return _suggest_choice(text).removesuffix(".")
+
+
+def _several_logs_hint(ctx: click.Context, extra: list[str]) -> str:
+    """Say how to pass a second file to a command that takes one LOG. Otherwise, return ""."""
+    takes_log = any(param.human_readable_name == "LOG" for param in ctx.command.params)
+    if not takes_log or not all(map(os.path.isfile, extra)):
+        return ""
+    return (
+        f"To read several logs, join them, as in 'cat kernel.log kubelet.log | {ctx.command_path} "
+        "-'. Pass pods and Events with -f"
+    )
 
 
 def _suggest_choice(message: str) -> str:

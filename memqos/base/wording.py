@@ -17,6 +17,11 @@ def counted(number: int, noun: str) -> str:
     return f"{number:,} {noun}{suffix}"
 
 
+def quote_command(command: str) -> str:
+    """Put a command in quotation marks that differ from those around any of its arguments."""
+    return f'"{command}"' if "'" in command else f"'{command}'"
+
+
 def sentence(text: str) -> str:
     """Format text as a sentence that starts with a capital letter and ends with punctuation.
 

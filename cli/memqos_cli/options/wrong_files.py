@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 import click
 
+from memqos.base.wording import quote_command
 from memqos.errors import (
     FileKind,
     HostIOError,
@@ -200,21 +201,21 @@ def _place_hint(ctx: click.Context, kind: FileKind, name: str | None) -> str:
     hint = f"pass it with {param.opts[0]}"
     # plan-cgroups would only suggest itself, with the same option.
     if _PLACES[kind].is_useful_alone and ctx.info_name != "plan-cgroups":
-        hint += f", or run '{_command_line(kind, name)}'"
+        hint += f", or run {_quoted_command(kind, name)}"
     return hint
 
 
 def run_hint(kind: FileKind, name: str | None) -> str:
     """Say which command reads a file of this kind."""
-    return f"to check it, run '{_command_line(kind, name)}'"
+    return f"to check it, run {_quoted_command(kind, name)}"
 
 
-def _command_line(kind: FileKind, name: str | None) -> str:
+def _quoted_command(kind: FileKind, name: str | None) -> str:
     from memqos.adapters.fs.file_kinds import path_to_pass  # noqa: PLC0415 - slow
 
     # If the name is not a path, the content came from standard input.
     argument = shlex.quote(path_to_pass(name)) if name and os.path.lexists(name) else "-"
-    return f"memqos {_PLACES[kind].command} {argument}"
+    return quote_command(f"memqos {_PLACES[kind].command} {argument}")
 
 
 def _second_configz_message(ctx: click.Context, error: SecondConfigzError) -> str:

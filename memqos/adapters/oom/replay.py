@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from memqos.adapters.oom.reader import RecordingLimits, read_history
 from memqos.adapters.oom.recorder import rotated_path
+from memqos.base.wording import quote_command
 from memqos.errors import InputError
 from memqos.oom.config import OOMConfig
 from memqos.oom.recording import ReplayedSample, Sample
@@ -70,7 +71,7 @@ def _find_rotation(name: str) -> Note | None:
         return None
     command = f"{shlex.join(['cat', earlier, name])} > {shlex.quote(f'{name}.all')}"
     return Note(
-        f"the earlier samples in {earlier} were not checked. To include them, run '{command}' "
-        "and replay that file",
+        f"the earlier samples in {earlier} were not checked. To include them, run "
+        f"{quote_command(command)} and replay that file",
         is_essential=True,
     )

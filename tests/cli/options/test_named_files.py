@@ -179,3 +179,20 @@ def test_other_archive_is_not_taken_for_a_snapshot(tmp_path: Path) -> None:
 
     assert result.code == 3
     assert "snapshot" not in result.err.replace(str(tmp_path), "")
+
+
+def test_second_log_gets_the_command_that_joins_logs(tmp_path: Path) -> None:
+    log = tmp_path / "log"
+    log.write_text("[    1.000000] up\n")
+
+    result = memqos("explain-oom", log, log)
+
+    assert result.code == 2
+    assert "| memqos explain-oom -" in result.err
+
+
+def test_hint_keeps_the_quotes_around_a_file_name(tmp_path: Path) -> None:
+    log = tmp_path / "my log"
+    log.write_text("[    1.000000] up\n")
+
+    assert f"\"memqos explain-oom '{log}'\"" in memqos("validate-checkpoint", log).err
