@@ -45,9 +45,12 @@ class Kubectl:
 
     def connect(self) -> None:
         """Check the connection to the API server. A credential plugin may prompt the user."""
-        # Only this first call reads kuberc, because that file can also forbid a credential plugin.
-        # It avoids "get --raw", which drops the path of the server's URL before kubectl 1.34.
-        if self.run("api-versions", stderr=None, env=os.environ).returncode:
+        # Only this check reads kuberc, because that file can also forbid a credential plugin.
+        if self.run("get", "--raw=/version", stderr=None, env=os.environ).returncode == 0:
+            return
+        # Before kubectl 1.34, "get --raw" drops the path of the server's URL, so it can fail
+        # behind a gateway. "version" keeps the path, but does not say why a request was refused.
+        if self.run("version", "--output=json", env=os.environ).returncode:
             raise HostIOError("kubectl", "cannot connect to the cluster; check your kubeconfig")
 
     def get(self, *arguments: str) -> Any:

@@ -321,7 +321,7 @@ def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
     """
     pod = {"apiVersion": "v1", "kind": "Pod"} | pod_object("shop/web", "node-1", "1Gi", "2Gi")
     responses: dict[str, object] = {
-        "api-versions": b"v1",
+        "version": {},
         "node-1": {"apiVersion": "v1", "kind": "Node"} | node_object("node-1"),
         "configz": {"kubeletconfig": TIERED},
         "pods": {"kind": "List", "items": [pod]},
@@ -584,7 +584,7 @@ def test_quiet_hides_the_notes_of_the_plugin(
 @pytest.mark.parametrize(
     ("resource", "response"),
     [
-        ("api-versions", None),
+        ("version", None),
         ("configz", None),
         ("configz", b"<html>"),
         ("configz", {"kubeletconfig": {}}),

@@ -31,6 +31,7 @@ RESOURCES = [
 POD = {"kind": "Pod", "metadata": {"name": "reader", "uid": "1"}}
 #: The response for each last segment of a path. Any other is the name of the reader pod.
 RESPONSES: dict[str, Any] = {
+    "version": {"gitVersion": "v1.34.3"},
     "api": {"kind": "APIVersions", "versions": ["v1"]},
     "apis": {"kind": "APIGroupList", "groups": []},
     "v1": {"kind": "APIResourceList", "groupVersion": "v1", "resources": RESOURCES},
