@@ -40,6 +40,7 @@ from memqos.kubelet.sources.node.snapshot_records import (
     decode_overrides,
 )
 from memqos.kubelet.sources.settings.effective import effective_config
+from memqos.manifests.chart_values import find_references
 from memqos.manifests.clients import as_documents, as_node
 from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
 from memqos.manifests.node import parse_node
@@ -459,6 +460,21 @@ TARGETS = (
         files(
             "tests/data/manifests/*", "examples/ci/pods.yaml", "tests/data/inputs/memory-qos/pod*"
         ),
+    ),
+    Target(
+        "policies-and-deployers",
+        text(parse_manifests),
+        files(
+            "tests/data/reports/plan-cgroups/pod-above-resource-quota/all.yaml",
+            "examples/kubernetes/base/namespace.yaml",
+            "tests/data/reports/list-killable/*-removes-limit/*.yaml",
+            "tests/data/reports/plan-cgroups/cpu-typo-not-named/app.yaml",
+        ),
+    ),
+    Target(
+        "template-references",
+        text(lambda source: find_references([(source, False)])),
+        files("tests/data/reports/plan-cgroups/chart-adds-*/chart/templates/*"),
     ),
     Target("oom-config", parse_oom_config, files("tests/data/inputs/oom/config*")),
     Target("actions", parse_actions, files("tests/data/inputs/oom/oomactions.yaml")),
