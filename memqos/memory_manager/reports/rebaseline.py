@@ -58,6 +58,7 @@ class CheckpointRebaseline:
         report = self.validation.report + Report(notes=self.outcome.notes)
         # The repair rests on the drift alone, not on the verdict about kubelet's start.
         report = evolve(report, notes=(*report.notes, *report.unchecked), unchecked=())
+        report = report.select(lambda finding: not finding.leaves_open)
         if self.outcome.refusal is None:
             warnings = (evolve(item, severity=Severity.WARNING) for item in report.findings)
             return evolve(report, findings=warnings)

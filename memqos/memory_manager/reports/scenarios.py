@@ -92,6 +92,10 @@ def _scenario(inputs: ValidationInput) -> Scenario:
     if result.starts and start and start.is_uncertain:
         return Scenario(result, UnknownReason.EDITED_FLAGS)
     uncertainty = startup_uncertainty(inputs) or next(iter(result.unchecked), None)
-    if not result.starts or uncertainty is None:
-        return Scenario(result)
-    return Scenario(result, _REASONS.get(uncertainty.needs, UnknownReason.CONFIG))
+    if result.starts and uncertainty:
+        return Scenario(result, _REASONS.get(uncertainty.needs, UnknownReason.CONFIG))
+    # A pod cannot see every configuration, so it keeps the result for the checkpoint alone.
+    lacks_config = inputs.config is None and inputs.coverage.is_node
+    if result.starts and lacks_config and not inputs.coverage.is_pod_view:
+        return Scenario(result, UnknownReason.CONFIG)
+    return Scenario(result)

@@ -95,7 +95,7 @@ def with_unit_errors(result: ValidationResult, inputs: ValidationInput) -> Valid
 
     Call this after the remedy is chosen, because no setting or checkpoint corrects the unit.
     """
-    if not inputs.coverage.is_node or inputs.coverage.is_repair:
+    if not inputs.coverage.is_node:
         return result
     return evolve(result, other_failures=(*unit_errors(inputs.config), *result.other_failures))
 

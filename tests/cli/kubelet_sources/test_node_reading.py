@@ -237,7 +237,8 @@ def test_node_without_a_configuration_is_repaired_but_never_ok(tmp_path: Path) -
     assert memqos("validate-checkpoint", "--root", root).code == 3
     assert memqos("doctor", root, "-o", "json").json["areas"][0]["status"] == "UNKNOWN"
     metrics = memqos("validate-checkpoint", "--root", root, "-o", "prometheus").out
-    assert "\nmemqos_kubelet_starts 1" in metrics
+    assert "memqos_kubelet_starts" not in metrics
+    assert "memqos_numa_node_memory_drift_bytes" in metrics
 
 
 @pytest.mark.usefixtures("workstation")
