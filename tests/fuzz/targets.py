@@ -36,6 +36,7 @@ from memqos.kubelet.sources.flags.systemd import parse_unit
 from memqos.kubelet.sources.node.command_line import CommandLine, check_flags
 from memqos.kubelet.sources.node.snapshot_records import (
     decode_faults,
+    decode_file_gates,
     decode_next_start,
     decode_overrides,
 )
@@ -356,6 +357,11 @@ TARGETS = (
             '{"main": [{"file": "/a", "line": 3, "field": "port", "problem": "b", "fix": "c", '
             '"firstMinor": 34, "hidesSettings": false}]}'
         ),
+    ),
+    Target(
+        "file-gates",
+        lambda data: decode_file_gates(data, "record"),
+        words('{"fileGates": [{"MemoryManager": false}, {"MemoryQoS": true}]}'),
     ),
     Target(
         "edited-flag",

@@ -28,6 +28,8 @@ ROOT_DIR_RECORD = "memqos/kubelet-root-dir"
 OVERRIDES_RECORD = "memqos/kubelet-overrides.json"
 #: Why kubelet cannot decode its files, if it cannot.
 FAULTS_RECORD = "memqos/kubelet-faults.json"
+#: The feature gates of kubelet's files, if they differ from the merged ones.
+FILE_GATES_RECORD = "memqos/kubelet-file-gates.json"
 #: kubelet's `NextStart`.
 NEXT_START_RECORD = "memqos/kubelet-edited-flags.json"
 #: Where a k3s or RKE2 node sets ``kubelet-arg``.

@@ -22,7 +22,12 @@ from memqos.kubelet.validation.allocatable import (
 from memqos.kubelet.validation.choices import new_values
 from memqos.kubelet.validation.decoding import decode_errors
 from memqos.kubelet.validation.eviction import eviction_errors
-from memqos.kubelet.validation.features import gate_errors, gated_field_errors, swap_errors
+from memqos.kubelet.validation.features import (
+    gate_errors,
+    gated_field_errors,
+    overridden_gate_errors,
+    swap_errors,
+)
 from memqos.kubelet.validation.memory_manager import reserved_memory_errors
 from memqos.kubelet.validation.rejections import confirm_rejections
 from memqos.kubelet.validation.talos import talos_warnings
@@ -63,6 +68,7 @@ def validate_config(
     feature_errors += gated_field_errors(usable, minor_version)
     errors = (
         *_config_dir_errors(config),
+        *overridden_gate_errors(config, minor_version, kep_6232=kep_6232),
         *feature_errors,
         *enforce_errors(config, minor_version),
         *reserved_memory_errors(config),

@@ -40,7 +40,7 @@ def correct_unrelated(config: KubeletConfig, minor_version: int, *, kep_6232: bo
     if not original:
         return Correction(config)
     faults = (fault for fault in config.source.flag_faults if fault.affects_checkpoint)
-    config = with_source(config, flag_faults=tuple(faults))
+    config = with_source(config, flag_faults=tuple(faults), gate_stages=())
     settings = _checkpoint_settings(config, minor_version)
     for _ in range(MAX_CORRECTIONS):
         before = config

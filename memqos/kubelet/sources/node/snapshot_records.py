@@ -228,6 +228,21 @@ def _decode_edit(value: object, path: str) -> EditedFlag:
     )
 
 
+# The feature gates that a drop-in or a flag overrides
+
+
+def encode_file_gates(file_gates: Iterable[Mapping[str, bool]]) -> bytes:
+    """Return a `ConfigFragment.file_gates` as JSON, for a snapshot."""
+    return json.dumps({"fileGates": list(file_gates)}, indent=2).encode() + b"\n"
+
+
+def decode_file_gates(data: bytes, source: str) -> tuple[Mapping[str, bool], ...]:
+    """Parse the result of `encode_file_gates`. Raise InputError if it is damaged."""
+    with _reading_record(data, source) as record:
+        items = fields.items(record.get("fileGates"), "$.fileGates")
+        return tuple(read_gates(item, "$.fileGates") for item in items)
+
+
 # The files that kubelet cannot decode
 
 

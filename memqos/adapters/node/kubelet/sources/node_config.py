@@ -99,7 +99,8 @@ def read_main_file(host: Host, sources: NodeSources) -> ConfigFragment | None:
         is_drop_in=sources.is_rancher,  # k3s and RKE2 copy the file to their drop-ins.
         is_guessed=not sources.overrides.command.shows_flags,
     )
-    return evolve(file, faults=(*sources.file_faults, *file.faults))
+    faults = (*sources.file_faults, *file.faults)
+    return evolve(file, faults=faults, earlier_gates=sources.file_gates)
 
 
 def runs_k0s(host: Host, main_file: str) -> bool:

@@ -14,6 +14,7 @@ from memqos.adapters.fs.host import Host, list_or_empty
 from memqos.adapters.node.kubelet.service.installation import find_malformed_file, read_next_start
 from memqos.adapters.node.records import (
     FAULTS_RECORD,
+    FILE_GATES_RECORD,
     NEXT_START_RECORD,
     NO_CONFIG_DIR_RECORD,
     OVERRIDES_RECORD,
@@ -22,7 +23,11 @@ from memqos.adapters.node.records import (
 from memqos.errors import HostIOError, InputError, UnreadSettingError
 from memqos.kubelet.faults import NextStart
 from memqos.kubelet.sources.node.kubeadm import KUBEADM_CONFIG_FILE
-from memqos.kubelet.sources.node.snapshot_records import decode_faults, decode_overrides
+from memqos.kubelet.sources.node.snapshot_records import (
+    decode_faults,
+    decode_file_gates,
+    decode_overrides,
+)
 from memqos.kubelet.sources.node.sources import NodeSources
 
 
@@ -67,7 +72,11 @@ def _read_saved_sources(host: Host, prefix: str) -> NodeSources | None:
         host.display(file), file, overrides, lacks_file=not host.has_file(file), is_merged=True
     )
 
-    # The merged file no longer shows why kubelet could not decode the originals.
+    # The merged file no longer shows the overridden gates, or the faults of the originals.
+    gates_record = prefix + FILE_GATES_RECORD
+    if host.exists(gates_record):
+        file_gates = decode_file_gates(host.read(gates_record), host.display(gates_record))
+        sources = sources._replace(file_gates=file_gates)
     faults_record = prefix + FAULTS_RECORD
     if not host.exists(faults_record):
         return sources
