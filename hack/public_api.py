@@ -79,6 +79,7 @@ MEMBERS = {
     "CgroupMemory": "path usage min low",
     "CgroupTree": "cgroups version hybrid recursive local_events mglru swap_bytes page_size "
     "meminfo",
+    "Container": "name memory_request_bytes memory_limit_bytes",
     "EffectiveProtection": "cgroup effective_min effective_low min_limited_by low_limited_by",
     "Manifests": "nodes",
     "NUMAAssignments": "nodes containers is_static",
@@ -88,7 +89,7 @@ MEMBERS = {
     "PlanOptions": "kubelet_config kubelet_version node exclude baseline fail_on allow_empty "
     "use_ignores isolated",
     "PlannedCgroup": "role path files unknown_files pod container qos",
-    "Pod": "kind namespace name path",
+    "Pod": "kind namespace name path containers",
     "RepositoryPlan": "plan report status to_dict",
     # The Talos OOM handler
     "OOMConfig": "interval_ns notes",

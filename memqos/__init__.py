@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from memqos.kubelet.config import KubeletConfig
     from memqos.kubelet.sources.files.loader import parse_kubelet
     from memqos.manifests.node import NodeFacts
-    from memqos.manifests.pod import Pod
+    from memqos.manifests.pod import Container, Pod
     from memqos.manifests.reader import Manifests, parse_manifests
     from memqos.memory_manager.policy.config import Tolerance, ToleranceSource
     from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode
@@ -106,6 +106,7 @@ __all__ = [
     "ClientObject",
     "Command",
     "CompiledExpression",
+    "Container",
     "ContainerMemory",
     "DriftResult",
     "Driver",
@@ -193,7 +194,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "kubelet.config": "KubeletConfig",
             "kubelet.sources.files.loader": "parse_kubelet",
             "manifests.node": "NodeFacts",
-            "manifests.pod": "Pod",
+            "manifests.pod": "Container Pod",
             "manifests.reader": "Manifests parse_manifests",
             "memory_manager.policy.config": "Tolerance ToleranceSource",
             "memory_manager.policy.machine": "Hugepages Machine NUMANode",

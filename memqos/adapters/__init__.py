@@ -8,7 +8,7 @@
 
 `plan_repository` takes the paths of manifests, and gives the result of ``memqos plan-cgroups``.
 
-`read_cgroups` and `read_validation_input` only read the input of a pure function.
+`read_cgroups`, `read_numa_sizes` and `read_validation_input` only read a pure function's input.
 """
 
 from typing import TYPE_CHECKING
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from memqos.adapters.node.checkpoint.reader import read_validation_input
     from memqos.adapters.node.checkpoint.rebaseline import rebaseline_node
     from memqos.adapters.node.checkpoint.report import validate_node
+    from memqos.adapters.node.memory import read_numa_sizes
     from memqos.adapters.oom.reader import select_node_victim
     from memqos.adapters.repository.check import PlanOptions, RepositoryPlan, plan_repository
 
@@ -36,6 +37,7 @@ __all__ = [
     "diagnose_node",
     "plan_repository",
     "read_cgroups",
+    "read_numa_sizes",
     "read_validation_input",
     "rebaseline_node",
     "select_node_victim",
@@ -53,6 +55,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "node.checkpoint.reader": "read_validation_input",
             "node.checkpoint.report": "validate_node",
             "node.checkpoint.rebaseline": "rebaseline_node",
+            "node.memory": "read_numa_sizes",
             "oom.reader": "select_node_victim",
             "repository.check": "PlanOptions RepositoryPlan plan_repository",
         },

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from memqos.adapters.fs.files import read_file, read_input
 from memqos.adapters.fs.host import Host, explain_placeholder
-from memqos.adapters.fs.roots import ARCHIVES, MAX_STREAM_BYTES, open_host, open_piped
+from memqos.adapters.fs.roots import ARCHIVES, MAX_STREAM_BYTES, Root, open_host, open_piped
 from memqos.adapters.node.records import NOT_COLLECTED_RECORD
 from memqos.base._util import parse_int
 from memqos.core import KernelImage, parse_iomem
@@ -206,6 +206,23 @@ def _parse_image_file(data: bytes, name: str) -> KernelImage:
 def has_topology(host: Host) -> bool:
     """Return whether the root has the directory that `read_machine` reads."""
     return host.exists(_NODES)
+
+
+def read_numa_sizes(root: Root = "/") -> dict[int, int]:
+    """Read the current size of each NUMA node, for `compare_drift`. This needs no kubelet.
+
+    Args:
+        root: The node's root directory or snapshot; this machine by default.
+
+    Returns:
+        MemTotal in bytes, by NUMA node ID. It includes hugepages, as in kubelet's checkpoint.
+
+    Raises:
+        HostIOError: There are no NUMA nodes, or permission is denied.
+        InputError: A kernel file is malformed.
+    """
+    machine, _ = read_machine(open_host(root))
+    return {node.id: node.memory_bytes for node in machine.nodes}
 
 
 def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:

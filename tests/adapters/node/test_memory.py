@@ -10,7 +10,7 @@ from pyfakefs.helpers import set_uid
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
-from memqos.adapters.node.memory import read_checkpoint, read_image, read_machine
+from memqos.adapters.node.memory import read_checkpoint, read_image, read_machine, read_numa_sizes
 from memqos.errors import HostIOError, InputError
 from memqos.memory_manager.policy.machine import Hugepages, NUMANode
 from memqos.reporting.advice import MissingFileError, MissingInput
@@ -65,6 +65,15 @@ def test_sparse_node_ids_are_sorted_numerically(root: Path) -> None:
 
     assert [node.id for node in machine.nodes] == [0, 2, 10]
     assert machine.capacity_bytes == 3 * 4096
+
+
+def test_numa_sizes_are_read_without_a_kubelet(tmp_path: Path) -> None:
+    for node_id, kib in ((0, 4096), (2, 8192)):
+        directory = tmp_path / f"sys/devices/system/node/node{node_id}"
+        directory.mkdir(parents=True)
+        (directory / "meminfo").write_text(f"Node {node_id} MemTotal: {kib} kB\n")
+
+    assert read_numa_sizes(tmp_path) == {0: 4 << 20, 2: 8 << 20}
 
 
 def test_capacity_comes_from_proc_meminfo(root: Path) -> None:

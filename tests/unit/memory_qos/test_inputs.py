@@ -70,3 +70,23 @@ def test_audit_treats_an_empty_mapping_as_the_default_configuration() -> None:
 def test_audit_rejects_manifests_without_pod_uids() -> None:
     with pytest.raises(InputError, match="no pods with a UID"):
         audit_cgroups(TREE, CONFIG, pods=POD)
+
+
+@pytest.mark.parametrize(
+    ("resources", "sizes"),
+    [
+        ("{}", (None, None)),
+        ("{limits: {memory: 1Mi}}", (1 << 20, 1 << 20)),  # The request defaults to the limit.
+        ("{requests: {memory: 0}, limits: {memory: 1Gi}}", (0, 1 << 30)),
+        ("{requests: {memory: 1500m}}", (2, None)),
+    ],
+)
+def test_planned_container_has_its_sizes_in_bytes(resources, sizes):
+    spec = f"{{containers: [{{name: app, image: app, resources: {resources}}}]}}"
+    manifest = f"{{apiVersion: v1, kind: Pod, metadata: {{name: web}}, spec: {spec}}}"
+
+    (pod,) = plan_cgroups({}, pods=manifest).pods
+
+    assert [(item.memory_request_bytes, item.memory_limit_bytes) for item in pod.containers] == [
+        sizes
+    ]
