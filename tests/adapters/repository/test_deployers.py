@@ -105,3 +105,16 @@ def test_values_that_remove_the_limit_of_a_local_chart_do_not_pass(text, passes)
     )
 
     assert (protect().code == 0) == passes
+
+
+def test_baseline_for_one_cluster_does_not_accept_the_patch_of_another():
+    text = flux(path="web", patches=[REMOVAL])
+    write_files({"prod/sync.yaml": text, "web/web.yaml": deployment("1Gi")})
+    memqos("plan-cgroups", ".", "--write-baseline", "baseline.json")
+    assert plan(".", "--baseline", "baseline.json").code == 0
+
+    write_files({"test/sync.yaml": text})
+    result = plan(".", "--baseline", "baseline.json")
+
+    assert result.code == 3
+    assert [item["location"]["file"] for item in result.json["findings"]] == ["test/sync.yaml"]
