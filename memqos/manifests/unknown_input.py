@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
+from typing import NamedTuple
 
 from memqos.base.wording import counted
 from memqos.errors import FileKind, InputError
@@ -17,7 +18,7 @@ from memqos.formats.documents import Document
 from memqos.manifests.amounts import resembles_resources
 from memqos.manifests.kinds import creates_no_pods, nearest_kind
 from memqos.manifests.objects import APIObject
-from memqos.reporting.findings import Note
+from memqos.reporting.findings import Location, Note
 
 
 _MAX_LISTED_FIELDS = 5
@@ -80,20 +81,29 @@ def _is_about_resources(path: str) -> bool:
     return parent.endswith(".resources") or resembles_resources(path)
 
 
+class KubeletObject(NamedTuple):
+    """An object that configures kubelet, and where it is written."""
+
+    body: Mapping[str, object]
+    location: Location
+
+
 class SkippedObjects:
     """The objects whose kinds memqos does not support.
 
     Attributes:
         unknown_kinds: The number of those that might create pods, by kind and API group.
         config_files: The files that have a node's configuration, which is not read as a manifest.
+        kubelet_objects: The objects in those files that configure kubelet, by file.
     """
 
     def __init__(self, *, strict: bool) -> None:
         self._strict = strict
         self.unknown_kinds: Counter[str] = Counter()
         self.config_files: dict[str, FileKind] = {}
+        self.kubelet_objects: dict[str, list[KubeletObject]] = {}
 
-    def add(self, item: APIObject, source: str) -> None:
+    def add(self, item: APIObject, source: str, document: Document) -> None:
         """Record that an object in the file `source` was skipped.
 
         Raises:
@@ -102,6 +112,10 @@ class SkippedObjects:
         """
         if file_kind := _config_kind(item):
             self.config_files[source] = file_kind
+        if file_kind is FileKind.KUBELET_CONFIG:
+            template = document.template
+            location = Location(template) if template else Location(source, document.line)
+            self.kubelet_objects.setdefault(source, []).append(KubeletObject(item.body, location))
         if creates_no_pods(item.kind, item.group):
             return
         if item.kind == "Status" and "message" in item.body:

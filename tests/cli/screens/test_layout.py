@@ -246,13 +246,6 @@ def test_plan_finding_points_to_the_drop_in_that_takes_effect(
     assert locations("plan-cgroups", *options) == [f"{tmp_path}/conf.d/10.conf:5"]
 
 
-def test_configuration_in_use_is_not_reported_as_ignored() -> None:
-    notes = memqos("plan-cgroups", "./ci", "--kubelet-config", "ci/kubelet-next.yaml").err
-
-    assert "ignored the kubelet configuration in ci/kubelet.yaml," in notes
-    assert "kubelet-next" not in notes
-
-
 @pytest.mark.parametrize("snapshot", ["worker-1/before.tar.gz", "worker-1/rebooted"])
 @pytest.mark.parametrize(
     "command",

@@ -170,7 +170,10 @@ def test_stored_zero_replica_workloads_and_windows_pods_are_skipped() -> None:
 
 def test_kubelet_config_among_manifests_adds_a_note() -> None:
     kubelet = {"kind": "KubeletConfiguration", "apiVersion": "kubelet.config.k8s.io/v1beta1"}
-    assert "ignored the kubelet configuration in f" in " ".join(notes(read(kubelet)))
+    assert (
+        "ignored the kubelet configuration in f"
+        in admit_valid(read(kubelet)).report.notes[-1].message
+    )
 
 
 def test_jsonnet_mapping_of_objects_is_read() -> None:

@@ -1,0 +1,108 @@
+"""Check the kubelet configurations that are among the manifests, and that the plan does not use.
+
+If the plan has a configuration, such an object is for another pool of nodes, and is checked by
+itself. If it has none, the pods were planned with kubelet's defaults although the input shows
+other settings, so the result is also left open.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from memqos.errors import InputError
+from memqos.formats.documents import wrap_mapping
+from memqos.kubelet.config import FIELDS
+from memqos.kubelet.sources.files.loader import as_config
+from memqos.kubelet.sources.files.objects import extract_settings
+from memqos.kubelet.sources.settings.fragment import KUBEADM_KINDS
+from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.node import NodeFacts
+from memqos.manifests.unknown_input import KubeletObject
+from memqos.memory_qos.plan.planner import draft_plan
+from memqos.reporting.advice import fix
+from memqos.reporting.findings import Finding, Location, Report
+from memqos.reporting.rules.manifests import NOT_CHECKED
+from memqos.reporting.rules.memory_qos import INVALID_KUBELET_CONFIG
+
+
+def check_found_configs(
+    targets: Iterable[ManifestSet], minor_version: int | None, *, has_config: bool
+) -> Report:
+    """Check each configuration in the targets. `has_config` says whether the plan has one."""
+    findings: list[Finding] = []
+    for target in targets:
+        for source in target.config_files:
+            for objects in _configurations(target.kubelet_objects.get(source, ())):
+                findings += _check(objects, minor_version, has_config=has_config)
+    return Report(findings=findings)
+
+
+def _configurations(objects: Sequence[KubeletObject]) -> list[Sequence[KubeletObject]]:
+    """Group the objects of a file. Those of kubeadm describe one node, and others one each."""
+    if any(item.body.get("kind") in KUBEADM_KINDS for item in objects):
+        return [objects]
+    return [[item] for item in objects]
+
+
+def _check(
+    objects: Sequence[KubeletObject], minor_version: int | None, *, has_config: bool
+) -> Iterator[Finding]:
+    location = objects[0].location
+    listing = {"kind": "List", "items": [item.body for item in objects]}
+    try:
+        if extract_settings([wrap_mapping(listing, location.file)]) is None:
+            return  # For example, an OpenShift KubeletConfig has only a log level.
+        config = as_config(listing)
+        plan = draft_plan(config, NodeFacts(), (), kubelet_version=minor_version)
+    except InputError as error:
+        yield _inconclusive(location, error.message)
+        return
+
+    for failure in plan.report.failures():
+        yield Finding(
+            rule=INVALID_KUBELET_CONFIG,
+            message=failure.message,
+            advice=fix(failure.advice.explanation, side_effects=failure.advice.side_effects),
+            pod=location.file,
+            setting=failure.setting,
+            location=location,
+            evidence={"reason": failure.code},
+        )
+    doubts = [item.message for item in (*plan.report.unchecked, *plan.report.open_findings)]
+    affects_plan = config.source.stated.intersection(FIELDS) - {"apiVersion", "kind"}
+    if not has_config and (affects_plan or doubts):
+        yield _not_used(location)
+    elif doubts:
+        yield _inconclusive(location, doubts[0])
+
+
+def _not_used(location: Location) -> Finding:
+    return Finding(
+        rule=NOT_CHECKED,
+        message="This file configures kubelet, but the pods were planned with kubelet's defaults.",
+        summary="the plan does not use a kubelet configuration that is among the manifests",
+        predicate="has kubelet settings that the plan does not use",
+        advice=fix(
+            "In .memqos.yaml, set kubelet-config to the file for the nodes that run these pods. "
+            "If that file is a template, render it first."
+        ),
+        pod=location.file,
+        location=location,
+        evidence={"reason": "unused-kubelet-config"},
+    )
+
+
+def _inconclusive(location: Location, reason: str) -> Finding:
+    return Finding(
+        rule=NOT_CHECKED,
+        message=f"This kubelet configuration was not checked: {reason.removesuffix('.')}.",
+        summary="a kubelet configuration among the manifests could not be checked",
+        predicate="has kubelet settings that could not be checked",
+        advice=fix(
+            "Check the complete, rendered configuration with 'memqos validate-checkpoint', and "
+            "then accept this finding."
+        ),
+        pod=location.file,
+        location=location,
+        evidence={"reason": "inconclusive-kubelet-config"},
+    )
