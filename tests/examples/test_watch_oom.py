@@ -123,7 +123,9 @@ def test_pod_never_chooses_itself(tmp_path: Path) -> None:
     result = memqos(*local_arguments, "--once", "--config", config)
 
     assert result.code == 1
-    (line,) = set(result.out.splitlines()[:-1])
+    line, skipped = dict.fromkeys(result.out.splitlines()[:-1])
+    assert skipped.startswith("  skipped ")
+    assert UID.replace("-", "_") in skipped
     assert line.startswith("trigger fired: would kill ")
     assert line.endswith(f"/kubepods-besteffort-pod{other}.slice (score 5)")
 
