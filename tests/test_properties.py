@@ -27,6 +27,7 @@ from memqos.memory_qos.protection import effective_protection
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.config import parse_oom_config
 from tests.conformance.queries import random_cgroups, random_start
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.vectors import machine_of
 
 
@@ -49,7 +50,7 @@ def make_inputs(rng: Random, minor: int = 38) -> ValidationInput:
     """Generate a node, its configuration and a checkpoint that may have drifted."""
     case = random_start(rng, minor)
     document = {
-        "kind": "KubeletConfiguration",
+        **KUBELET_TYPE,
         "memoryManagerPolicy": case["policy"],
         "systemReserved": case["reservation"],
         "evictionHard": {"memory.available": "0%"},

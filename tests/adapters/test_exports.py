@@ -5,6 +5,7 @@ from pathlib import Path
 from memqos.adapters import read_cgroups, read_validation_input
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.oom.reader import read_oom_tree
+from tests.support.kubelet_header import KUBELET_HEADER
 
 
 ROOT = Path(__file__).parents[2]
@@ -12,7 +13,7 @@ ROOT = Path(__file__).parents[2]
 
 def test_readers_accept_str_and_path(tmp_path: Path) -> None:
     config = tmp_path / "config.yaml"
-    config.write_text("kind: KubeletConfiguration\nmemoryManagerPolicy: Static\n")
+    config.write_text(KUBELET_HEADER + "memoryManagerPolicy: Static\n")
     root = ROOT / "examples/kep-6232"
 
     for kind in (str, Path):

@@ -19,6 +19,7 @@ from typing import Any
 
 from tests.support.cluster import node_object, pod_object
 from tests.support.control_plane import VERSION, ControlPlane, run_control_plane
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.screens import ROOT
 
 
@@ -27,7 +28,7 @@ RUNS = 3
 REPLICAS = 10
 CONFIGZ = ROOT / "tests/data/kubernetes/configz-1.34.json"
 SUMMARY = ROOT / "tests/data/usage/summary.json"
-PROPOSAL = "{kind: KubeletConfiguration, memoryThrottlingFactor: 0.8}"
+PROPOSAL = KUBELET_HEADER + "memoryThrottlingFactor: 0.8"
 
 
 def make_pod(number: int, node: str) -> dict[str, Any]:

@@ -9,6 +9,7 @@ import yaml
 
 from tests.support.control_plane import ControlPlane
 from tests.support.examples import KUBERNETES, check_command
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.program import memqos
 from tests.support.snippets import snippet
 
@@ -81,7 +82,7 @@ def test_pod_monitor_selects_both_daemonsets(objects: list[Any]) -> None:
 def test_daemonsets_have_no_findings_with_memory_qos_on(
     objects: list[Any], tmp_path: Path, version: str, settings: str
 ) -> None:
-    (tmp_path / "kubelet.yaml").write_text(f"kind: KubeletConfiguration\n{settings}")
+    (tmp_path / "kubelet.yaml").write_text(f"{KUBELET_HEADER}{settings}")
 
     result = memqos(
         *("plan-cgroups", "-f", "-", "--kubelet-config", tmp_path / "kubelet.yaml"),

@@ -15,6 +15,7 @@ import pytest
 from memqos import plan_cgroups
 from tests.support.cluster import TIERED, create_pod, node_object, plugin, pod_object
 from tests.support.control_plane import ControlPlane, free_port, wait_for
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.program import CommandResult
 from tests.support.screens import ROOT
 
@@ -27,7 +28,7 @@ HOOKS = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
 def webhook(control_plane: ControlPlane, tmp_path: Path) -> Iterator[None]:
     """Start the example webhook, and register it for the pods in the default namespace."""
     config, port = tmp_path / "kubelet.json", free_port()
-    config.write_text(json.dumps({"kind": "KubeletConfiguration", **TIERED}))
+    config.write_text(json.dumps({**KUBELET_TYPE, **TIERED}))
     certificate, key = (control_plane.directory / name for name in ("server.crt", "server.key"))
     rule = {"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"]}
     hook = {

@@ -33,6 +33,7 @@ from tests.support.cluster import (
 )
 from tests.support.control_plane import ControlPlane, wait_for
 from tests.support.examples import EXAMPLES
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.screens import PAGES, check_screens
 from tests.support.snippets import run_shell
 
@@ -129,7 +130,7 @@ def test_status_diff_reads_usage_with_the_viewer_role(
     app = {"name": "app", "memory": {"usageBytes": 13 * GIB, "rssBytes": 13 * GIB}}
     summary = {"pods": [{"podRef": {"uid": uid}, "containers": [app]}]}
     monkeypatch.setitem(cluster.kubelets.summaries, "10.1.0.1", summary)
-    patch = "kind: KubeletConfiguration\nmemoryThrottlingFactor: 0.25"  # 12.5Gi
+    patch = KUBELET_HEADER + "memoryThrottlingFactor: 0.25"  # 12.5Gi
 
     status = plugin(cluster, "status --diff - -o json", stdin=patch).json
 
@@ -157,7 +158,7 @@ def test_status_selects_nodes(cluster: ControlPlane, selector: str) -> None:
 
 
 def test_status_diff_fails_nodes_whose_kubelet_would_not_start(cluster: ControlPlane) -> None:
-    patch = "kind: KubeletConfiguration\nfeatureGates: {MemoryQoS: false}"
+    patch = KUBELET_HEADER + "featureGates: {MemoryQoS: false}"
 
     result = plugin(cluster, "status --diff - -o json", stdin=patch)
 
@@ -166,7 +167,7 @@ def test_status_diff_fails_nodes_whose_kubelet_would_not_start(cluster: ControlP
 
 
 def test_status_shows_a_new_eviction_threshold(cluster: ControlPlane) -> None:
-    patch = "kind: KubeletConfiguration\nevictionHard: {memory.available: 1Gi}"
+    patch = KUBELET_HEADER + "evictionHard: {memory.available: 1Gi}"
     command = "status --node node-1 --diff -"
 
     (node,) = plugin(cluster, f"{command} -o json", stdin=patch).json["nodes"]
@@ -181,7 +182,7 @@ def test_status_diff_removes_a_feature_gate_that_is_null(
     config = {"featureGates": {"NodeSwap": True, "MemoryQoS": False}}
     monkeypatch.setitem(cluster.kubelets.configs, "10.1.0.3", config)
     command = "status --node node-3 --diff - --diff-version 1.37 -o json"
-    patch = "kind: KubeletConfiguration\nmemoryThrottlingFactor: 0.8\n"
+    patch = KUBELET_HEADER + "memoryThrottlingFactor: 0.8\n"
 
     result = plugin(
         cluster, command, stdin=patch + "featureGates: {NodeSwap: null, MemoryQoS: null}"
@@ -195,7 +196,7 @@ def test_status_diff_names_a_value_of_the_wrong_type(
     cluster: ControlPlane, tmp_path: Path
 ) -> None:
     file = tmp_path / "next.yaml"
-    file.write_text("kind: KubeletConfiguration\nfeatureGates: {NodeSwap: maybe}")
+    file.write_text(KUBELET_HEADER + "featureGates: {NodeSwap: maybe}")
 
     result = plugin(cluster, f"status --diff {file}")
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.cgroups import Tree, captured, changed, scenario, write_tree
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.program import CommandResult, memqos
 
 
@@ -20,7 +21,7 @@ TIERED = {
     "memoryReservationPolicy": "TieredReservation",
     "memoryThrottlingFactor": 0.9,
 }
-OFF = {"kind": "KubeletConfiguration", "featureGates": {"MemoryQoS": False}}
+OFF = {**KUBELET_TYPE, "featureGates": {"MemoryQoS": False}}
 
 
 def pod(
@@ -75,7 +76,7 @@ def audit(
     """Audit a tree of files."""
     if config is not None:
         file = root.parent / "kubelet.json"
-        file.write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
+        file.write_text(json.dumps({**KUBELET_TYPE, **config}))
         arguments = (*arguments, "--kubelet-config", file)
     if pods is not None:
         arguments = (*arguments, "-f", "-")

@@ -4,6 +4,8 @@ import json
 import re
 from pathlib import Path
 
+from tests.support.kubelet_header import KUBELET_TYPE
+
 
 ROOT = Path(__file__).parents[2]
 REPORTS = ROOT / "tests" / "data" / "inputs"
@@ -21,7 +23,7 @@ CONFIG = {
     "kubeReserved": {"memory": "0"},
 }
 ARGUMENTS = ["memory-manager-policy=Static", "reserved-memory=0:memory=1Gi"]
-TYPED = {"kind": "KubeletConfiguration", **CONFIG}
+TYPED = {**KUBELET_TYPE, **CONFIG}
 MACHINE = {
     "version": "v1alpha1",
     "machine": {"type": "worker", "kubelet": {"extraConfig": CONFIG}},

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.support.installations import HEALTHY, Node, config_text, service, write_node
+from tests.support.kubelet_header import KUBELET_TYPE
 
 
 UNIT = "etc/systemd/system/kubelet.service"
@@ -88,8 +89,7 @@ def utf_16(text: str) -> str:
     return os.fsdecode(text.encode("utf-16"))
 
 
-HEADER = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
-JSON_HEADER = json.dumps(HEADER).removesuffix("}")
+JSON_HEADER = json.dumps(KUBELET_TYPE).removesuffix("}")
 NODES = {
     "healthy": starts({}),
     # Words
@@ -205,14 +205,14 @@ NODES = {
     "trailing comma": undecodable(JSON_HEADER + ",}\n", "invalid character"),
     "JSON with a comment": undecodable(JSON_HEADER + " # a\n}\n", "invalid character"),
     "JSON with a bare key": undecodable(JSON_HEADER + ", maxPods: 9}\n", "invalid character"),
-    "JSON in single quotes": undecodable(str(HEADER), "invalid character"),
+    "JSON in single quotes": undecodable(str(KUBELET_TYPE), "invalid character"),
     "JSON drop-in with a trailing comma": UnitNode(
         WITH_DROP_INS | {CONFIG_DROP_IN: JSON_HEADER + ",}\n"},
         "invalid character",
         "FAIL",
         ("config-undecodable",),
     ),
-    "marked JSON": starts({CONFIG: "\ufeff" + json.dumps(HEADER | FIELDS)}),
+    "marked JSON": starts({CONFIG: "\ufeff" + json.dumps(KUBELET_TYPE | FIELDS)}),
 }
 
 

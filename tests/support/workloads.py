@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.audit_command import pod_list
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.program import CommandResult, memqos
 
 
@@ -26,7 +27,7 @@ def workload(kind: str = "Pod", name: str = "web", resources: Any = BURSTABLE, *
 def plan(
     config: Any, objects: list[Any] | None, *options: str, output: str = "json"
 ) -> CommandResult:
-    Path("kubelet.json").write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
+    Path("kubelet.json").write_text(json.dumps({**KUBELET_TYPE, **config}))
     manifests = () if objects is None else ("-f", "-")
     arguments = ("--kubelet-config", "kubelet.json", "-o", output, *manifests, *options)
     return memqos("plan-cgroups", *arguments, stdin=pod_list(*objects or ()))

@@ -16,6 +16,7 @@ from memqos.adapters.source_map import SourceMap
 from memqos.manifests.reader import ReadOptions
 from memqos.reporting.findings import Location
 from tests.support.control_plane import VERSION
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.program import memqos
 from tests.support.repositories import (
     CHART,
@@ -539,7 +540,7 @@ def test_node_cgroups_are_shown_once_or_with_their_target() -> None:
             "pod.yaml": deployment(limit, name),
         }
         write_files({f"{name}/{file}": text for file, text in files.items()})
-    kind = "kind: KubeletConfiguration\n"
+    kind = KUBELET_HEADER
     write_files({".factor": kind + "memoryThrottlingFactor: 0.9"})
     write_files({".tiered": kind + "memoryReservationPolicy: TieredReservation"})
     command = ("plan-cgroups", ".", "--capacity=8Gi")

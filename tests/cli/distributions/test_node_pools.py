@@ -9,6 +9,7 @@ import pytest
 
 from memqos.kubelet.sources.flags.conversion import format_flag
 from tests.support.archives import extract_archive
+from tests.support.kubelet_header import KUBELET_HEADER, KUBELET_TYPE
 from tests.support.nodes import HEAD
 from tests.support.plan_command import deployment, memory, plan, stream
 from tests.support.program import CommandResult, memqos
@@ -70,7 +71,7 @@ POOLS: dict[str, Callable[[Settings], object]] = {
 }
 OVERLAYS: dict[str, Callable[[Settings], object]] = {
     "flags": lambda s: " ".join(f"--{argument}" for argument in arguments(s)),
-    "10-drop-in.conf": lambda s: {"kind": "KubeletConfiguration", **s},
+    "10-drop-in.conf": lambda s: {**KUBELET_TYPE, **s},
     "k3s-drop-in": lambda s: {"kubelet-arg+": arguments(s)},
     "talos-patch": talos,
     "talos-patch-with-version": lambda s: {
@@ -146,7 +147,7 @@ def test_pool_without_the_amount_that_its_tool_adds_is_unknown(name: str) -> Non
 def test_pool_that_names_a_missing_file_is_not_ok_until_it_is_passed(amount: str) -> None:
     pool = {"kubelet-arg": ["config=/etc/main.conf", *arguments(STATIC | reserved(amount))]}
     Path("pool").write_text(json.dumps(pool))
-    Path("main.conf").write_text("kind: KubeletConfiguration\n")
+    Path("main.conf").write_text(KUBELET_HEADER)
 
     # The flags set all terms of the total, so no file can correct a wrong one.
     assert codes("pool") == [UNKNOWN if amount == "1Gi" else FAIL] * 2
@@ -156,7 +157,7 @@ def test_pool_that_names_a_missing_file_is_not_ok_until_it_is_passed(amount: str
 @pytest.mark.parametrize("name", ["flags", "10-drop-in.conf", "init"])
 @pytest.mark.parametrize("main", ["config.yaml", "kubelet.conf"])
 def test_overlay_fails_together_with_the_main_file(name: str, main: str) -> None:
-    Path(main).write_text("kind: KubeletConfiguration\n")
+    Path(main).write_text(KUBELET_HEADER)
 
     assert codes(main, write(name, STATIC)) == [FAIL, FAIL]
 

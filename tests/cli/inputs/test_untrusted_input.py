@@ -16,6 +16,7 @@ from memqos.kubelet.sources.files.loader import parse_kubelet
 from memqos.manifests.reader import parse_manifests
 from memqos.oom.config_loader import find_configs
 from tests.support.examples import EXAMPLES
+from tests.support.kubelet_header import KUBELET_HEADER, KUBELET_TYPE
 from tests.support.program import CommandResult, memqos
 
 
@@ -91,10 +92,10 @@ def test_parse_manifests_accepts_mappings() -> None:
         "token: *CANARY0123\n",
         "[Service]\nExecStart=k3s agent --token 'CANARY0123",
         "[settings.kubernetes]\nbootstrap-token = CANARY0123",
-        "kind: KubeletConfiguration\nkubeReserved: CANARY0123",
-        "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\n join CANARY0123",
-        "kind: KubeletConfiguration\nmemoryReservationPolicy: None\n join CANARY0123",
-        "kind: KubeletConfiguration\nevictionSoftGracePeriod: {a: 1m join CANARY0123}",
+        KUBELET_HEADER + "kubeReserved: CANARY0123",
+        KUBELET_HEADER + "memoryManagerPolicy: Static\n join CANARY0123",
+        KUBELET_HEADER + "memoryReservationPolicy: None\n join CANARY0123",
+        KUBELET_HEADER + "evictionSoftGracePeriod: {a: 1m join CANARY0123}",
         "kubelet-arg: ['kube-reserved=memory=1Gi --token CANARY0123']",
         "kubelet-arg: ['token CANARY0123']",
         "kind: Pod\nmetadata: {name: a}\nspec: CANARY0123",
@@ -173,14 +174,14 @@ DECOYS = [
     "NAME: a\nREVISION: 1\nNOTES:",
     "Data\n====",
     "kind: OOMConfig\ntriggerExpression: 'true'",
-    "kind: KubeletConfiguration\nmemoryThrottlingFactor: 0.1",
+    KUBELET_HEADER + "memoryThrottlingFactor: 0.1",
     # With a memory limit, the text next to this pod would cause invalid-embedded-yaml.
     POD_YAML.replace("memory", "ephemeral-storage"),
 ]
 STRINGS = st.lists(st.sampled_from(DECOYS) | st.text(), min_size=1, max_size=3).map("\n".join)
 CONFIGS = st.fixed_dictionaries(
     {
-        "kind": st.just("KubeletConfiguration"),
+        **{name: st.just(value) for name, value in KUBELET_TYPE.items()},
         "featureGates": st.fixed_dictionaries({"MemoryQoS": st.booleans()}),
         "memoryThrottlingFactor": st.sampled_from([0.5, 0.9]),
         "memoryReservationPolicy": st.sampled_from(["None", "TieredReservation"]),

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cases import CASES
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.program import memqos
 
 
@@ -15,7 +16,7 @@ NODE = str(CASES / "audit-cgroups" / "audit-past-oom-kills" / "node")
 
 def warned_settings(line: str, directory: Path, *command: str) -> list[str]:
     config = directory / "kubelet.yaml"
-    config.write_text(f"kind: KubeletConfiguration\n{line}\n")
+    config.write_text(f"{KUBELET_HEADER}{line}\n")
     findings = memqos(*command, "--kubelet-config", config, "-ojson").json["findings"]
     return [item["setting"] for item in findings if item["code"] == "reservation-in-millibytes"]
 
@@ -59,7 +60,7 @@ def test_only_a_tiny_size_in_millibytes_is_reported(
 def test_no_edit_makes_reserved_memory_match_the_typo(command: str, tmp_path: Path) -> None:
     config = tmp_path / "kubelet.yaml"
     config.write_text(
-        "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\nkubeReserved: {memory: 512m}\n"
+        KUBELET_HEADER + "memoryManagerPolicy: Static\nkubeReserved: {memory: 512m}\n"
         "reservedMemory: [{numaNode: 0, limits: {memory: 612Mi}}]\n"
     )
 

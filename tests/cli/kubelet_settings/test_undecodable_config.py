@@ -298,10 +298,11 @@ def test_plan_fails_a_wrong_type(option: str, form: str, text: str, tmp_path: Pa
 
 
 @pytest.mark.parametrize("text", ["maxPods: ${PODS}", "syncFrequency:"])
-def test_patch_can_hold_a_variable_or_remove_a_duration(text: str) -> None:
-    patch = (KIND + text).encode()
+def test_patch_can_hold_a_variable_or_remove_a_duration(text: str, tmp_path: Path) -> None:
+    patch = tmp_path / "kubeletconfiguration0+merge.yaml"
+    patch.write_text(KIND + text)
 
-    assert memqos("plan-cgroups", PODS, "--kubelet-config", "-", stdin=patch).code == 0
+    assert memqos("plan-cgroups", PODS, "--kubelet-config", patch).code == 0
 
 
 def test_library_reports_a_wrong_type() -> None:

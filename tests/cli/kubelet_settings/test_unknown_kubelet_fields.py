@@ -10,6 +10,7 @@ from memqos.base.versions import NEWEST_KUBELET
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.kubelet_files import make_node, static_config
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.nodes import validate
 from tests.support.program import memqos
 
@@ -17,7 +18,7 @@ from tests.support.program import memqos
 pytestmark = pytest.mark.usefixtures("workstation")
 
 CODE = "unknown-kubelet-field"
-HEADER = "kind: KubeletConfiguration\nmaxPods: 110\n"
+HEADER = KUBELET_HEADER + "maxPods: 110\n"
 NODE = CASES / "audit-cgroups" / "audit-past-oom-kills" / "node"
 
 
@@ -49,7 +50,7 @@ def test_misspelled_setting_is_an_error_at_its_line(
 
     (finding,) = result.json["findings"]
     assert (result.code, finding["code"], finding["setting"]) == (1, CODE, setting)
-    assert finding["location"]["line"] == 3
+    assert finding["location"]["line"] == 4
     assert gate.code == 1
     assert setting in gate.out.splitlines()[0]
 

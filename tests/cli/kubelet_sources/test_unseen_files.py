@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from memqos.kubelet.sources.files.loader import parse_kubelet
 from memqos.kubelet.sources.flags.conversion import flag_name, format_flag
 from memqos.kubelet.validation import validate_config
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.program import memqos
 
 
@@ -76,9 +77,7 @@ def write(path: Path, fields: Fields) -> Path:
         "pool": {"kind": "ClusterConfig", "spec": {"workerProfiles": [{"values": fields}]}},
         "eks": {"kind": "NodeConfig", "spec": {"kubelet": {"config": fields}}},
     }
-    path.write_text(
-        json.dumps(documents.get(path.name, {"kind": "KubeletConfiguration", **fields}))
-    )
+    path.write_text(json.dumps(documents.get(path.name, {**KUBELET_TYPE, **fields})))
     return path
 
 

@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from tests.support.examples import EXAMPLES
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.program import CommandResult, memqos
 from tests.support.repositories import deployment, write_files
 
@@ -21,7 +22,7 @@ metadata:
 spec:
   containers: [{{name: c, resources: {{requests: {{memory: 1}}}}}}]
 """
-KUBELET = "kind: KubeletConfiguration\nmemoryReservationPolicy: TieredReservation\n"
+KUBELET = KUBELET_HEADER + "memoryReservationPolicy: TieredReservation\n"
 
 
 @pytest.fixture
@@ -230,9 +231,7 @@ def test_audit_continues_after_an_invalid_annotation(directory: Path) -> None:
 
 
 def test_kubelet_startup_error_cannot_be_ignored(directory: Path) -> None:
-    (directory / "kubelet.yaml").write_text(
-        "kind: KubeletConfiguration\nmemoryThrottlingFactor: 7\n"
-    )
+    (directory / "kubelet.yaml").write_text(KUBELET_HEADER + "memoryThrottlingFactor: 7\n")
     with (directory / ".memqos.yaml").open("a") as file:
         file.write("ignore: [{code: factor-range, reason: a test}]\n")
 

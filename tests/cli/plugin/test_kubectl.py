@@ -35,6 +35,7 @@ from tests.support.installations import (
     kubeadm_deb,
     write_node,
 )
+from tests.support.kubelet_header import KUBELET_HEADER, KUBELET_TYPE
 from tests.support.nodes import copy_node
 from tests.support.program import CommandResult, memqos
 
@@ -543,7 +544,7 @@ def test_users_files_extend_those_of_the_cluster(
     monkeypatch.chdir(tmp_path)
     pod = {"apiVersion": "v1", "kind": "Pod"} | pod_object("shop/new", "node-1", "1Gi", "2Gi")
     Path("pod.json").write_text(json.dumps(pod))
-    Path("next.yaml").write_text("kind: KubeletConfiguration\nmemoryThrottlingFactor: 0.7")
+    Path("next.yaml").write_text(KUBELET_HEADER + "memoryThrottlingFactor: 0.7")
 
     plan = plugin("plan-cgroups --node node-1 -f pod.json --kubelet-config next.yaml -ojson").json
 
@@ -699,7 +700,7 @@ def test_status_matches_the_library(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    Path("next.json").write_text(json.dumps({"kind": "KubeletConfiguration", **FACTOR}))
+    Path("next.json").write_text(json.dumps({**KUBELET_TYPE, **FACTOR}))
     nodes = [node_object("a"), node_object("b")]
     pods = [pod_object("shop/db", "a", "1Gi", "1Gi"), pod_object("shop/web", "b", "1Gi", "2Gi")]
     configz: dict[str, object] = {name: {"kubeletconfig": TIERED} for name in "ab"}

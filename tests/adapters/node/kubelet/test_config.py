@@ -12,6 +12,7 @@ from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.sources.node_config import find_node_config
 from memqos.errors import HostIOError
 from memqos.kubelet.config import KubeletConfig
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.processes import add_process
 from tests.support.program import memqos
 
@@ -100,7 +101,7 @@ def test_plan_counts_the_pods_on_the_node_instead_of_their_controller(tmp_path: 
 
 def test_nested_drop_ins_are_merged_in_walk_order(fs: FakeFilesystem) -> None:
     add_process(Path("/"), 7, "kubelet", "--config-dir=/etc/conf.d")
-    header = "kind: KubeletConfiguration\n"
+    header = KUBELET_HEADER
     nested = f"{header}memoryManagerPolicy: Static\nkubeReserved: {{memory: 1Gi}}"
     fs.create_file("/etc/conf.d/10/a.conf", contents=nested)
     fs.create_file("/etc/conf.d/10.conf", contents=f"{header}kubeReserved: {{memory: 2Gi}}")
@@ -121,7 +122,7 @@ def test_k3s_config_is_read_from_the_path_in_its_unit(fs: FakeFilesystem) -> Non
     assert config.memory_manager_policy == "Static"
 
 
-FILE = "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\nkubeReserved: {memory: 1Gi}\n"
+FILE = KUBELET_HEADER + "memoryManagerPolicy: Static\nkubeReserved: {memory: 1Gi}\n"
 
 
 DROP_IN = (
@@ -193,8 +194,8 @@ def test_discovery_uses_the_unit_of_a_stopped_kubelet(fs: FakeFilesystem) -> Non
         fs,
         {
             "etc/own.yaml": FILE,
-            "etc/own.d/10.conf": "kind: KubeletConfiguration\nkubeReserved: {memory: 2Gi}\n",
-            "etc/own.d/20.yaml": "kind: KubeletConfiguration\nkubeReserved: {memory: 3Gi}\n",
+            "etc/own.d/10.conf": KUBELET_HEADER + "kubeReserved: {memory: 2Gi}\n",
+            "etc/own.d/20.yaml": KUBELET_HEADER + "kubeReserved: {memory: 3Gi}\n",
             "usr/lib/systemd/system/kubelet.service": "[Service]\nExecStart=/usr/bin/kubelet\n",
             "etc/systemd/system/kubelet.service.d/10-kubeadm.conf": DROP_IN,
             "etc/default/kubelet": "# own\nRESERVED=4Gi\n"
@@ -281,7 +282,7 @@ DISTRIBUTIONS = {
     "EKS": {
         "etc/eks/kubelet/environment": 'NODEADM_KUBELET_ARGS="--config=/etc/own.yaml '
         '--config-dir=/etc/own.d"\n',
-        "etc/own.d/40-nodeadm.conf": "kind: KubeletConfiguration\nsystemReserved: {memory: 4Gi}\n",
+        "etc/own.d/40-nodeadm.conf": KUBELET_HEADER + "systemReserved: {memory: 4Gi}\n",
         "etc/systemd/system/kubelet.service": "[Service]\n"
         "EnvironmentFile=/etc/eks/kubelet/environment\n"
         "ExecStart=/usr/bin/kubelet $NODEADM_KUBELET_ARGS\n",

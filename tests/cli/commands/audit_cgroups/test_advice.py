@@ -29,6 +29,7 @@ from tests.support.audit_command import (
     pods_of,
 )
 from tests.support.cgroups import MIB, Tree, captured, changed, scenario, write_tree
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.program import memqos
 
 
@@ -119,7 +120,7 @@ class Node:
     def start_kubelet(self) -> None:
         """Write the values that kubelet sets at startup and for new pods."""
         config = self.root.parent / "coming.json"
-        config.write_text(json.dumps({"kind": "KubeletConfiguration", **self.config}))
+        config.write_text(json.dumps({**KUBELET_TYPE, **self.config}))
         result = memqos(
             *("plan-cgroups", "-f", "-", "--kubelet-config", config, "-o", "json"),
             *("--cgroup-driver", "cgroupfs", "--allow-empty"),

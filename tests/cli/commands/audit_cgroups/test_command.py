@@ -26,6 +26,7 @@ from tests.support.audit_command import (
     rolled_back,
 )
 from tests.support.cgroups import MIB, capture, captured, changed, scenario, write_tree
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.program import CommandResult, memqos
 from tests.support.tools import run_tool
 
@@ -271,7 +272,7 @@ def test_partial_pod_list_does_not_flag_ancestor_totals(tmp_path: Path) -> None:
     )
     flagged = [
         {path for code, _, path, _ in reported(result) if code in ("value-differs", STALE)}
-        for config in (TIERED, {"kind": "KubeletConfiguration"})
+        for config in (TIERED, KUBELET_TYPE)
         for result in [
             audit(tmp_path / "t", "-o", "json", pods=pod_list(BURSTABLE), config=config)
         ]

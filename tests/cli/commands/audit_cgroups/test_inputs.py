@@ -14,6 +14,7 @@ from memqos.adapters.node.page_size import read_page_size
 from tests.support.audit_command import audit, pod_list, pods_of, rolled_back
 from tests.support.cases import CASES
 from tests.support.cgroups import captured, changed, scenario, write_tree
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.program import memqos
 from tests.support.workloads import (
     FACTOR,
@@ -60,7 +61,7 @@ def test_plan_and_audit_agree_on_what_a_resize_clears(
 ) -> None:
     """The expected events follow from generateLinuxContainerResources in kubelet 1.37."""
     expected = {"memory.low": low, "memory.high": high}
-    Path("next.json").write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
+    Path("next.json").write_text(json.dumps({**KUBELET_TYPE, **config}))
     changes = plan(TIERED | FACTOR, [workload()], "--diff=next.json").json["changes"]
     assert {
         item["file"]: item["when"] for item in changes if "container:" in item["role"]

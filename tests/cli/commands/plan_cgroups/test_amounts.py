@@ -9,6 +9,7 @@ from unittest.mock import ANY
 import pytest
 
 from memqos.formats import goyaml
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.program import CommandResult, memqos
 from tests.support.repositories import CHART, deployment, errors, plan, write_files
 
@@ -298,7 +299,7 @@ def test_guaranteed_pod_of_a_chart_is_one_warning_at_its_values() -> None:
     values = "resources:\n  limits: {cpu: 1, memory: 1Gi}\n  requests: {cpu: 1, memory: 1Gi}"
     write_files({"a/Chart.yaml": CHART, "a/templates/a.yaml": TEMPLATE, "a/values.yaml": values})
     Path("../kubelet.yaml").write_text(
-        "{kind: KubeletConfiguration, memoryReservationPolicy: TieredReservation}"
+        KUBELET_HEADER + "memoryReservationPolicy: TieredReservation"
     )
 
     findings = plan("--kubelet-config=../kubelet.yaml").json["findings"]
@@ -315,7 +316,7 @@ def workload(name: str, resources: str) -> str:
 def locations(code: str) -> dict[str, str]:
     """Return where each Deployment that is not a duplicate has a finding, with protection on."""
     Path("../kubelet.yaml").write_text(
-        "{kind: KubeletConfiguration, memoryReservationPolicy: TieredReservation}"
+        KUBELET_HEADER + "memoryReservationPolicy: TieredReservation"
     )
     return {
         item["pod"].split("/")[2]: "{file}:{line}".format(**item["location"])

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.program import CommandResult, memqos
 from tests.support.repositories import CHART, deployment, write_files
 from tests.support.workloads import FACTOR, TIERED, findings
@@ -27,7 +28,7 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     write_files(
         {
-            "next.json": json.dumps({"kind": "KubeletConfiguration"} | FACTOR | TIERED),
+            "next.json": json.dumps(KUBELET_TYPE | FACTOR | TIERED),
             "deploy/wiki.yaml": RELEASE,
         }
     )

@@ -10,6 +10,7 @@ import pytest
 from jsonschema import Draft4Validator, FormatChecker
 
 from memqos_cli.output import model, report
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.program import CommandResult, memqos
 from tests.support.repositories import deployment, write_files
 from tests.support.tools import run_tool
@@ -48,6 +49,7 @@ spec:
     resources: {requests: {memory: 1Mi}, limits: {memory: 1Gi}}
 """
 CONFIG = """\
+apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 memoryThrottlingFactor: 0.9
 memoryReservationPolicy: TieredReservation
@@ -292,8 +294,8 @@ def test_sarif_has_the_fields_for_code_scanning() -> None:
     }
     assert by_code == {
         "protection-exceeds-allocatable": ("error", "kubelet.yaml", 1),
-        "throttled-without-swap": ("note", "kubelet.yaml", 2),
-        "protection-node-wide": ("note", "kubelet.yaml", 3),
+        "throttled-without-swap": ("note", "kubelet.yaml", 3),
+        "protection-node-wide": ("note", "kubelet.yaml", 4),
         "min-equals-max": ("warning", "my%20pods/100%25.yaml", 7),
         "request-near-limit": ("note", "my%20pods/100%25.yaml", 17),
     }
@@ -354,8 +356,8 @@ def test_github_annotations_escape_their_properties() -> None:
         by_code[properties["title"]] = (match[1], properties["file"], properties["line"])
     assert by_code == {
         "memqos protection-exceeds-allocatable": ("error", "kubelet.yaml", "1"),
-        "memqos throttled-without-swap": ("notice", "kubelet.yaml", "2"),
-        "memqos protection-node-wide": ("notice", "kubelet.yaml", "3"),
+        "memqos throttled-without-swap": ("notice", "kubelet.yaml", "3"),
+        "memqos protection-node-wide": ("notice", "kubelet.yaml", "4"),
         "memqos min-equals-max": ("warning", "my pods/100%25.yaml", "7"),
         "memqos request-near-limit": ("notice", "my pods/100%25.yaml", "17"),
     }
@@ -404,12 +406,10 @@ def test_lone_surrogate_in_a_name_exits_3() -> None:
 
 
 def test_rejected_config_is_an_error_in_every_format(workspace: Path) -> None:
-    (workspace / "kubelet.yaml").write_text(
-        "kind: KubeletConfiguration\nmemoryThrottlingFactor: 7\n"
-    )
+    (workspace / "kubelet.yaml").write_text(KUBELET_HEADER + "memoryThrottlingFactor: 7\n")
 
     assert run("github").out.startswith(
-        "::error file=kubelet.yaml,line=2,title=memqos factor-range"
+        "::error file=kubelet.yaml,line=3,title=memqos factor-range"
     )
     assert json.loads(run("sarif").out)["runs"][0]["results"][0]["ruleId"] == "factor-range"
     assert {run(output).code for output in ("github", "sarif", "junit")} == {1}

@@ -10,6 +10,7 @@ import pytest
 
 from memqos.memory_qos.updates import When
 from memqos.reporting.rules.kubelet import REJECTED
+from tests.support.kubelet_header import KUBELET_HEADER, KUBELET_TYPE
 from tests.support.plan_command import deployment, memory, plan, pod, stream
 from tests.support.program import CommandResult, memqos
 
@@ -20,7 +21,7 @@ MIB = 1 << 20
 GIB = 1 << 30
 
 TIERED = {
-    "kind": "KubeletConfiguration",
+    **KUBELET_TYPE,
     "memoryThrottlingFactor": 0.9,
     "memoryReservationPolicy": "TieredReservation",
     "featureGates": {"MemoryQoS": True},
@@ -37,7 +38,7 @@ def write(tmp_path: Path) -> Any:
     """Return a function that saves a document. The default kind is KubeletConfiguration."""
 
     def write(name: str, document: Any) -> Path:
-        document = {"kind": "KubeletConfiguration", **document}
+        document = document if "kind" in document else {**KUBELET_TYPE, **document}
         path = tmp_path / name
         path.write_text(json.dumps(document), encoding="utf-8")
         return path
@@ -90,7 +91,7 @@ def manifests_of(case: Mapping[str, Any]) -> list[dict[str, Any]]:
 
 def options_of(inputs: Mapping[str, Any], write: Any) -> Iterator[str]:
     """Return the options for a case's kubelet and node."""
-    config = {"kind": "KubeletConfiguration", "failCgroupV1": False, **inputs.get("config", {})}
+    config = {**KUBELET_TYPE, "failCgroupV1": False, **inputs.get("config", {})}
     yield from ("--kubelet-config", str(write("kubelet.json", config)))
     yield from ("--kubelet-version", inputs["kubeletVersion"])
     node = inputs.get("node", {})
@@ -183,9 +184,7 @@ def test_node_allocatable_matches_vector(case: Any, write: Any) -> None:
 def test_startup_warnings_match_vector(case: Any) -> None:
     inputs = case["input"]
     options = ["--kubelet-version", inputs["kubeletVersion"], "--kernel", inputs["kernel"]]
-    gates = json.dumps(
-        {"kind": "KubeletConfiguration", "featureGates": {"MemoryQoS": inputs["gate"]}}
-    ).encode()
+    gates = json.dumps({**KUBELET_TYPE, "featureGates": {"MemoryQoS": inputs["gate"]}}).encode()
 
     manifest = Path(__file__).parents[3] / "data" / "manifests" / "burstable.yaml"
     result = memqos(
@@ -265,7 +264,7 @@ def is_config_change(parameter: Any) -> bool:
 def test_diff_timing_matches_vector(case: Any, write: Any) -> None:
     inputs = case["input"]
     before: dict[str, Any] = {
-        "kind": "KubeletConfiguration",
+        **KUBELET_TYPE,
         "memoryReservationPolicy": "None",
         "featureGates": {"MemoryQoS": True},
     }
@@ -409,8 +408,8 @@ RESERVED = {
     "systemReserved": {"memory": "1Gi"},
     "systemReservedCgroup": "/system.slice",
 }
-OFF = {"kind": "KubeletConfiguration", "featureGates": {"MemoryQoS": False}}
-ON = {"kind": "KubeletConfiguration", "featureGates": {"MemoryQoS": True}}
+OFF = {**KUBELET_TYPE, "featureGates": {"MemoryQoS": False}}
+ON = {**KUBELET_TYPE, "featureGates": {"MemoryQoS": True}}
 POD, CONTAINER = "pod:Pod/default/b", "container:Pod/default/b/c"
 # A pod of 128Mi/256Mi: 128Mi + 0.9 * 128Mi in pages is 255012864.
 LOW, HIGH = "134217728", "255012864"
@@ -1048,12 +1047,12 @@ def test_drain_command_names_the_node_of_the_pods(name: Any, drained: str, write
 
 @pytest.mark.parametrize("text", ["cgroupDriver: cgroupv3", "cgroupDriver: 'off'"])
 def test_unknown_cgroup_driver_exits_3(text: str, tmp_path: Path) -> None:
-    (tmp_path / "k.yaml").write_text(f"kind: KubeletConfiguration\n{text}\n")
+    (tmp_path / "k.yaml").write_text(f"{KUBELET_HEADER}{text}\n")
 
     result = plan(stream(pod()), "--kubelet-config", tmp_path / "k.yaml")
 
     assert (result.code, result.json["status"], result.err.count("\n")) == (3, "UNKNOWN", 1)
-    assert f"{tmp_path}/k.yaml: line 2: $.cgroupDriver: " in result.err
+    assert f"{tmp_path}/k.yaml: line 3: $.cgroupDriver: " in result.err
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,7 @@ from memqos.memory_qos.plan.planner import draft_plan
 from tests.support.archives import extract_archive
 from tests.support.cases import CASES
 from tests.support.kubelet_1_38 import DRIFT_GATE, POLICY_GATE, configure, run
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.program import memqos
 
 
@@ -149,7 +150,7 @@ def test_plan_matches_every_value_that_a_real_kubelet_wrote(policy: str, tmp_pat
 
 def test_upgrade_that_corrects_two_errors_is_advised_once() -> None:
     config = {
-        "kind": "KubeletConfiguration",
+        **KUBELET_TYPE,
         "featureGates": {"NodeMemoryReservationPolicy": True},
         "memoryReservationPolicy": "Hard",
     }

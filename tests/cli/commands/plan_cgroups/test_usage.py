@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.archives import extract_archive
 from tests.support.installations import config_text
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.nodes import HEAD
 from tests.support.program import CommandResult, memqos
 from tests.support.screens import ROOT
@@ -141,9 +142,9 @@ def test_running_pods_in_a_directory_are_not_reported_as_checked(tmp_path: Path)
 
 
 def test_error_in_a_piped_configuration_does_not_point_to_the_proposed_one(tmp_path: Path) -> None:
-    current = {"kind": "KubeletConfiguration", "memoryThrottlingFactor": 1.9}
+    current = {**KUBELET_TYPE, "memoryThrottlingFactor": 1.9}
     proposed = tmp_path / "next.json"
-    proposed.write_text(json.dumps({"kind": "KubeletConfiguration", "memoryManagerPolicy": "x"}))
+    proposed.write_text(json.dumps({**KUBELET_TYPE, "memoryManagerPolicy": "x"}))
     options = ("--kubelet-config", "-", "--diff", proposed, "-o", "json")
 
     result = memqos("plan-cgroups", *options, stdin=json.dumps(current).encode())

@@ -13,6 +13,7 @@ from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 from tests.support.audit_command import pod_list
 from tests.support.examples import EXAMPLES
+from tests.support.kubelet_header import KUBELET_HEADER, KUBELET_TYPE
 from tests.support.plans import REFUSED
 from tests.support.program import CommandResult, memqos
 from tests.support.workloads import (
@@ -84,7 +85,7 @@ def test_chart_that_renders_nothing_passes_only_with_allow_empty() -> None:
 def test_swap_of_a_running_node_fails_only_if_a_change_stops_allowing_it() -> None:
     status = {"capacity": {"memory": "8Gi"}, "nodeInfo": {"swap": {"capacity": 1 << 30}}}
     objects = [{"kind": "Node", "metadata": {"name": "a"}, "status": status}, workload()]
-    Path("next.yaml").write_text("kind: KubeletConfiguration\n")
+    Path("next.yaml").write_text(KUBELET_HEADER)
 
     unchanged = plan({}, objects, "--diff=next.yaml")
     changed_plan = plan(SWAP, objects, "--diff=next.yaml")
@@ -328,7 +329,7 @@ def test_baseline_accepts_the_symptoms_of_its_findings() -> None:
 
 
 def test_container_restart_is_not_said_to_update_the_pod_cgroup() -> None:
-    Path("next.json").write_text(json.dumps({"kind": "KubeletConfiguration", **TIERED}))
+    Path("next.json").write_text(json.dumps({**KUBELET_TYPE, **TIERED}))
 
     result = plan(
         {}, [workload()], "--kubelet-version=1.38", "--diff=next.json", "-v", output="text"
@@ -400,13 +401,13 @@ def test_plan_without_a_configuration_lists_kubelet_startup_as_skipped() -> None
 
 
 def test_change_that_stops_allowing_unknown_swap_is_listed_as_skipped() -> None:
-    Path("next.yaml").write_text("kind: KubeletConfiguration\n")
+    Path("next.yaml").write_text(KUBELET_HEADER)
 
     assert "swap-refused" in skipped(plan(SWAP, None, "--diff=next.yaml"))
 
 
 def test_error_in_the_current_configuration_is_not_located_in_the_proposed_one() -> None:
-    Path("next.yaml").write_text("kind: KubeletConfiguration\nmemoryManagerPolicy: x\n")
+    Path("next.yaml").write_text(KUBELET_HEADER + "memoryManagerPolicy: x\n")
 
     result = plan({"memoryThrottlingFactor": 90}, None, "--diff=next.yaml", output="github")
 
@@ -477,7 +478,7 @@ def test_container_with_an_unknown_high_may_stall() -> None:
     ],
 )
 def test_unknown_value_changes_only_if_throttling_does(proposed: Any, expected: Any) -> None:
-    Path("next.json").write_text(json.dumps({"kind": "KubeletConfiguration", **proposed}))
+    Path("next.json").write_text(json.dumps({**KUBELET_TYPE, **proposed}))
 
     result = plan_on_eks("--diff=next.json", "-o", "json")
 

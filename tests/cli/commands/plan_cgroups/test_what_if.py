@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from tests.support.audit_command import pod_list
+from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.program import memqos
 from tests.support.workloads import FACTOR, GATE_OFF, TIERED, plan, workload
 
@@ -58,9 +59,7 @@ def test_other_feature_gates_are_kept() -> None:
 
 
 def test_option_overrides_only_the_proposed_configuration() -> None:
-    Path("next.json").write_text(
-        json.dumps({"kind": "KubeletConfiguration", "memoryThrottlingFactor": 0.8})
-    )
+    Path("next.json").write_text(json.dumps({**KUBELET_TYPE, "memoryThrottlingFactor": 0.8}))
 
     change = plan(FACTOR, None, "--diff=next.json", f"{THROTTLE}=0.5").json["behavior"][
         "throttling"

@@ -11,6 +11,7 @@ import yaml
 from tests.support.boots import EXAMPLE
 from tests.support.examples import EXAMPLES
 from tests.support.input_formats import KUBELET_FORMATS
+from tests.support.kubelet_header import KUBELET_HEADER, KUBELET_TYPE
 from tests.support.nodes import configure
 from tests.support.program import memqos
 
@@ -148,7 +149,7 @@ def test_fractional_byte_exits_1() -> None:
 
 def test_output_preserves_other_resources_and_eviction_signals(tmp_path: Path) -> None:
     config = tmp_path / "kubelet.yaml"
-    config.write_text("kind: KubeletConfiguration\nkubeReserved: {cpu: 100m, memory: 1Gi}\n")
+    config.write_text(KUBELET_HEADER + "kubeReserved: {cpu: 100m, memory: 1Gi}\n")
     result = memqos(
         *("reserve-memory", "--machine-info", MACHINE, "--kubelet-config", config, "-o", "json"),
         *("--kube-reserved", "memory=2Gi", "--eviction-hard", "memory.available=200Mi"),
@@ -188,7 +189,7 @@ def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path)
     options = ("--system-reserved", "memory=200Mi")
     changed = memqos("reserve-memory", "--root", EXAMPLE, *options)
     unused = tmp_path / "kubelet.yaml"
-    unused.write_text("kind: KubeletConfiguration\nmemoryManagerPolicy: None\n")
+    unused.write_text(KUBELET_HEADER + "memoryManagerPolicy: None\n")
     other = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-config", unused, *options)
 
     assert changed.out.index("kubectl drain") < changed.out.index(" mv /var/lib/kubelet/memory_")
@@ -301,7 +302,7 @@ def test_notation_needs_an_edit_only_if_kubelet_rejects_it(
 ) -> None:
     config = tmp_path / "config.yaml"
     fields = {
-        "kind": "KubeletConfiguration",
+        **KUBELET_TYPE,
         "memoryManagerPolicy": "Static",
         "kubeReserved": {"memory": "1436Mi"},
         "reservedMemory": [{"numaNode": n, "limits": {"memory": size}} for n, size in entries],

@@ -14,6 +14,7 @@ from memqos.memory_manager.reasons import Reason
 from tests.support.checkpoint_command import SEEN, inputs, settings
 from tests.support.examples import EXAMPLES
 from tests.support.fixes import first_fix
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.nodes import HEAD
 from tests.support.program import memqos
 from tests.support.vectors import Case, v3_text, vectors
@@ -295,7 +296,7 @@ def test_ambiguous_unit_stays_decimal_unless_binary_units_fit(
 ) -> None:
     config = tmp_path / "config.yaml"
     config.write_text(
-        "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\n"
+        KUBELET_HEADER + "memoryManagerPolicy: Static\n"
         f"systemReserved: {{memory: {typo}}}\nevictionHard: {{memory.available: 100M}}\n"
         f"reservedMemory: [{{numaNode: 0, limits: {{memory: {reserved}}}}}]\n"
     )
@@ -308,7 +309,7 @@ def test_ambiguous_unit_stays_decimal_unless_binary_units_fit(
 def test_fix_for_a_misspelled_unit_keeps_the_amount(tmp_path: Path) -> None:
     config = tmp_path / "config.yaml"
     config.write_text(
-        "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\nkubeReserved: {memory: 2GB}\n"
+        KUBELET_HEADER + "memoryManagerPolicy: Static\nkubeReserved: {memory: 2GB}\n"
         "evictionHard: {memory.available: 1 Gi}\n"
     )
     (tmp_path / "machine.json").write_text('{"topology": [{"node_id": 0, "memory": 17179869184}]}')

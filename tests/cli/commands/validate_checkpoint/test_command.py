@@ -32,6 +32,7 @@ from tests.support.checkpoint_command import (
     inputs,
     settings,
 )
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.nodes import HEAD
 from tests.support.program import CommandResult, memqos, run_program, validator
 from tests.support.releases import NEXT_RELEASE
@@ -611,9 +612,7 @@ def test_control_characters_in_a_checkpoint_are_escaped(root: Path) -> None:
 
 def test_ci_formats_point_to_the_rejected_feature_gate(tmp_path: Path) -> None:
     config = tmp_path / "kubelet.yaml"
-    config.write_text(
-        "kind: KubeletConfiguration\nfeatureGates:\n  MemoryQoS: true\n  NoSuchGate: true\n"
-    )
+    config.write_text(KUBELET_HEADER + "featureGates:\n  MemoryQoS: true\n  NoSuchGate: true\n")
     sarif, junit, github = (
         memqos(COMMAND, "--kubelet-config", config, "-o", name)
         for name in ("sarif", "junit", "github")
@@ -622,9 +621,9 @@ def test_ci_formats_point_to_the_rejected_feature_gate(tmp_path: Path) -> None:
     assert sarif.code == junit.code == github.code == 1
     (result,) = json.loads(sarif.out)["runs"][0]["results"]
     region = result["locations"][0]["physicalLocation"]["region"]
-    assert (result["ruleId"], region) == ("gate-invalid", {"startLine": 4})
+    assert (result["ruleId"], region) == ("gate-invalid", {"startLine": 5})
     assert '<failure type="gate-invalid"' in junit.out
-    assert github.out.startswith(f"::error file={config},line=4,title=memqos gate-invalid::")
+    assert github.out.startswith(f"::error file={config},line=5,title=memqos gate-invalid::")
 
 
 def test_unreadable_input_gives_an_unknown_report(tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cgroups import MIB, write_tree
+from tests.support.kubelet_header import KUBELET_HEADER
 from tests.support.plan_command import deployment, memory, plan, pod, stream
 from tests.support.program import CommandResult, memqos
 
@@ -58,7 +59,7 @@ def test_info_is_shown_only_if_verbose_or_failing(
 def test_every_reason_for_no_swap_is_shown(tmp_path: Path) -> None:
     config = tmp_path / "kubelet.yaml"
     config.write_text(
-        "kind: KubeletConfiguration\nfailSwapOn: false\nmemorySwap: {swapBehavior: LimitedSwap}"
+        KUBELET_HEADER + "failSwapOn: false\nmemorySwap: {swapBehavior: LimitedSwap}"
     )
     pods = [*map(pod, "abcdefg"), pod("last", **memory("1Gi", "1Gi"))]
 
@@ -127,7 +128,7 @@ def test_stale_high_fails_an_audit_only_on_request(
 
     result = memqos(
         *("audit-cgroups", "--cgroup-root", str(tmp_path), "--kubelet-config", "-", *options),
-        stdin=b"kind: KubeletConfiguration",
+        stdin=KUBELET_HEADER.encode(),
     )
 
     assert (result.code, result.out.partition(":")[0]) == (code, verdict)
@@ -143,7 +144,7 @@ def test_audit_has_a_footnote_only_for_a_marked_row(
 
     result = memqos(
         *("audit-cgroups", "--cgroup-root", tmp_path, "--kubelet-config", "-", "-v"),
-        stdin=b"kind: KubeletConfiguration",
+        stdin=KUBELET_HEADER.encode(),
     )
 
     assert "stale-protection" in result.out
