@@ -39,7 +39,13 @@ _KUBELET_REJECTIONS: Final = (DuplicateKeyError, JSONSyntaxError, YAMLKeyError, 
 
 
 def parse_node_file(
-    data: bytes, file: str, *, is_drop_in: bool, is_guessed: bool = False, is_passed: bool = False
+    data: bytes,
+    file: str,
+    *,
+    is_drop_in: bool,
+    is_guessed: bool = False,
+    is_passed: bool = False,
+    is_on_node: bool = True,
 ) -> ConfigFragment:
     """Return the settings in a file that kubelet loads, and the faults that make kubelet exit.
 
@@ -50,6 +56,8 @@ def parse_node_file(
         is_guessed: Whether only the file's location suggests that kubelet loads it. A kubeconfig
             or a saved configz is then read like a file that the user passed.
         is_passed: Whether the user passed the file, which can still be decrypted for the node.
+        is_on_node: False for a file that is checked without a node. A value can then be a
+            template, which a tool replaces.
 
     Raises:
         InputError: memqos cannot read the file, although kubelet might.
@@ -78,7 +86,10 @@ def parse_node_file(
     # drop-ins are first written out as JSON, which turns that number into 110.
     keeps_decimals = is_json and not is_drop_in
     decoding = Decoding(
-        is_patch=is_drop_in, is_on_node=True, keeps_decimals=keeps_decimals, is_passed=is_passed
+        is_patch=is_drop_in,
+        is_on_node=is_on_node,
+        keeps_decimals=keeps_decimals,
+        is_passed=is_passed,
     )
     config = check_types(config, file, decoding)
     if config.fatal_faults:
