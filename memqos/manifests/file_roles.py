@@ -3,16 +3,29 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
 from enum import Enum, auto
 
 from memqos.errors import MemqosError, YAMLSyntaxError
 from memqos.formats.documents import Document
+from memqos.manifests.amounts import seems_to_have_block
 from memqos.manifests.kustomization import KUSTOMIZATIONS, is_leftover_patch
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.reader import Entry, read_manifests
 from memqos.manifests.rendering import RenderError, is_template_error
+
+
+# The name of a template, as in "pod.yaml.j2" or "pod.tpl", or of a manifest such as "POD.YAML".
+_TEMPLATE_NAME = re.compile(
+    r"\.(?:j2|jinja2?|tpl|tmpl|templ|template|gotmpl|tftpl|envsubst|erb|ejs|mustache|hbs|liquid"
+    r"|ya?ml|ya?ml\.in|json\.in)$",
+    re.IGNORECASE,
+)
+# A line with the key of a pod's containers, or of a kind, that is not commented out.
+_CONTAINERS_LINE = re.compile(r"""(?m)^[ \t-]*["']?containers["']? *:""")
+_KIND_LINE = re.compile(r"""(?m)^[ \t-]*["']?kind["']? *:""")
 
 
 class FileRole(Enum):
@@ -66,6 +79,18 @@ def error_may_hide_pods(error: MemqosError, *, in_chart: bool) -> bool:
     # The values can turn off a template. kubectl accepts what else memqos rejects.
     is_template = isinstance(error, (RenderError, YAMLSyntaxError)) or is_template_error(error)
     return not (is_template and in_chart)
+
+
+def has_template_name(path: str) -> bool:
+    """Return whether a file that a search does not read is named like a manifest's template."""
+    # In a Compose file, 512m means 512Mi, and there are no pods.
+    return bool(_TEMPLATE_NAME.search(path)) and "compose" not in posixpath.basename(path).lower()
+
+
+def template_affects_memory(text: str) -> bool:
+    """Return whether a template defines a pod, or states a memory request or limit."""
+    has_pod = _CONTAINERS_LINE.search(text) and _KIND_LINE.search(text)
+    return bool(has_pod) or seems_to_have_block(text)
 
 
 def is_kustomization_file(path: str) -> bool:

@@ -6,23 +6,119 @@ file, so a baseline that accepts one file does not accept the next.
 
 from __future__ import annotations
 
+import json
+import posixpath
+
+from memqos.errors import MemqosError, redact_urls
 from memqos.manifests.gitops import DeployedSource
-from memqos.reporting.advice import fix
+from memqos.manifests.rendering import exclude_hint
+from memqos.reporting.advice import Command, Step, fix
 from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules.manifests import NOT_CHECKED
 
 
 def unparsed_file(file: str) -> Finding:
     """Return the gap for a file that seems to state an amount of memory, but is not YAML."""
-    return Finding(
-        rule=NOT_CHECKED,
-        message="This file cannot be parsed, so its memory requests and limits were not checked.",
+    return _file_gap(
+        file,
+        "unparsed-file",
         summary="a file with requests or limits cannot be parsed",
         predicate="cannot be parsed",
-        advice=fix("Correct the file's syntax."),
+        message="This file cannot be parsed, so its memory requests and limits were not checked.",
+        step="Correct the file's syntax. If it is a template, save its output in the repository, "
+        f"and {exclude_hint(file)}.",
+    )
+
+
+def unusable_hidden_file(file: str, error: MemqosError) -> Finding:
+    """Return the gap for a broken manifest in a hidden folder, which may be a tool's snippet."""
+    return _file_gap(
+        file,
+        "unusable-file",
+        summary="a file in a hidden folder cannot be used",
+        predicate="cannot be used",
+        message=f"This file looks like a manifest, but was not checked: {redact_urls(str(error))}",
+        step=f"Correct the file. If you do not deploy it, {exclude_hint(file)}.",
+    )
+
+
+def other_extension(file: str) -> Finding:
+    """Return the gap for a file such as ``pod.yaml.j2``, which has pods or sizes."""
+    return _file_gap(
+        file,
+        "other-extension",
+        summary="a template with pods or memory sizes was not read",
+        predicate="was not read",
+        message="This file has pods or memory sizes, but memqos reads only the files whose names "
+        "end in .yaml, .yml or .json.",
+        step=f"Commit the rendered file under such a name, and {exclude_hint(file)}.",
+    )
+
+
+def packaged_chart(file: str) -> Finding:
+    """Return the gap for a chart archive that is neither a dependency nor published."""
+    directory = posixpath.dirname(file) or "."
+    return _file_gap(
+        file,
+        "packaged-chart",
+        summary="a packaged Helm chart was not rendered",
+        predicate="is a packaged chart that was not rendered",
+        message="memqos does not render a packaged chart, so its pods were not checked.",
+        step="Unless the repository already has the chart's source, unpack it with the command "
+        f"below. Then {exclude_hint(file)}.",
+        detail=Step(command=Command(("tar", "-xz", f"--file={file}", f"--directory={directory}"))),
+    )
+
+
+def unapplied_values(file: str, chart: str) -> Finding:
+    """Return the gap for values that can change the pods of the chart in a directory."""
+    entry = f"- {json.dumps({'path': chart, 'values': [file]})}"
+    return _file_gap(
+        file,
+        "unapplied-values",
+        summary="a values file was not applied to its chart",
+        predicate="was not applied to its chart",
+        message="These values can change the memory of a chart's pods, but no chart was rendered "
+        "with them.",
+        step="List each values file with its chart under charts in .memqos.yaml, after any values "
+        "that it builds on.",
+        detail=Step(f"For {file}, the entry is probably: {entry}", script=(entry,)),
+    )
+
+
+def unused_settings(file: str) -> Finding:
+    """Return the gap for a ``.memqos.yaml`` outside the working directory."""
+    return _file_gap(
+        file,
+        "unused-settings",
+        summary="the settings of a scanned folder were not used",
+        predicate="was not used",
+        message="These settings were not used, because memqos reads only those in the working "
+        "directory. They can name values files and nodes that change the result.",
+        step=f"Run memqos in {posixpath.dirname(file)} instead. If another job does that, "
+        f"{exclude_hint(file)}.",
+    )
+
+
+def _file_gap(
+    file: str,
+    reason: str,
+    *,
+    summary: str,
+    predicate: str,
+    message: str,
+    step: str,
+    detail: Step | None = None,
+) -> Finding:
+    return Finding(
+        rule=NOT_CHECKED,
+        message=message,
+        summary=summary,
+        predicate=predicate,
+        advice=fix(step, detail) if detail else fix(step),
         pod=file,
         location=Location(file),
-        evidence={"reason": "unparsed-file"},
+        evidence={"reason": reason},
     )
 
 

@@ -89,3 +89,9 @@ def unrendered(result: CommandResult) -> dict[str, str]:
     """Return the reason of each ``not-rendered`` finding, by target."""
     findings = (item for item in result.json["findings"] if item["code"] == "not-rendered")
     return {item["pod"]: item["evidence"]["reason"] for item in findings}
+
+
+def gaps(result: CommandResult) -> dict[str, str]:
+    """Return the reason of each ``not-checked`` finding, by subject."""
+    findings = (item for item in result.json["findings"] if item["code"] == "not-checked")
+    return {item["pod"]: item["evidence"]["reason"] for item in findings}

@@ -15,7 +15,7 @@ from memqos.adapters.repository.scan import Progress, Scan
 from memqos.adapters.settings import SETTINGS_FILE
 from memqos.manifests.reader import Entry, ReadOptions
 from memqos_cli.options.common import filenames_option, option_group
-from memqos_cli.options.defaults import read_settings
+from memqos_cli.options.defaults import is_isolated, read_settings
 from memqos_cli.options.named_files import config_files
 from memqos_cli.output.model import Output
 from memqos_cli.output.progress import progress, start_stage
@@ -45,6 +45,7 @@ class ManifestOptions:
             verbose=output.verbose,
             settings_files=[SETTINGS_FILE],
             must_render=True,
+            isolated=is_isolated(),
             progress=ProgressBar(),
         )
         scan.read(self.names)

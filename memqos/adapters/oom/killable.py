@@ -97,6 +97,8 @@ def _with_scan_doubts(
         for manifests in (*scan.targets.values(), *_component_manifests(scan.inventory)):
             kinds.update(manifests.unknown_kinds)
             sources += manifests.deployed_sources
+    if protected:  # A file that was not checked can define such a pod, or remove its limit.
+        result = evolve(result, report=result.report + Report(unchecked=scan.record.gap_notes))
     paths = set(_paths_without_namespace(scan))
     changers = dict(_changing_deployers(scan, sources))
     return with_doubts(result, protected, kinds=kinds, changers=changers, without_namespace=paths)

@@ -218,6 +218,7 @@ def _new_scan(options: PlanOptions, settings: Settings, baseline: str) -> Scan:
         Inventory(exclude, settings.charts, options.output_file),
         verbose=options.verbose,
         settings_files=[SETTINGS_FILE, baseline] if baseline else [SETTINGS_FILE],
+        isolated=options.isolated,
         progress=options.progress,
     )
 

@@ -18,6 +18,7 @@ from memqos.adapters.repository.discovery import Inventory
 from memqos.errors import InputError, MemqosError
 from memqos.formats.fields import lookup
 from memqos.manifests.file_roles import FileRole
+from memqos.manifests.gaps import unusable_hidden_file
 from memqos.manifests.kustomization import is_leftover_patch
 from memqos.manifests.reader import Entry, ReadOptions, Role
 from memqos.manifests.scan_record import Omissions, ScanRecord, SkipReason, file_failure
@@ -115,11 +116,20 @@ class PlainReader:
                 yield entry
 
     def _record_failure(self, file: str, error: MemqosError) -> None:
-        """Record an error in a found file. A template without pods is only counted as skipped."""
+        """Record an error in a found file. A template without pods is only counted as skipped.
+
+        Hidden directories also have the snippets and settings of tools, so a file there is treated
+        alike, and a baseline can accept its error.
+        """
         failure = file_failure(file, error)
         is_template = failure.target is not None
-        if is_template and not self._options.strict and cannot_render_pods(file):
+        # A link can lead out of the repository, and must then not be read.
+        is_hidden = file in self._inventory.hidden_files and not os.path.islink(file)
+        may_skip = (is_template or is_hidden) and not self._options.strict
+        if may_skip and cannot_render_pods(file):
             self._record.omissions.documents.append(file)
+        elif is_hidden and not is_template:
+            self._record.gaps.append(unusable_hidden_file(file, error))
         else:
             self._record.failures.append(failure)
 

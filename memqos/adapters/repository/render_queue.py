@@ -8,8 +8,9 @@ rounds, from the outside in, and each round takes what no earlier output has inc
 from __future__ import annotations
 
 import os
-from collections.abc import Container, Generator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from threading import Event
+from typing import TYPE_CHECKING
 
 from memqos.adapters.repository.discovery import Inventory, Target
 from memqos.adapters.repository.helm import Chart
@@ -21,57 +22,73 @@ from memqos.manifests.file_roles import is_below
 from memqos.manifests.scan_record import ScanRecord, SkipReason
 
 
+if TYPE_CHECKING:
+    from concurrent.futures import ThreadPoolExecutor
+
 _MAX_PARALLEL_TOOLS = 8
 
 
-def render_in_parallel(
+class Renderer:
+    """Runs Helm and Kustomize in parallel. `close` stops them."""
+
+    def __init__(self, kube_version: str | None) -> None:
+        self._kube_version = kube_version
+        self._stop = Event()
+        self._pool: ThreadPoolExecutor | None = None
+
+    def render_all(self, targets: Sequence[Target]) -> Iterator[Callable[[], bytes]]:
+        """Yield a function for each target, in order, which returns its output or raises."""
+        if not targets:
+            return
+        from concurrent.futures import ThreadPoolExecutor, wait  # noqa: PLC0415 - slow to import
+
+        if self._pool is None:
+            self._pool = ThreadPoolExecutor(min(os.cpu_count() or 1, _MAX_PARALLEL_TOOLS))
+        jobs = [self._pool.submit(self._render, target) for target in targets]
+        while jobs:
+            job = jobs.pop(0)  # This frees each output once it has been read.
+            # Wait in short steps, because Python handles a signal that arrives just before a wait
+            # only after that wait.
+            while not job.done():
+                wait([job], POLL_SECONDS)
+            yield job.result
+
+    def close(self) -> None:
+        """Stop the running tools, and start no others."""
+        self._stop.set()
+        if self._pool is not None:
+            self._pool.shutdown(cancel_futures=True)
+
+    def _render(self, target: Target) -> bytes:
+        if isinstance(target, Chart):
+            return target.render(self._stop, self._kube_version)
+        return render_kustomization(target, self._stop)
+
+
+def render_in_rounds(
     inventory: Inventory,
     record: ScanRecord,
     reader: OutputReader,
-    kube_version: str | None,
+    renderer: Renderer,
     *,
     falls_back: bool,
-) -> Generator[None, None, None]:
+) -> Iterator[None]:
     """Pass the output of each chart and kustomization to `reader`, in a repeatable order.
 
-    This yields after each, so that the caller can show progress. Closing the generator stops the
-    tools. `record` gets the bases and subcharts that needed no rendering of their own. With
-    `falls_back`, those of a target that does not render take its place.
+    This yields after each, so that the caller can show progress. `record` gets the bases and
+    subcharts that needed no rendering of their own. With `falls_back`, those of a target that does
+    not render take its place.
     """
-    if not (inventory.charts or inventory.subcharts or inventory.kustomizations):
-        return
-    from concurrent.futures import ThreadPoolExecutor, wait  # noqa: PLC0415 - slow to import
-
     queue = _RenderQueue(inventory, record)
-    stop = Event()
-    pool = ThreadPoolExecutor(min(os.cpu_count() or 1, _MAX_PARALLEL_TOOLS))
-    try:
-        while targets := queue.take_round():
-            jobs = [
-                (target, pool.submit(_render, target, stop, kube_version)) for target in targets
-            ]
-            while jobs:
-                target, job = jobs.pop(0)  # This frees each output once it has been read.
-                # Wait in short steps, because Python handles a signal that arrives just before
-                # a wait only after that wait.
-                while not job.done():
-                    wait([job], POLL_SECONDS)
-                has_rendered = reader.read(target, job.result)
-                if has_rendered and isinstance(target, Kustomization):
-                    queue.skip_bases_of(target)
-                elif not has_rendered and not falls_back:
-                    queue.drop_parts_of(target)
-                yield
-            queue.skip_rendered_subcharts(reader.source_use.rendered)
-    finally:
-        stop.set()
-        pool.shutdown(cancel_futures=True)
-
-
-def _render(target: Target, stop: Event, kube_version: str | None) -> bytes:
-    if isinstance(target, Chart):
-        return target.render(stop, kube_version)
-    return render_kustomization(target, stop)
+    while targets := queue.take_round():
+        for target, get_output in zip(targets, renderer.render_all(targets)):
+            has_rendered = reader.read(target, get_output)
+            if has_rendered and isinstance(target, Kustomization):
+                queue.skip_bases_of(target)
+            elif not has_rendered and not falls_back:
+                queue.drop_parts_of(target)
+            yield
+        queue.skip_rendered_subcharts(reader.source_use.rendered)
 
 
 class _RenderQueue:

@@ -22,6 +22,7 @@ from tests.support.repositories import (
     CHART,
     deployment,
     errors,
+    gaps,
     limit_range,
     limits,
     plan,
@@ -383,12 +384,12 @@ def test_links_in_the_repository_render_as_they_do_without_a_copy() -> None:
             "lib/extra/db.yaml": deployment("300Mi", "db"),
             "production/kustomization.yaml": "{resources: [app], components: [extra]}",
             "chart/Chart.yaml": CHART,
-            ".shared/job.yaml": deployment("400Mi", "job"),
+            "vendor/job.yaml": deployment("400Mi", "job"),
         }
     )
     Path("production/app").symlink_to("../lib/app")
     Path("production/extra").symlink_to("../lib/extra")
-    Path("chart/templates").symlink_to("../.shared")
+    Path("chart/templates").symlink_to("../vendor")
 
     result = plan()
 
@@ -659,11 +660,11 @@ def test_annotation_is_on_the_line_of_the_template_that_failed() -> None:
 
 @pytest.mark.parametrize("action", [".Values.a.b", 'required "a is missing" .Values.a'])
 def test_failure_in_a_packaged_subchart_names_its_template(action: str) -> None:
-    write_files({"app/Chart.yaml": CHART, ".shop/Chart.yaml": CHART})
-    write_files({".shop/templates/a.yaml": f"\n{{{{ {action} }}}}"})
+    write_files({"app/Chart.yaml": CHART, "vendor/Chart.yaml": CHART})
+    write_files({"vendor/templates/a.yaml": f"\n{{{{ {action} }}}}"})
     Path("app/charts").mkdir()
     with tarfile.open("app/charts/shop.tgz", "w:gz") as archive:
-        archive.add(".shop", "shop")
+        archive.add("vendor", "shop")
 
     annotations = plan("-o", "github").out
 
@@ -719,8 +720,7 @@ def test_template_that_its_chart_never_loads_is_named_and_fails_to_protect(
 
 def unapplied_values() -> list[str]:
     """Return the values files that the plan of the working directory names as not applied."""
-    notes = (item["message"] for item in plan().json["notes"])
-    return [note.rpartition(": ")[2] for note in notes if "not applied" in note]
+    return [file for file, reason in gaps(plan()).items() if reason == "unapplied-values"]
 
 
 CHART_WITH_VALUES = {
@@ -738,7 +738,7 @@ LARGE_REQUEST = "resources: {requests: {memory: 4Gi}}"
         ("shop/envs/production/values.yaml", LARGE_REQUEST, True),
         ("shop/production.yaml", "replicas: 3", False),
         ("shop/ci/large-values.yaml", LARGE_REQUEST, False),
-        ("values/production.yaml", LARGE_REQUEST, False),
+        ("values/production.yaml", LARGE_REQUEST, True),
         ("shop/web.yaml", deployment(name="plain"), False),
         (
             "shop/envs/kustomization.yaml",

@@ -761,16 +761,16 @@ def test_kustomization_that_is_a_template_is_a_warning() -> None:
 @pytest.mark.parametrize(
     ("chart", "arguments", "is_checked"),
     [
-        (".helm", ["."], True),
-        (".ci/charts/.shop", ["."], True),
+        (".cache", ["."], True),
+        ("vendor/charts/.shop", ["."], True),
         ("apps/vendor/shop", ["apps"], True),
-        (".helm", ["apps"], False),
-        (".helm", [".", "--exclude=.helm"], False),
-        (".ci/charts/shop", [".", "--exclude=charts"], False),
-        (".ci/charts/shop", [".", "--exclude=.ci/*/shop"], False),
+        (".cache", ["apps"], False),
+        (".cache", [".", "--exclude=.cache"], False),
+        ("vendor/charts/shop", [".", "--exclude=charts"], False),
+        ("vendor/charts/shop", [".", "--exclude=vendor/*/shop"], False),
         (".git/shop", ["."], False),
-        (".ci/.git/shop", ["."], False),
-        ("../.helm", ["."], False),
+        ("vendor/.git/shop", ["."], False),
+        ("../.cache", ["."], False),
     ],
 )
 def test_listed_chart_is_the_only_thing_read_in_a_skipped_directory(
@@ -781,7 +781,7 @@ def test_listed_chart_is_the_only_thing_read_in_a_skipped_directory(
             ".memqos.yaml": f"charts: [{{path: {chart}}}]",
             f"{chart}/Chart.yaml": CHART,
             f"{chart}/values.yaml": "resources: {limits: {memory: 512m}}",
-            ".ci/fixture.yaml": deployment("512m", "db"),
+            "vendor/fixture.yaml": deployment("512m", "db"),
             "apps/web.yaml": deployment(),
         }
     )

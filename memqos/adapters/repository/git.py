@@ -1,0 +1,43 @@
+"""Ask Git which files of a work tree are not part of the repository."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from contextlib import suppress
+
+from memqos.adapters.repository.tools import MAX_SECONDS, find_tool
+from memqos.errors import MissingDependencyError
+
+
+# A hook inherits these, and they would make Git look at the repository that is being committed.
+_REPOSITORY_VARIABLES = ("GIT_DIR", "GIT_INDEX_FILE", "GIT_WORK_TREE")
+
+
+def ignored_paths(root: str) -> set[str]:
+    """Return the real paths of the untracked files and directories that Git ignores.
+
+    A committed file is never among them, so a pull request cannot hide one with ``.gitignore``.
+    There are none if `root` is no work tree, or if Git fails or is missing.
+    """
+    if not os.path.lexists(os.path.join(root, ".git")):
+        return set()
+    # The user's own environment leads Git to their global list of ignored files.
+    environment = {
+        name: value for name, value in os.environ.items() if name not in _REPOSITORY_VARIABLES
+    }
+    # core.fsmonitor can name a program to run.
+    arguments = "-c core.fsmonitor= ls-files -z --others --ignored --exclude-standard --directory"
+    with suppress(MissingDependencyError, OSError, subprocess.SubprocessError):
+        output = subprocess.run(  # noqa: S603 - no shell, and the path is absolute
+            [find_tool("git"), *arguments.split()],
+            cwd=root,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=MAX_SECONDS,
+            check=True,
+        ).stdout
+        names = filter(None, os.fsdecode(output).split("\0"))
+        return {os.path.normpath(os.path.join(root, name)) for name in names}
+    return set()

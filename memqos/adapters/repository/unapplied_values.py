@@ -1,0 +1,130 @@
+"""Find the values files that can change a chart's pods, but that no chart was rendered with.
+
+A request in ``values-prod.yaml`` can be valid by itself, and still exceed the limit in
+``values.yaml``. A file without any size can turn on a pod that has a wrong one. Only rendering
+shows either, so each such file is a gap until the user lists it, or a release uses it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cache
+
+from attrs import evolve
+
+from memqos.adapters.repository.discovery import Inventory
+from memqos.adapters.repository.helm import Chart
+from memqos.adapters.repository.render_queue import Renderer
+from memqos.errors import MemqosError
+from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.file_roles import is_kustomization_file
+from memqos.manifests.gaps import unapplied_values
+from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.reader import Entry, Role, read_manifests
+from memqos.manifests.values_files import Sizes, sizes_in
+from memqos.reporting.findings import Finding
+
+
+# Away from a chart, only a path like one of these suggests values: "apps/web/values-prod.yaml",
+# "envs/prod/web.yaml".
+_VALUES_PATH = re.compile(r"values|(?:^|/)env(?:s|ironments)?/")
+
+
+class UnappliedValues:
+    """Matches the files that are not manifests with the charts that have rendered."""
+
+    def __init__(self, inventory: Inventory, targets: Mapping[str, ManifestSet]) -> None:
+        self._inventory = inventory
+        self._targets = targets
+        self._variants: dict[str, list[Chart]] = defaultdict(list)  # by directory
+        for chart in inventory.charts:
+            if chart.name in targets:  # Any other chart already leaves the result open.
+                self._variants[chart.directory].append(chart)
+        self._charts = [variants[0] for variants in self._variants.values()]
+        self._keys_of = cache(Chart.keys)  # Most scans do not need to read the templates.
+
+    def find(
+        self, files: Iterable[str], blocks: Iterable[ResourcesBlock], renderer: Renderer
+    ) -> Iterator[Finding]:
+        """Yield the gaps, given the files without objects and the blocks of all plain files."""
+        blocks_by_file: dict[str, list[ResourcesBlock]] = {file: [] for file in files}
+        for block in blocks:
+            if block.may_be_in_values_file:
+                blocks_by_file.setdefault(block.source, []).append(block)
+
+        trials = []
+        for file in self._unused(blocks_by_file):
+            if blocks_by_file[file]:
+                if chart := self._chart_for_blocks(file, blocks_by_file[file]):
+                    yield unapplied_values(file, chart.directory)
+            elif chart := self._chart_to_try(file):
+                trials.append(evolve(chart, values=(*chart.values, file)))
+        for trial, get_output in zip(trials, renderer.render_all(trials)):
+            if self._has_new_sizes(trial, get_output):
+                yield unapplied_values(trial.values[-1], trial.directory)
+
+    def _unused(self, files: Iterable[str]) -> Iterator[str]:
+        """Yield the found files that may be values, and that nothing is known to use."""
+        if not self._charts:
+            return
+        inventory = self._inventory
+        all_charts = (*inventory.charts, *inventory.subcharts)
+        applied = {os.path.realpath(file) for chart in all_charts for file in chart.values}
+        for file in sorted(inventory.files.keys() & files):
+            if os.path.realpath(file) in applied or is_kustomization_file(file):
+                continue
+            if not any(chart.has_as_test_data(file) for chart in all_charts):
+                yield file
+
+    def _chart_for_blocks(self, file: str, blocks: Sequence[ResourcesBlock]) -> Chart | None:
+        """Return the chart that a file is beside, or else the best one that reads its sizes."""
+        if beside := self._chart_beside(file):
+            return beside
+        readers = [chart for chart in self._charts if any(map(self._keys_of(chart).reads, blocks))]
+        return self._best_match(file, readers)
+
+    def _chart_to_try(self, file: str) -> Chart | None:
+        """Return the chart whose pods a file without sizes may change."""
+        chart = self._chart_beside(file)
+        if chart is None and not _VALUES_PATH.search(file):
+            return None
+        values = self._charts[0].read_values(file)
+        if chart is None:
+            matches = [
+                item for item in self._charts if all(map(self._keys_of(item).knows, values))
+            ]
+            chart = self._best_match(file, matches)
+        return chart if chart and self._keys_of(chart).may_change_pods(values) else None
+
+    def _chart_beside(self, file: str) -> Chart | None:
+        return next((chart for chart in self._charts if chart.may_take_values_from(file)), None)
+
+    def _best_match(self, file: str, charts: Sequence[Chart]) -> Chart | None:
+        """Prefer a chart that the file's path names, and then one that knows more of its keys."""
+        if len(charts) <= 1:
+            return next(iter(charts), None)
+        values = charts[0].read_values(file)
+
+        def rank(chart: Chart) -> tuple[bool, int]:
+            is_named = os.path.basename(chart.directory) in re.split(r"[/.]", file)
+            return is_named, sum(map(self._keys_of(chart).knows, values))
+
+        return max(charts, key=rank)
+
+    def _has_new_sizes(self, trial: Chart, get_output: Callable[[], bytes]) -> bool:
+        """Return whether a chart's last values file gives sizes that no other variant has."""
+        try:
+            documents = trial.documents(get_output())
+            entries = (Entry(item, trial.name, Role.DESIRED_STATE) for item in documents)
+            output = read_manifests(entries, source_files=[trial.file])
+        except MemqosError:
+            # The file can turn on a pod that needs more values. If it is not beside the chart, it
+            # is more likely to be for another one.
+            return trial.may_take_values_from(trial.values[-1])
+        known: set[Sizes] = set()
+        for variant in self._variants[trial.directory]:
+            known |= sizes_in(self._targets[variant.name])
+        return not sizes_in(output) <= known

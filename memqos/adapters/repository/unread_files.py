@@ -1,0 +1,86 @@
+"""Find the files that can decide the result, although a search does not read them as manifests.
+
+Those are templates such as ``pod.yaml.j2``, packaged charts, and the settings of another folder.
+"""
+
+from __future__ import annotations
+
+import os
+import zlib
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+
+from memqos.adapters.fs.files import open_file
+from memqos.adapters.repository.boundary import is_inside, require_inside
+from memqos.adapters.repository.discovery import Inventory
+from memqos.adapters.repository.helm import CHART_FILE
+from memqos.adapters.settings import SETTINGS_FILE
+from memqos.errors import MemqosError
+from memqos.manifests.file_roles import (
+    has_template_name,
+    parents_of,
+    template_affects_memory,
+)
+from memqos.manifests.gaps import other_extension, packaged_chart, unused_settings
+from memqos.reporting.findings import Finding
+
+
+# How much of a file is searched, and of an archive's content.
+_MAX_BYTES = 16 << 20
+_GZIP_FORMAT = zlib.MAX_WBITS + 16
+
+
+def unread_files(inventory: Inventory) -> Iterator[Finding]:
+    """Yield a gap for each template and packaged chart that no target has rendered."""
+    for file, root in inventory.other_files.items():
+        if file.endswith((".tgz", ".tar.gz")):
+            if _is_separate_chart(file, root) and not inventory.is_ignored_by_git(file, root):
+                yield packaged_chart(file)
+        elif has_template_name(file):
+            text = _read_start(file, root).decode("utf-8", "replace")
+            if template_affects_memory(text) and not _is_part_of_target(file, inventory):
+                yield other_extension(file)
+
+
+def unread_settings(inventory: Inventory, named_paths: Iterable[str]) -> Iterator[Finding]:
+    """Yield a gap for each settings file in a searched directory, or on the way to one."""
+    files = [file for file in inventory.files if os.path.basename(file) == SETTINGS_FILE]
+    for path in filter(os.path.isdir, named_paths):
+        if not os.path.isabs(path):  # The parents of such a path end at the working directory.
+            files += (os.path.join(parent, SETTINGS_FILE) for parent in parents_of(path))
+    for file in dict.fromkeys(files):
+        is_other = os.path.isfile(file) and os.path.realpath(file) != os.path.realpath(
+            SETTINGS_FILE
+        )
+        if is_other and not inventory.is_left_out(file):
+            yield unused_settings(file)
+
+
+def _is_part_of_target(file: str, inventory: Inventory) -> bool:
+    """Return whether a kustomization lists a file, or a chart probably loads it."""
+    if os.path.realpath(file) in inventory.claimed:
+        return True
+    return any(chart.may_load(file) for chart in (*inventory.charts, *inventory.subcharts))
+
+
+def _is_separate_chart(archive: str, root: str) -> bool:
+    """Return whether an archive is a chart, but neither a dependency nor a published release."""
+    real = os.path.realpath(archive)
+    parent, directory = os.path.split(os.path.dirname(os.path.abspath(archive)))
+    if directory == "charts" and os.path.isfile(os.path.join(parent, CHART_FILE)):
+        return False
+    for folder in parents_of(real):
+        if is_inside(folder, root) and os.path.isfile(os.path.join(folder, "index.yaml")):
+            return False
+    with suppress(zlib.error):
+        content = zlib.decompressobj(_GZIP_FORMAT).decompress(
+            _read_start(archive, root), _MAX_BYTES
+        )
+        return f"/{CHART_FILE}\0".encode() in content  # the end of a name in a tar header
+    return False
+
+
+def _read_start(file: str, root: str) -> bytes:
+    with suppress(MemqosError, OSError), open_file(require_inside(file, root)) as stream:
+        return stream.read(_MAX_BYTES)
+    return b""

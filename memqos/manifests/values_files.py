@@ -1,0 +1,107 @@
+"""Decide whether a file that no chart was rendered with has values that matter to a chart.
+
+A repository does not say which chart a values file is for, and rendering every chart with every
+file would take too long. These rules compare the keys of a file with those that a chart reads.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import takewhile
+
+from memqos.formats.fields import lookup, split_path
+from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.chart_values import find_references
+from memqos.manifests.manifest_set import ManifestSet
+
+
+# A template that can affect a pod's size has one of these. "define" starts a helper.
+_POD_WORD = re.compile(r"containers|resources|memory|define")
+# A line that can add a pod or choose its size. It has a condition, a variable, a lookup or a size.
+_DECIDING_LINE = re.compile(
+    r"\{\{-?\s*(?:if|else|range|with)\b|:=|\b(?:index|get|pluck|dig|ternary|resources)\b|memory"
+)
+# YAML aliases can make a small file expand to any number of values.
+_MAX_VALUES = 100_000
+
+#: The requests and limits of one block, such as ``{(("limits", "memory"), "1Gi")}``.
+Sizes = frozenset[tuple[tuple[str, str], str]]
+
+
+class ChartKeys:
+    """The keys of the values that a chart reads.
+
+    Args:
+        templates: The text of each template, and whether it is in a subchart.
+        defaults: The content of its ``values.yaml``.
+        dependencies: The names and aliases of its subcharts, whose templates can be packaged.
+    """
+
+    def __init__(
+        self, templates: Sequence[tuple[str, bool]], defaults: object, dependencies: Iterable[str]
+    ) -> None:
+        self._used = find_references(templates).used
+        self._defaults = defaults
+        self._dependencies = set(dependencies)
+        self._deciding_words = {"resources"}
+        for text, _ in templates:
+            if _POD_WORD.search(text):
+                for line in filter(_DECIDING_LINE.search, text.splitlines()):
+                    self._deciding_words.update(re.findall(r"[\w-]+", line))
+
+    def knows(self, key: object) -> bool:
+        """Return whether a top-level key is one of the chart's."""
+        is_default = isinstance(self._defaults, dict) and key in self._defaults
+        return is_default or key in self._dependencies or self._used.reaches(f"Values.{key}")
+
+    def reads(self, block: ResourcesBlock) -> bool:
+        """Return whether the chart probably reads a block of requests and limits at its path."""
+        steps = split_path(f"$.{block.field}") or [side for side, _ in block.amounts][:1]
+        keys = list(map(str, takewhile(lambda step: isinstance(step, str), steps)))
+        if not keys:
+            return False
+        if keys[0] in self._dependencies or lookup(self._defaults, *keys) is not None:
+            return True
+        if self._used.reaches(".".join(["Values", *keys])):
+            return True
+        # In "range .Values.services", a template reads each service's block as ".resources".
+        parents = (".".join(["Values", *keys[:end]]) for end in range(1, len(keys)))
+        return self._used.reaches(keys[-1]) and any(map(self._used.includes, parents))
+
+    def may_change_pods(self, values: Mapping[object, object]) -> bool:
+        """Return whether values without sizes are worth rendering, unlike a new image tag."""
+        for keys, value in _leaves(values):
+            is_default = isinstance(value, (str, int)) and lookup(self._defaults, *keys) == value
+            if is_default or not self.knows(keys[0]):
+                continue
+            if keys[0] in self._dependencies or keys[0] == "tags":  # Tags enable subcharts.
+                return True
+            if not self._deciding_words.isdisjoint(keys):
+                return True
+        return False
+
+
+def _leaves(values: Mapping[object, object]) -> Iterator[tuple[tuple[str, ...], object]]:
+    """Yield each value that is not a mapping, after its keys."""
+    pending: list[tuple[tuple[str, ...], object]] = [
+        ((str(key),), value) for key, value in values.items()
+    ]
+    for _ in range(_MAX_VALUES):
+        if not pending:
+            return
+        keys, value = pending.pop()
+        if isinstance(value, dict) and value:
+            pending += [((*keys, str(key)), item) for key, item in value.items()]
+        else:
+            yield keys, value
+
+
+def sizes_in(output: ManifestSet) -> set[Sizes]:
+    """Return the distinct requests and limits in the output of a chart."""
+    blocks = [*output.amounts]
+    for workload in output.definitions.values():
+        blocks += workload.amounts
+    return {
+        frozenset((key, amount.text) for key, amount in block.amounts.items()) for block in blocks
+    }

@@ -1,0 +1,141 @@
+"""Tests that what a repository has is checked, accepted, or leaves the result open."""
+
+import shutil
+import subprocess
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from tests.support.program import memqos
+from tests.support.repositories import CHART, deployment, errors, gaps, plan, write_files
+
+
+pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
+
+SIZES = "resources: {requests: {memory: 4Gi}}"
+WORKER = deployment("512m", "worker")
+
+
+def chart(template, values=""):
+    return {
+        "web.yaml": deployment(),
+        "shop/Chart.yaml": CHART,
+        "shop/values.yaml": values,
+        "shop/templates/worker.yaml": template,
+    }
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "reason"),
+    [
+        ("a/values.yaml.gotmpl", SIZES, "other-extension"),
+        ("a/pod.tpl", WORKER, "other-extension"),
+        ("a/POD.YAML", WORKER, "other-extension"),
+        ("a/pod.yaml.bak", WORKER, None),
+        ("a/compose.yaml.j2", SIZES, None),
+        ("a/values.yaml", f"{SIZES}\n a: b", "unparsed-file"),
+        ("a/values.yaml", f"a: [\n# {SIZES}", None),
+        (".idea/snippet.yaml", f"{WORKER}kind: Deployment", "unusable-file"),
+        (".github/form.yaml", "kind: bug\n a: b: c", None),
+        ("team/.memqos.yaml", "capacity: 1Gi", "unused-settings"),
+    ],
+)
+def test_file_is_open_until_a_baseline_accepts_it(file, text, reason):
+    write_files({"web.yaml": deployment(), file: text})
+
+    assert gaps(plan()) == ({file: reason} if reason else {})
+    assert plan().code == (3 if reason else 0)
+    assert plan("--write-baseline", "accepted.json").code == 0
+    assert plan("--baseline", "accepted.json").code == 0
+
+
+@pytest.mark.parametrize("path", ["repo", "repo/apps"])
+def test_settings_of_another_folder_are_open_unless_the_run_is_isolated(path):
+    write_files({"repo/.memqos.yaml": "capacity: 1Gi", "repo/apps/web.yaml": deployment()})
+
+    assert memqos("plan-cgroups", path).code == 3
+    assert memqos("plan-cgroups", path, "--isolated").code == 0
+
+
+def test_gitignore_hides_only_what_is_not_committed():
+    git = shutil.which("git") or pytest.skip("git is not installed")
+    write_files(
+        {
+            ".gitignore": ".history/\n.k8s/\n",
+            ".history/worker.yaml": WORKER,
+            ".k8s/worker.yaml": WORKER,
+            ".k8s/local.yaml": deployment("512m", "local"),
+            ".trees/old/.git": "gitdir: elsewhere",
+            ".trees/old/worker.yaml": WORKER,
+        }
+    )
+    subprocess.run([git, "init", "--quiet"], check=True)
+    subprocess.run([git, "add", "--force", ".k8s/worker.yaml"], check=True)
+
+    assert errors(plan()) == [("limit-below-page", ".k8s/worker.yaml", 11)]
+
+
+@pytest.mark.parametrize(
+    ("archive", "is_open"), [("dist/db.tar.gz", True), ("shop/charts/db-1.0.0.tgz", False)]
+)
+def test_packaged_chart_is_open_unless_it_is_a_dependency(archive, is_open):
+    write_files({**chart(""), "vendor/db/Chart.yaml": CHART, "vendor/db/A.md": "a" * 10_000})
+    Path(archive).parent.mkdir()
+    with tarfile.open(archive, "w:gz") as tar:
+        tar.add("vendor/db", "db")
+
+    assert gaps(plan()) == ({archive: "packaged-chart"} if is_open else {})
+
+
+@pytest.mark.parametrize("file", ["shop/prod.yaml", "envs/prod/shop.yaml"])
+@pytest.mark.parametrize(
+    ("values", "is_open"), [("mode: cluster", True), ("mode: single", False), ("tag: a", False)]
+)
+def test_values_without_sizes_are_open_if_they_add_a_size(file, values, is_open):
+    template = f'{{{{ if eq .Values.mode "cluster" }}}}\n{WORKER}{{{{ end }}}}'
+    write_files({**chart(template, "{mode: none, tag: b}"), file: values})
+
+    assert list(gaps(plan())) == [file] * is_open
+
+
+def test_values_for_a_block_that_the_chart_reads_in_a_loop_are_open():
+    template = "{{ range .Values.services }}{{ toYaml .resources }}{{ end }}"
+    write_files({**chart(template), "a.yaml": f"services: {{api: {{{SIZES}}}}}", "b.yaml": SIZES})
+
+    assert list(gaps(plan())) == ["a.yaml"]
+
+
+def test_gap_stops_list_killable_only_if_it_must_protect_a_pod():
+    write_files({"web.yaml": deployment(), "worker.yaml.j2": deployment(None, "worker")})
+
+    listing = memqos("list-killable", ".")
+
+    assert (listing.code, "worker.yaml.j2" in listing.err) == (0, True)
+    assert memqos("list-killable", ".", "--protect", "*/w*").code == 3
+    assert memqos("list-killable", ".", "--protect", "*/w*", "--exclude", "*.j2").code == 0
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code"),
+    [
+        (["--node-file", "vendor/node.yaml"], 1),
+        (["vendor/node.yaml"], 1),
+        (["vendor/node.yaml", "--kubelet-version", "1.37"], 0),
+        (["--kubelet-version", "1.37", "--diff-version", "1.36"], 0),
+        (["--kubelet-version", "1.35", "--diff-version", "1.36"], 0),
+        (["--kubelet-version", "1.36", "--diff-version", "1.35"], 1),
+    ],
+)
+def test_helm_gets_the_version_that_is_planned(arguments, code):
+    condition = 'semverCompare "<1.36" .Capabilities.KubeVersion.Version'
+    node = """
+apiVersion: v1
+kind: Node
+metadata: {name: a}
+status: {nodeInfo: {kubeletVersion: v1.35.2-eks-1}}
+"""
+    template = f"{{{{ if {condition} }}}}\n{WORKER}{{{{ end }}}}"
+    write_files({**chart(template), "vendor/node.yaml": node})
+
+    assert plan(*arguments).code == code
