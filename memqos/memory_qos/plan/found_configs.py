@@ -68,7 +68,8 @@ def _check(
             location=location,
             evidence={"reason": failure.code},
         )
-    doubts = [item.message for item in (*plan.report.unchecked, *plan.report.open_findings)]
+    doubts = [note.message for note in plan.report.unchecked]
+    doubts += [finding.message for finding in plan.report.open_findings]
     affects_plan = config.source.stated.intersection(FIELDS) - {"apiVersion", "kind"}
     if not has_config and (affects_plan or doubts):
         yield _not_used(location)
