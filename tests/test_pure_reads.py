@@ -23,7 +23,11 @@ MIB = 2**20
 
 # The streams that open files as they go. docs/architecture.md names the exceptions.
 READ_MANIFESTS = "memqos.manifests.reader.read_manifests"
-STREAMS = {READ_MANIFESTS, "memqos.formats.long_logs.shorten_log"}
+STREAMS = {
+    READ_MANIFESTS,
+    "memqos.formats.long_logs.shorten_log",
+    "memqos.triage.postmortem.parsing.long_pod_lists.without_quiet_pods",
+}
 
 # The request is in millibytes. Locating that finding reads the template that the comment names.
 RENDERED_POD = """\

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from memqos.base.quantity import format_bytes
 from memqos.errors import InputError
+from memqos.formats.log_text import as_plain_text
 from memqos.triage.postmortem.causes.accounting import MemoryKind
 from memqos.triage.postmortem.explanations import KillExplanation
 from memqos.triage.postmortem.report import explain_text
@@ -159,7 +160,7 @@ def test_every_printed_process_size_is_a_value_of_the_log() -> None:
         text = path.read_text(errors="replace") if path.is_file() else ""
         if "invoked oom-killer" not in text and "Killed process" not in text:
             continue
-        logged = logged_sizes(text)
+        logged = logged_sizes(as_plain_text(text))
         with suppress(InputError):
             for kill in explain_text(text).events:
                 sentences = " ".join([kill.message, *(item.message for item in kill.diagnoses)])
