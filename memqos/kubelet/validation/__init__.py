@@ -11,7 +11,7 @@ from attrs import evolve
 
 from memqos.base.versions import DEFAULT_KUBELET, NEWEST_KUBELET
 from memqos.base.wording import sentence
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.config import KubeletConfig, unread_file_notes
 from memqos.kubelet.feature_gates import effective_gates, resolve_gates
 from memqos.kubelet.gate_repairs import repair_gates
 from memqos.kubelet.validation.allocatable import (
@@ -46,7 +46,7 @@ def validate_config(
     """Return the configuration errors that prevent kubelet from starting on any machine.
 
     The report also has the rejections that depend on unseen files; see `confirm_rejections`.
-    It lists the `new_values` as unchecked.
+    It lists the `new_values`, and the unread files that a complete input names, as unchecked.
 
     If there are no errors, kubelet goes on to the other checks of `review_config`. With
     `kep_6232`, kubelet is assumed to have the MemoryManagerDriftTolerance feature gate.
@@ -78,7 +78,8 @@ def validate_config(
         *topology_errors(config, gates.on, minor_version),
         *qos_reserved_errors(config),
     )
-    unknown = Report(unchecked=new_values(config, minor_version).values())
+    unread = unread_file_notes(config) if config.source.needs_unread_files else ()
+    unknown = Report(unchecked=(*new_values(config, minor_version).values(), *unread))
     return decoding + confirm_rejections(config, errors, minor_version) + unknown
 
 

@@ -232,3 +232,16 @@ def test_reset_off_the_node_includes_the_state_of_a_static_cpu_policy(
 
     assert "memory_manager_state.old" in steps
     assert ("cpu_manager_state.old" in steps) is (policy == "static")
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups"])
+def test_named_directory_is_needed_without_a_node_and_can_be_empty(tmp_path, command) -> None:
+    (tmp_path / "config.yaml").write_text(json.dumps(KUBELET_TYPE))
+    (tmp_path / "flags.env").write_text("KUBELET_EXTRA_ARGS=--config-dir=/etc/kubelet.d\n")
+    (tmp_path / "empty").mkdir()
+
+    def exit_code(*names: str) -> int:
+        return memqos(command, *(f"--kubelet-config={tmp_path / name}" for name in names)).code
+
+    assert exit_code("config.yaml", "flags.env") == exit_code("config.yaml", "empty") == 3
+    assert exit_code("config.yaml", "flags.env", "empty") == exit_code("flags.env") == 0
