@@ -7,6 +7,7 @@ file would take too long. These rules compare the keys of a file with those that
 from __future__ import annotations
 
 import re
+from bisect import bisect
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
 
@@ -16,12 +17,19 @@ from memqos.manifests.chart_values import find_references
 from memqos.manifests.manifest_set import ManifestSet
 
 
-# A template that can affect a pod's size has one of these. "define" starts a helper.
-_POD_WORD = re.compile(r"containers|resources|memory|define")
-# A line that can add a pod or choose its size. It has a condition, a variable, a lookup or a size.
-_DECIDING_LINE = re.compile(
-    r"\{\{-?\s*(?:if|else|range|with)\b|:=|\b(?:index|get|pluck|dig|ternary|resources)\b|memory"
+# Text that can have a pod or a size. It says so, inserts values, or calls a helper that is not for
+# a name or for labels: include "app.pod" .
+_POD_TEXT = re.compile(
+    r"[cC]ontainers|resources|\bmemory\W?:|\btpl\b|toYaml \$?\.Values"
+    r"""|\b(?:include|template) (?!"[\w.-]*(?:[nN]ame|[lL]abels|chart|[vV]ersion)")"""
 )
+# An action that starts, continues or ends a conditional section: {{- if .Values.worker.enabled }}
+_CONTROL = re.compile(
+    r"\{\{-?\s*(if|range|with|define|block|else|end)\b((?:(?!\}\}|\{\{).)*)", re.DOTALL
+)
+# A line that can choose a size without a condition, or that passes a value on.
+_SIZE_LINE = re.compile(r"\b(?:resources|index|get|pluck|dig|ternary)\b|\bmemory\W?:|:=")
+_WORD = re.compile(r"[\w-]+")
 # YAML aliases can make a small file expand to any number of values.
 _MAX_VALUES = 100_000
 
@@ -46,9 +54,12 @@ class ChartKeys:
         self._dependencies = set(dependencies)
         self._deciding_words = {"resources"}
         for text, _ in templates:
-            if _POD_WORD.search(text):
-                for line in filter(_DECIDING_LINE.search, text.splitlines()):
-                    self._deciding_words.update(re.findall(r"[\w-]+", line))
+            for code in _deciding_code(text):
+                self._deciding_words.update(_WORD.findall(code))
+        if "include" in self._deciding_words:  # A helper computes a condition or a size.
+            for text, _ in templates:
+                if "define" in text:
+                    self._deciding_words.update(_WORD.findall(text))
 
     def knows(self, key: object) -> bool:
         """Return whether a top-level key is one of the chart's."""
@@ -72,14 +83,34 @@ class ChartKeys:
     def may_change_pods(self, values: Mapping[object, object]) -> bool:
         """Return whether values without sizes are worth rendering, unlike a new image tag."""
         for keys, value in _leaves(values):
-            is_default = isinstance(value, (str, int)) and lookup(self._defaults, *keys) == value
-            if is_default or not self.knows(keys[0]):
+            default = lookup(self._defaults, *keys)
+            if not self.knows(keys[0]) or (isinstance(value, (str, int)) and value == default):
                 continue
             if keys[0] in self._dependencies or keys[0] == "tags":  # Tags enable subcharts.
                 return True
-            if not self._deciding_words.isdisjoint(keys):
+            # A new key can add an item to a loop, although no template names it.
+            is_new = default is None
+            if keys[0] in self._deciding_words and (is_new or keys[-1] in self._deciding_words):
                 return True
         return False
+
+
+def _deciding_code(template: str) -> Iterator[str]:
+    """Yield the conditions of the sections that can have a pod, and the lines about sizes."""
+    positions = [match.start() for match in _POD_TEXT.finditer(template)]
+    if not positions:
+        return
+    yield from filter(_SIZE_LINE.search, template.splitlines())
+    sections: list[list[re.Match[str]]] = []  # The "if" and each "else" of every open section.
+    for action in _CONTROL.finditer(template):
+        if action[1] not in ("else", "end"):
+            sections.append([action])
+        elif sections and action[1] == "else":
+            sections[-1].append(action)
+        elif sections:
+            branches = sections.pop()
+            if bisect(positions, branches[0].end()) < bisect(positions, action.start()):
+                yield from (branch[2] for branch in branches)
 
 
 def _leaves(values: Mapping[object, object]) -> Iterator[tuple[tuple[str, ...], object]]:

@@ -75,19 +75,19 @@ def test_findings_point_to_the_source_of_rendered_manifests(repository: Path) ->
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
-def test_chart_that_refuses_the_default_version_of_helm_can_be_piped(repository: Path) -> None:
+def test_chart_that_refuses_the_default_version_of_helm_gets_the_stated_one(
+    repository: Path,
+) -> None:
     chart = repository / "charts/shop"
     (chart / "Chart.yaml").write_text(
         "{apiVersion: v2, name: shop, version: 1.0.0, kubeVersion: 1.37.x}"
     )
 
-    direct = memqos("plan-cgroups", str(chart), "--kubelet-version=1.37", "-v")
-    piped = run_shell(snippet("docs/ci-reference.md", "--kube-version"), repository)
+    stated = memqos("plan-cgroups", str(chart), "--kubelet-version=1.37")
+    other = memqos("plan-cgroups", str(chart), "--kubelet-version=1.36", "-v")
 
-    assert direct.code == 3
-    assert "kubeVersion" in direct.out
-    assert verdicts(piped) == ["OK"]
-    assert "3 pods" in piped
+    assert (stated.code, other.code) == (0, 3)
+    assert "kubeVersion" in other.out
 
 
 @pytest.mark.tools

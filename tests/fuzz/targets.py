@@ -45,6 +45,7 @@ from memqos.manifests.chart_values import find_references
 from memqos.manifests.clients import as_documents, as_node
 from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
 from memqos.manifests.node import parse_node
+from memqos.manifests.values_files import ChartKeys
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_manager.checkpoint.loader import load
 from memqos.memory_manager.log_parsing.startup_lines import startup_lines
@@ -481,6 +482,11 @@ TARGETS = (
         "template-references",
         text(lambda source: find_references([(source, False)])),
         files("tests/data/reports/plan-cgroups/chart-adds-*/chart/templates/*"),
+    ),
+    Target(
+        "chart-keys",
+        text(lambda source: ChartKeys([(source, False)], {}, ()).may_change_pods({"a": True})),
+        words("{{ if .Values.a }}containers:{{ else with $b := .c }}memory: 1{{ end }}"),
     ),
     Target("oom-config", parse_oom_config, files("tests/data/inputs/oom/config*")),
     Target("actions", parse_actions, files("tests/data/inputs/oom/oomactions.yaml")),
