@@ -14,7 +14,7 @@ from urllib.request import Request, urlopen
 
 from attrs import frozen
 
-from memqos.adapters.fs.files import read_input
+from memqos.adapters.fs.inputs import read_input
 from memqos.errors import HostIOError
 
 

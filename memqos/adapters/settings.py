@@ -11,7 +11,8 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from attrs import field, frozen
 
-from memqos.adapters.fs.files import files_below, read_input
+from memqos.adapters.fs.files import files_below
+from memqos.adapters.fs.inputs import read_input
 from memqos.adapters.fs.spelling import respell
 from memqos.base.wording import did_you_mean
 from memqos.errors import InputError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from memqos.adapters.fs.files import read_input
+from memqos.adapters.fs.inputs import read_input
 from memqos.adapters.fs.spelling import respell, respell_subject
 from memqos.adapters.settings import SETTINGS_FILE, Settings
 from memqos.errors import InputError

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.fs.files import write_atomically
+from memqos.adapters.fs.own_files import write_atomically
 from memqos.adapters.node.snapshot.contents import Snapshot
 from memqos.adapters.node.snapshot.save import save_snapshot
 from memqos.adapters.oom.recorder import ActionLog, Recorder
@@ -137,7 +137,7 @@ def test_only_audited_modules_write_files() -> None:
         if writes.search(path.read_text(encoding="utf-8"))
     }
     assert writers == {
-        "files.py",
+        "own_files.py",
         "recorder.py",  # appends to what `open_state_file` opens
         "writer.py",  # keeps owner, mode and attributes of the checkpoint
         "save.py",  # fills a snapshot directory that only memqos can write to

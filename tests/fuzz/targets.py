@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from memqos import parse_iomem, parse_manifests, parse_oom_config
 from memqos.adapters.fs.archive import Archive, Listing
-from memqos.adapters.fs.files import decode_input
+from memqos.adapters.fs.inputs import decode_input
 from memqos.adapters.oom.reader import read_history
 from memqos.adapters.repository.kustomize_loader import KustomizationLoader
 from memqos.base import duration, quantity

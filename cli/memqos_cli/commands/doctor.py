@@ -6,8 +6,8 @@ import click
 from attrs import evolve
 
 from memqos.adapters.doctor import GivenLog, examine_node
-from memqos.adapters.fs.files import read_log
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.inputs import read_log
 from memqos.errors import MemqosError
 from memqos.reporting.findings import Finding, expand_findings
 from memqos.reporting.rules.kubelet import PROCESS, REJECTED

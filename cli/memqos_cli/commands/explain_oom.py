@@ -5,8 +5,8 @@ from __future__ import annotations
 import click
 from attrs import evolve
 
-from memqos.adapters.fs.files import read_log
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.inputs import read_log
 from memqos.adapters.node.distribution import read_distribution
 from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import FileKind, InputError

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import click
 
-from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.inputs import read_input
 from memqos.adapters.node.snapshot.capture import take_snapshot
 from memqos.adapters.node.snapshot.contents import SavedSnapshot
 from memqos.adapters.node.snapshot.save import save_snapshot, write_archive

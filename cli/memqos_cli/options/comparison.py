@@ -9,7 +9,7 @@ from typing import Any
 import click
 from attrs import frozen
 
-from memqos.adapters.fs.files import read_input
+from memqos.adapters.fs.inputs import read_input
 from memqos.errors import HostIOError
 from memqos.memory_qos.canary.comparison import QueryComparison, require_window
 from memqos.memory_qos.canary.measurement import Measurement

@@ -9,12 +9,9 @@ from typing import Any, TypeVar
 import click
 from attrs import evolve, frozen
 
-from memqos.adapters.fs.files import (
-    MAX_INPUT_BYTES,
-    decode_input,
-    read_file,
-    write_atomically,
-)
+from memqos.adapters.fs.files import MAX_INPUT_BYTES, read_file
+from memqos.adapters.fs.inputs import decode_input
+from memqos.adapters.fs.own_files import write_atomically
 from memqos.adapters.settings import SETTINGS_FILE, Settings
 from memqos.adapters.suppressions import read_suppressions
 from memqos.base.wording import counted

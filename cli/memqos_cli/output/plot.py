@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from memqos.adapters.fs.files import write_atomically
+from memqos.adapters.fs.own_files import write_atomically
 from memqos.errors import MemqosError
 from memqos_cli.installation import plot_installation
 from memqos_cli.output.terminal import note_replaced

@@ -13,7 +13,7 @@ import click
 from click.exceptions import Exit
 
 from memqos.adapters.cluster.kubectl import Kubectl
-from memqos.adapters.fs.files import read_input
+from memqos.adapters.fs.inputs import read_input
 from memqos.adapters.node.cgroup.readings import is_snapshot
 from memqos.adapters.process import exit_on_signals
 from memqos_cli.main import COMMANDS, cli

@@ -12,7 +12,7 @@ from attrs import evolve
 from memqos.adapters.cluster.api import APIClient
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
-from memqos.adapters.fs.files import read_input
+from memqos.adapters.fs.inputs import read_input
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.kubelet.sources.files.loader import parse_fragment
 from memqos.kubelet.sources.settings.effective import effective_config

@@ -9,17 +9,16 @@ from contextlib import suppress
 from itertools import islice
 
 from memqos.adapters.fs.archive import Archive
-from memqos.adapters.fs.files import (
-    HEAD_BYTES,
+from memqos.adapters.fs.files import open_file
+from memqos.adapters.fs.inputs import (
     MAX_LOG_BYTES,
     decode_input,
     decode_log_pieces,
     is_plain,
-    open_file,
     read_input,
     read_pieces,
-    standard_input_head,
 )
+from memqos.adapters.fs.stdin import HEAD_BYTES, standard_input_head
 from memqos.errors import EncryptedError, FileKind, MemqosError
 from memqos.formats.compression import is_tar
 from memqos.formats.long_logs import shorten_log

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
-from memqos.adapters.fs.files import write_atomically
+from memqos.adapters.fs.own_files import write_atomically
 from memqos.errors import HostIOError
 
 

@@ -6,8 +6,9 @@ import os
 import re
 from typing import Union
 
-from memqos.adapters.fs.files import decode_log, open_file, read_input
+from memqos.adapters.fs.files import open_file
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.inputs import decode_log, read_input
 from memqos.base.arguments import require_type
 from memqos.errors import HostIOError, WrongFileError
 

@@ -6,8 +6,9 @@ import os
 import stat
 from contextlib import suppress
 
-from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, host_io_error
+from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.inputs import MAX_LOG_BYTES, decode_log
 from memqos.errors import HostIOError
 from memqos.reporting.advice import MissingFileError, MissingInput
 

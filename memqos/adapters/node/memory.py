@@ -7,8 +7,9 @@ import os
 import re
 from contextlib import suppress
 
-from memqos.adapters.fs.files import read_file, read_input
+from memqos.adapters.fs.files import read_file
 from memqos.adapters.fs.host import Host, explain_placeholder
+from memqos.adapters.fs.inputs import read_input
 from memqos.adapters.fs.roots import ARCHIVES, MAX_STREAM_BYTES, Root, open_host, open_piped
 from memqos.adapters.node.records import NOT_COLLECTED_RECORD
 from memqos.base._util import parse_int

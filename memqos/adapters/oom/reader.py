@@ -14,9 +14,10 @@ from typing import IO, Any, Union, cast
 
 from attrs import frozen
 
-from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error, open_file, standard_input
+from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error, open_file
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.fs.stdin import standard_input
 from memqos.adapters.node.cgroup.mount import CGROUP_MOUNT
 from memqos.adapters.node.cgroup.tree import (
     OOM_FILES,

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from attrs import define, field
 
-from memqos.adapters.fs.files import write_atomically
+from memqos.adapters.fs.own_files import write_atomically
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.adapters.oom.watcher import Observation
 from memqos.base.wording import counted

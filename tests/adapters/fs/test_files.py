@@ -14,8 +14,10 @@ import pytest
 from pyfakefs.fake_filesystem import FakeFilesystem
 from pyfakefs.helpers import set_uid
 
-from memqos.adapters.fs import files
-from memqos.adapters.fs.files import read_file, read_input, write_atomically
+from memqos.adapters.fs import inputs
+from memqos.adapters.fs.files import read_file
+from memqos.adapters.fs.inputs import read_input
+from memqos.adapters.fs.own_files import write_atomically
 from memqos.errors import HostIOError
 from tests.support.program import PROGRAM
 
@@ -196,10 +198,10 @@ def test_write_raises_for_a_missing_parent_or_a_directory(tmp_path: Path) -> Non
 
 
 def test_decode_log_rejects_too_many_lines(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(files, "_MAX_LOG_LINES", 2)
-    assert files.decode_log(b"a\nb\xff\n", "k.log") == "a\nb\ufffd\n"
+    monkeypatch.setattr(inputs, "_MAX_LOG_LINES", 2)
+    assert inputs.decode_log(b"a\nb\xff\n", "k.log") == "a\nb\ufffd\n"
     with pytest.raises(HostIOError, match="log has more than 2 lines"):
-        files.decode_log(b"a\n\n\n", "k.log")
+        inputs.decode_log(b"a\n\n\n", "k.log")
 
 
 def test_gzip_and_utf16_input_is_decoded_within_the_limit(tmp_path: Path) -> None:
@@ -227,10 +229,10 @@ def test_gzip_and_utf16_input_is_decoded_within_the_limit(tmp_path: Path) -> Non
 def test_only_a_plain_log_is_read_in_pieces_of_whole_lines(
     data: bytes, pieces: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(files, "_PIECE_BYTES", 4)
+    monkeypatch.setattr(inputs, "_PIECE_BYTES", 4)
     (tmp_path / "log").write_bytes(data)
 
-    assert list(files.read_log(str(tmp_path / "log"))) == pieces
+    assert list(inputs.read_log(str(tmp_path / "log"))) == pieces
 
 
 def test_limits_of_a_log_apply_to_all_pieces_together(
@@ -238,10 +240,10 @@ def test_limits_of_a_log_apply_to_all_pieces_together(
 ) -> None:
     log = tmp_path / "log"
     log.write_text("line\n" * 4)
-    monkeypatch.setattr(files, "_PIECE_BYTES", 4)
+    monkeypatch.setattr(inputs, "_PIECE_BYTES", 4)
     for name, limit in (("MAX_LOG_BYTES", 20), ("_MAX_STREAMED_LINES", 4)):
-        monkeypatch.setattr(files, name, limit - 1)
+        monkeypatch.setattr(inputs, name, limit - 1)
         with pytest.raises(HostIOError, match=f"more than {limit - 1} "):
-            list(files.read_log(str(log)))
-        monkeypatch.setattr(files, name, limit)
-        assert len(list(files.read_log(str(log)))) == 4
+            list(inputs.read_log(str(log)))
+        monkeypatch.setattr(inputs, name, limit)
+        assert len(list(inputs.read_log(str(log)))) == 4

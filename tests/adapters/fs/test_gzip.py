@@ -4,7 +4,7 @@ from gzip import compress
 
 import pytest
 
-from memqos.adapters.fs.files import decode_input
+from memqos.adapters.fs.inputs import decode_input
 from memqos.errors import HostIOError
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.fs import files
+from memqos.adapters.fs import inputs
 from memqos.errors import InputError
 from memqos.formats import long_logs
 from memqos.formats.long_logs import shorten_log
@@ -221,9 +221,9 @@ def test_report_that_crosses_the_end_of_a_piece_is_the_same(
 ) -> None:
     text = noise(DMESG) * 9 + (DATA / "oom-logs/own-limit.log").read_text() + noise(DMESG)
     (tmp_path / "log").write_text(text)
-    monkeypatch.setattr(files, "_PIECE_BYTES", piece_bytes)
+    monkeypatch.setattr(inputs, "_PIECE_BYTES", piece_bytes)
 
-    shortened = shorten(*files.read_log(str(tmp_path / "log")))
+    shortened = shorten(*inputs.read_log(str(tmp_path / "log")))
 
     assert parse_log(shortened).events
     assert outcome(parse_log, shortened) == outcome(parse_log, text)

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host, list_or_empty
+from memqos.adapters.fs.inputs import read_input
 from memqos.adapters.node.cgroup.mount import (
     CGROUP_MOUNT,
     may_run_guaranteed_pods,

@@ -11,7 +11,8 @@ import re
 from collections.abc import Iterable
 from itertools import chain
 
-from memqos.adapters.fs.files import (
+from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.inputs import (
     MAX_LOG_BYTES,
     decode_input,
     decode_log,
@@ -20,7 +21,6 @@ from memqos.adapters.fs.files import (
     is_plain,
     read_pieces,
 )
-from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint.state_files import (
     CheckpointFile,
     has_checkpoint_name,

@@ -11,14 +11,9 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.adapters.fs.files import (
-    MAX_LOG_BYTES,
-    decode_input,
-    explaining_log_size,
-    open_file,
-    read_input,
-)
+from memqos.adapters.fs.files import open_file
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.inputs import MAX_LOG_BYTES, decode_input, explaining_log_size, read_input
 from memqos.adapters.node.cpus import read_cpu_checkpoint
 from memqos.adapters.node.memory import CHECKPOINT, locate_checkpoint, read_checkpoint
 from memqos.errors import InputError

@@ -20,7 +20,8 @@ from tempfile import mkdtemp
 from typing import BinaryIO
 
 from memqos.adapters.fs.archive import ArchiveLimits, TooLargeError
-from memqos.adapters.fs.files import atomic_writer, host_io_error
+from memqos.adapters.fs.files import host_io_error
+from memqos.adapters.fs.own_files import atomic_writer
 from memqos.adapters.fs.roots import compression_of
 from memqos.adapters.node.snapshot.contents import Snapshot
 from memqos.errors import HostIOError

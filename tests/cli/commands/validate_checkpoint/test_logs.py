@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.fs import file_kinds, files
+from memqos.adapters.fs import file_kinds, inputs
 from memqos.adapters.node.checkpoint import named_input, state_files
 from tests.support.cases import CASES, check_step, load_case
 from tests.support.long_logs import partly_reversed_journal
@@ -133,9 +133,9 @@ def test_log_text_written_by_a_pod_is_not_a_kubelet_error(log: str) -> None:
 def test_refusal_of_a_long_log_says_what_to_pass(
     command: str, form: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in (files, file_kinds, named_input, state_files):
+    for module in (inputs, file_kinds, named_input, state_files):
         monkeypatch.setattr(module, "MAX_LOG_BYTES", 1000)
-    monkeypatch.setattr(files, "_MAX_STREAMED_LINES", 2)
+    monkeypatch.setattr(inputs, "_MAX_STREAMED_LINES", 2)
     data = f"{HEADER}a\n".encode() * (3 if form == "lines" else 100)
     log = tmp_path / "log"
     log.write_bytes(gzip.compress(data) if form == "gzip" else data)

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import yaml
 
-from memqos.adapters.fs.files import decode_log
+from memqos.adapters.fs.inputs import decode_log
 from memqos.errors import InputError
 from memqos.triage.postmortem.report import explain_text
 from tests.support.oom_logs import (
