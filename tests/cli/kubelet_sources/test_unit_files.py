@@ -1,16 +1,19 @@
 """memqos reads the files that start kubelet as systemd and kubelet do, by every route."""
 
 import re
+import shutil
 from pathlib import Path
 
 import pytest
 
+from tests.support.installations import service
 from tests.support.program import memqos
 from tests.support.unit_nodes import (
     CONFIG,
     CONFIG_DROP_IN,
     ENVIRONMENT,
     NODES,
+    UNIT,
     WITH_DROP_INS,
     gates,
     starts,
@@ -46,9 +49,19 @@ def test_node_its_snapshot_and_its_metrics_have_the_real_outcome(
     )
 
 
-@pytest.mark.parametrize("name", ["second command", "locked gate below a flag"])
-def test_failure_outside_the_memory_settings_does_not_block_a_repair(tmp_path, name) -> None:
-    root = write_unit_node(tmp_path, NODES[name])
+@pytest.mark.parametrize(
+    "node",
+    [
+        NODES["second command"],
+        NODES["required file is absent"],
+        NODES["removed flag"],
+        NODES["locked gate below a flag"],
+        starts({UNIT: ""}),
+        starts({UNIT: service("ExecStart=/opt/start"), CONFIG_DROP_IN: gates()}),
+    ],
+)
+def test_problem_outside_the_memory_settings_does_not_block_a_repair(tmp_path, node) -> None:
+    root = write_unit_node(tmp_path, node)
     meminfo = root / "sys/devices/system/node/node0/meminfo"
     meminfo.write_text(re.sub(r"(?<=MemTotal:) *(\d+)", one_page_less, meminfo.read_text()))
 
@@ -82,3 +95,27 @@ def test_gate_needs_its_dependency_at_each_stage(tmp_path, main, drop_in, flag, 
     report = memqos("validate-checkpoint", "--root", root, "--kubelet-version=1.35", "-ojson").json
 
     assert [item["code"] for item in report["findings"]] == codes
+
+
+@pytest.mark.parametrize(
+    "directory", ["etc/kubernetes/kubelet.conf.d", "etc/kubelet.d", "var/lib/kubelet/conf.d"]
+)
+def test_drop_ins_without_a_unit_are_unknown_until_the_flags_are_passed(tmp_path, directory):
+    root = write_unit_node(tmp_path / "node", starts({f"{directory}/10.conf": gates()}))
+    (root / UNIT).unlink()
+    memqos("snapshot", "--root", root, tmp_path / "snapshot")
+    command = tmp_path / "command.txt"
+    command.write_text(f"kubelet --config=/{CONFIG} --config-dir=/{directory}")
+    files = [f"--kubelet-config={path}" for path in (command, root / CONFIG, root / directory)]
+
+    assert outcome(root) == outcome(tmp_path / "snapshot") == ("UNKNOWN", (), None)
+    assert memqos("plan-cgroups", "--root", root).code == 3
+    assert memqos("validate-checkpoint", "--root", root, *files).code == 0
+
+
+def test_pod_that_sees_drop_ins_but_never_the_unit_is_ok(tmp_path) -> None:
+    root = write_unit_node(tmp_path, starts({CONFIG_DROP_IN: gates()}))
+    shutil.rmtree(root / "etc")
+    (root / "var/lib/kubelet/pods").mkdir(exist_ok=True)
+
+    assert outcome(root) == ("OK", (), True)

@@ -63,6 +63,8 @@ def encode_overrides(overrides: Overrides) -> bytes:
         "showsFlags": command.shows_flags,
         "missingConfigDir": command.missing_config_dir,
     }
+    if command.possible_config_dir:
+        record["possibleConfigDir"] = command.possible_config_dir
     if command.running_gates is not None:
         record["runningGates"] = command.running_gates
     if command.referenced_files:
@@ -95,7 +97,7 @@ def _decode_command(record: Mapping[str, object]) -> ConfigFragment:
         # evictionHard. If the user passes a file, they would remove its default thresholds.
         defaults = {}
     faults = fields.items(record.get("flagFaults"), "$.flagFaults")
-    gates, directory = record.get("runningGates"), record.get("missingConfigDir")
+    gates = record.get("runningGates")
     return ConfigFragment(
         running_gates=None if gates is None else read_gates(gates, "$.runningGates"),
         flag_faults=tuple(_decode_flag_fault(item, "$.flagFaults") for item in faults),
@@ -103,10 +105,14 @@ def _decode_command(record: Mapping[str, object]) -> ConfigFragment:
         defaults=defaults,
         referenced_files=_decode_references(record.get("referencedFiles"), "$.referencedFiles"),
         shows_flags=fields.boolean(record.get("showsFlags"), "$.showsFlags"),
-        missing_config_dir=(
-            None if directory is None else fields.string(directory, "$.missingConfigDir")
-        ),
+        missing_config_dir=_decode_directory(record, "missingConfigDir"),
+        possible_config_dir=_decode_directory(record, "possibleConfigDir"),
     )
+
+
+def _decode_directory(record: Mapping[str, object], key: str) -> str | None:
+    directory = record.get(key)
+    return None if directory is None else fields.string(directory, f"$.{key}")
 
 
 def _decode_references(value: object, path: str) -> tuple[ReferencedFile, ...]:

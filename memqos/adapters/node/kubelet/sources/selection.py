@@ -37,6 +37,7 @@ from memqos.adapters.node.kubelet.sources.snapshot import (
     saved_next_sources,
     saved_running_sources,
 )
+from memqos.adapters.node.kubelet.sources.unnamed_drop_ins import with_possible_config_dir
 from memqos.kubelet.process import Process
 from memqos.kubelet.sources.flags.arguments import list_flags
 from memqos.kubelet.sources.flags.conversion import Flags
@@ -77,6 +78,7 @@ def next_sources(host: Host) -> NodeSources | None:
         sources = _after_restart(host, restart)
     else:
         sources = installed_sources(host, installation.launcher, installation.service)
+        sources = sources and with_possible_config_dir(host, sources)
     return None if sources is None else sources.with_command(next_start=start)
 
 
