@@ -10,7 +10,7 @@ import json
 import posixpath
 
 from memqos.errors import MemqosError, redact_urls
-from memqos.manifests.gitops import DeployedSource
+from memqos.manifests.gitops import HELM_RELEASE, DeployedSource
 from memqos.manifests.rendering import exclude_hint
 from memqos.reporting.advice import Command, Step, fix
 from memqos.reporting.findings import Finding, Location
@@ -123,14 +123,19 @@ def _file_gap(
 
 
 def unapplied_patch(source: DeployedSource) -> Finding:
-    """Return the gap for a deployer whose patches change the sizes in a local folder."""
+    """Return the gap for a deployer whose patches change the sizes in a folder or a release."""
+    if source.subject.startswith(HELM_RELEASE):
+        explanation = "Set the requests and limits in the release's values instead."
+    else:
+        explanation = "Move the patch or component to a kustomization.yaml, and deploy its folder."
     return Finding(
         rule=NOT_CHECKED,
-        message=f"This {source.deployer} patches requests or limits in {source.path}. memqos does "
-        "not apply its patches and components, so it has not checked the resulting pods.",
+        message=f"This {source.deployer} patches requests or limits in "
+        f"{source.path or 'its chart'}. memqos does not apply its patches and components, so it "
+        "has not checked the resulting pods.",
         summary="a patch of Flux or Argo CD was not applied",
         predicate="has a patch that memqos does not apply",
-        advice=fix("Move the patch or component to a kustomization.yaml, and deploy its folder."),
+        advice=fix(explanation),
         pod=source.subject,
         location=source.location,
         evidence={"reason": "unapplied-patch"},

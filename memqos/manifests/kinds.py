@@ -73,6 +73,7 @@ _GROUPS_WITHOUT_PODS = frozenset(
         "rbac.authorization.k8s.io",
         "resource.k8s.io",
         "scheduling.k8s.io",
+        "source.toolkit.fluxcd.io",
         "storage.k8s.io",
     }
 )
@@ -105,7 +106,7 @@ def is_supported(kind: str, group: str | None) -> bool:
 
 
 def creates_no_pods(kind: str, group: str | None) -> bool:
-    """Return whether a kind is built in and never creates pods."""
+    """Return whether a kind is known to create no pods."""
     group = group or _CORE
     return group in _GROUPS_WITHOUT_PODS or kind in _KINDS_WITHOUT_PODS.get(group, ())
 

@@ -28,6 +28,7 @@ class ManifestOptions:
     paths: tuple[str, ...]
     filenames: tuple[str, ...]
     exclude: tuple[str, ...]
+    chart_dir: str | None = None
     allow_empty: bool = False
     strict: bool = False
 
@@ -47,6 +48,7 @@ class ManifestOptions:
             must_render=True,
             isolated=is_isolated(),
             progress=ProgressBar(),
+            chart_directory=self.chart_dir,
         )
         scan.read(self.names)
         require_used(scan.paths, scan.plain, config_files())
@@ -86,6 +88,15 @@ _PATH_OPTIONS = {
         metavar="GLOB",
         help="Skip these files and directories when searching a directory, in addition to "
         f"those in {SETTINGS_FILE}. Repeatable.",
+    ),
+    "chart_dir": click.option(
+        "--chart-dir",
+        type=click.Path(file_okay=False, readable=False),
+        metavar="DIR",
+        envvar="MEMQOS_CHART_DIR",
+        show_envvar=True,
+        help="Render remote charts from this directory, which download-charts has filled. A chart "
+        "that is missing from it then makes the result UNKNOWN.",
     ),
 }
 #: Passes a `ManifestOptions` to the command as ``manifests``.

@@ -13,6 +13,7 @@ from memqos.adapters.repository.boundary import is_file_inside
 from memqos.adapters.repository.discovery import Inventory, input_files
 from memqos.adapters.repository.scan import Scan
 from memqos.adapters.source_map import SourceMap
+from memqos.base.wording import counted
 from memqos.errors import InputError, MemqosError
 from memqos.manifests.gitops import DeployedSource
 from memqos.manifests.manifest_set import ManifestSet
@@ -59,8 +60,10 @@ def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> 
     except InputError as error:  # The notes can explain why there are no pods.
         notes = (note for item in admitted.values() for note in item.report.notes)
         reasons = (note for note in notes if note != NO_WORKLOADS and not note.is_detail)
-        reason = next(reasons, NO_WORKLOADS)
-        raise InputError(f"{error}: {reason.message}", source=scan.paths[0]) from None
+        reason = next(reasons, NO_WORKLOADS).message
+        if releases := scan.releases.record.unrendered:
+            reason = f"did not render {counted(len(releases), releases[0].kind)}"
+        raise InputError(f"{error}: {reason}", source=scan.paths[0]) from None
     return _with_scan_doubts(evolve(result, report=result.report + inputs), scan, protected)
 
 
@@ -94,6 +97,7 @@ def _with_scan_doubts(
     # workloads that they create or patch.
     if protected and any(map(os.path.isdir, scan.paths)):
         kinds.update(_deployers_in_templates(scan))
+        kinds.update(item.qualified_kind for item in scan.releases.record.unrendered)
         for manifests in (*scan.targets.values(), *_component_manifests(scan.inventory)):
             kinds.update(manifests.unknown_kinds)
             sources += manifests.deployed_sources
@@ -112,8 +116,7 @@ def _changing_deployers(
         return
     for target in scan.targets.values():
         for path, workload in target.definitions.items():
-            file = os.path.realpath(workload.origin or workload.source)
-            changers = [item for item in sources if item.may_change(workload.pod.name, file)]
+            changers = [item for item in sources if item.may_change(workload.pod.name)]
             if changers:
                 yield path, min(changers, key=lambda item: item.location.file)
 

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from memqos.adapters.repository.boundary import is_inside
 from memqos.adapters.repository.helm import Chart
+from memqos.adapters.repository.release_chart import ReleaseChart
 from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.chart_values import (
     as_read_by_chart,
@@ -31,7 +32,12 @@ def as_read_by_charts(
 
     for directory, variants in variants_by_directory.items():
         files = {os.path.realpath(file) for chart in variants for file in chart.values}
-        own = [item for item in suspects if _is_for(blocks[item], directory, files)]
+        releases = {
+            (chart.declaration.file, chart.declaration.name)
+            for chart in variants
+            if isinstance(chart, ReleaseChart)
+        }
+        own = [item for item in suspects if _is_for(blocks[item], directory, files, releases)]
         if not own:
             continue  # Most scans do not need to read the templates.
         references = find_references(variants[0].template_texts())
@@ -48,8 +54,11 @@ def _is_for(
     block: ResourcesBlock,
     directory: str,
     listed_files: Collection[str],
+    releases: Collection[tuple[str, str]],
 ) -> bool:
-    """Return whether a block is in a chart's values files."""
+    """Return whether a block is in a chart's values files, or in a release by file and name."""
+    if block.owner and (block.source, block.owner.name) in releases:
+        return True
     file = os.path.realpath(block.source)
     is_values = block.owner is None or os.path.basename(file) == "values.yaml"
     return file in listed_files or (is_values and is_inside(file, directory))

@@ -51,6 +51,8 @@ class PlanOptions:
         kubelet_version: Such as ``"1.38"``. Helm renders the charts for that version.
         node: Facts about the node. They override a Node object.
         exclude: Glob patterns of the paths to skip, in addition to those of the settings.
+        chart_dir: The directory to which ``memqos download-charts`` has downloaded the remote
+            charts. Without it, they are out of scope.
         baseline: The path of a baseline. An empty string turns off that of the settings.
         fail_on: The severities and codes that count as failures, besides errors.
         allow_empty: Whether to accept manifests without pods.
@@ -62,6 +64,7 @@ class PlanOptions:
     kubelet_version: str | int | None = field(default=None, converter=plain_scalar)
     node: NodeFacts = Factory(NodeFacts)
     exclude: tuple[str, ...] = field(default=(), converter=_strings)
+    chart_dir: StrPath | None = None
     baseline: StrPath | None = None
     fail_on: tuple[str, ...] = field(default=(), converter=_strings)
     allow_empty: bool = field(default=False, converter=plain_scalar)
@@ -220,6 +223,7 @@ def _new_scan(options: PlanOptions, settings: Settings, baseline: str) -> Scan:
         settings_files=[SETTINGS_FILE, baseline] if baseline else [SETTINGS_FILE],
         isolated=options.isolated,
         progress=options.progress,
+        chart_directory=None if options.chart_dir is None else os.fspath(options.chart_dir),
     )
 
 

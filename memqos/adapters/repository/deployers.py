@@ -24,6 +24,7 @@ from memqos.manifests.file_roles import parents_of
 from memqos.manifests.gaps import unapplied_patch
 from memqos.manifests.gitops import DeployedSource, DeployerPatch, read_patch, unknown_patch
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.reporting.findings import object_path
 
 
 def with_deployers(
@@ -34,10 +35,16 @@ def with_deployers(
         return dict(targets)
     folders = _Folders(inventory)
     names = {item.pod.name for target in targets.values() for item in target.definitions.values()}
+    releases = {object_path(name) for name, target in targets.items() if target.release}
     results = {}
     for name, target in targets.items():
         sources = tuple(map(folders.locate, target.deployed_sources))
-        gaps = (unapplied_patch(item) for item in sources if item.may_resize_local_pods(names))
+        gaps = (
+            unapplied_patch(item)
+            for item in sources
+            if item.may_resize_local_pods(names)
+            or (item.changes_sizes and item.subject in releases)
+        )
         results[name] = evolve(
             target, deployed_sources=sources, findings=(*target.findings, *gaps)
         )

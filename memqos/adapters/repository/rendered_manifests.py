@@ -19,13 +19,16 @@ from memqos.adapters.repository.discovery import Inventory, Target, input_files
 from memqos.adapters.repository.helm import Chart, TemplateCache
 from memqos.adapters.repository.kustomize import parse_kustomize_output
 from memqos.adapters.repository.kustomize_loader import Kustomization
+from memqos.adapters.repository.release_chart import Provenance, ReleaseChart
+from memqos.adapters.repository.release_finder import ReleaseFinder
 from memqos.adapters.repository.source_files import SourceUse
 from memqos.base.wording import join_words
-from memqos.errors import InputError, MemqosError
+from memqos.errors import InputError, MemqosError, MissingDependencyError
 from memqos.formats.documents import Document
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.patches import Patch
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
+from memqos.manifests.releases.placeholders import has_unknown_memory
 from memqos.manifests.rendering import RenderError, target_kind
 from memqos.manifests.scan_record import Failure, RenderTarget, ScanRecord, output_failure
 
@@ -36,6 +39,7 @@ class RenderedManifests(NamedTuple):
     name: str
     manifests: ManifestSet
     patches: tuple[Patch, ...]  # A chart has none.
+    chart: Chart | None = None
 
 
 class OutputReader:
@@ -43,6 +47,7 @@ class OutputReader:
 
     Attributes:
         results: The targets that have rendered so far.
+        releases: Gets the releases that they declare.
         source_use: What became of the sources of all targets so far.
     """
 
@@ -52,10 +57,13 @@ class OutputReader:
         record: ScanRecord,
         options: ReadOptions,
         named_paths: Sequence[str],
+        releases: ReleaseFinder,
     ) -> None:
+        self.releases = releases
         self.results: list[RenderedManifests] = []
         self.source_use = SourceUse(rendered=set(), failed=set())
         self._inventory = inventory
+        self._chart_names = {chart.name for chart in (*inventory.charts, *inventory.subcharts)}
         self._record = record
         self._options = options
         self._named_paths = named_paths  # the arguments of the command
@@ -70,17 +78,25 @@ class OutputReader:
         """
         attempt = self._record_attempt(target)
         sources = self._sources_of(target)
+        source_names = [self._inventory.name_of(file) for file in sources]
+        provenance = _provenance(target, attempt.name, source_names)
         rendered_sources = set()
 
         def entries() -> Iterator[Entry]:
             for document in _parse_output(target, get_output()):
                 rendered_sources.add(document.template or target.file)
-                yield Entry(document, attempt.name, Role.DESIRED_STATE)
+                self.releases.add(document, provenance)
+                if isinstance(target, ReleaseChart) and has_unknown_memory(document.data):
+                    self.releases.record.unknown_sizes.append(target.declaration)
+                else:
+                    yield Entry(document, attempt.name, Role.DESIRED_STATE)
 
         def on_invalid_object(entry: Entry, error: InputError) -> None:
-            self._record_failure(target, output_failure(attempt, entry.document, error))
+            if isinstance(target, ReleaseChart):
+                self.releases.record.fail(target.declaration, error)
+            else:
+                self._record_failure(target, output_failure(attempt, entry.document, error))
 
-        source_names = [self._inventory.name_of(file) for file in sources]
         try:
             manifests = read_manifests(
                 entries(), self._options, source_files=source_names, on_error=on_invalid_object
@@ -88,7 +104,10 @@ class OutputReader:
         except MemqosError as error:
             if isinstance(error, RenderError) and isinstance(target, Kustomization):
                 error.needs_helm = target.needs_helm
-            self._record_failure(target, Failure(error, attempt))
+            if isinstance(target, ReleaseChart) and not isinstance(error, MissingDependencyError):
+                self.releases.record.fail(target.declaration, error)
+            else:
+                self._record_failure(target, Failure(error, attempt))
             self.source_use.failed.update(sources)
             return False
         self.source_use.rendered.update(rendered_sources)
@@ -99,7 +118,10 @@ class OutputReader:
         """Add a target to the record, under the name that findings will have for it."""
         # A chart and a kustomization can share a directory. A file can also be named like a
         # target, such as "chart+values.yaml", and its objects must not pass for rendered ones.
-        is_ambiguous = target.name in self._record.targets or os.path.isfile(target.name)
+        is_also_chart = isinstance(target, Kustomization) and target.name in self._chart_names
+        is_ambiguous = (
+            is_also_chart or target.name in self._record.targets or os.path.isfile(target.name)
+        )
         attempt = RenderTarget(
             name=target.file if is_ambiguous else target.name,
             file=target.file,
@@ -107,7 +129,8 @@ class OutputReader:
             is_requested=self._is_requested(target),
             is_all_remote=isinstance(target, Kustomization) and target.is_all_remote,
         )
-        self._record.targets[attempt.name] = attempt
+        if not isinstance(target, ReleaseChart):  # Releases have their own record.
+            self._record.targets[attempt.name] = attempt
         return attempt
 
     def _is_requested(self, target: Target) -> bool:
@@ -120,7 +143,7 @@ class OutputReader:
 
     def _sources_of(self, target: Target) -> set[str]:
         sources = {target.file, *input_files(target)}
-        if isinstance(target, Chart):
+        if isinstance(target, Chart) and not target.is_remote:
             # The prefix is "charts/web/", or empty for a chart in the working directory.
             prefix = os.path.join(target.directory, "").removeprefix("./")
             sources |= {file for file in self._inventory.chart_parts if file.startswith(prefix)}
@@ -167,7 +190,7 @@ class OutputReader:
             ),
             templates=templates,
         )
-        return RenderedManifests(name, manifests, patches=())
+        return RenderedManifests(name, manifests, patches=(), chart=target)
 
     def _record_failure(self, target: Target, failure: Failure) -> None:
         """Record a failure, with a syntax error in the sources as its cause if there is one.
@@ -201,6 +224,13 @@ class OutputReader:
         return None
 
 
+def _provenance(target: Target, name: str, source_files: Sequence[str]) -> Provenance:
+    files = frozenset(source_files)
+    if isinstance(target, ReleaseChart):
+        return target.provenance.through(name, [files, [target.declaration.file]])
+    return Provenance(name, target.root, [files], is_chart=isinstance(target, Chart))
+
+
 def _parse_output(target: Target, output: bytes) -> Iterator[Document]:
     """Parse the output of a target. `Document.template` names the source of each document."""
     if isinstance(target, Chart):
@@ -210,6 +240,9 @@ def _parse_output(target: Target, output: bytes) -> Iterator[Document]:
 
 def _describe(target: Target) -> str:
     """Name a chart with its values files, or a kustomization, for use in a sentence."""
+    if isinstance(target, ReleaseChart):
+        release = target.declaration
+        return f"the {release.kind} {release.name} in {release.source}"
     directory = "the current directory" if target.directory == "." else target.directory
     description = f"the {target_kind(target.file)} in {directory}"
     if isinstance(target, Chart) and target.values:

@@ -16,8 +16,9 @@ from functools import cache
 from attrs import evolve
 
 from memqos.adapters.repository.discovery import Inventory
-from memqos.adapters.repository.helm import Chart
-from memqos.adapters.repository.render_queue import Renderer
+from memqos.adapters.repository.helm import Chart, HelmSettings
+from memqos.adapters.repository.release_chart import ReleaseChart
+from memqos.adapters.repository.render_queue import render_all
 from memqos.errors import MemqosError
 from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.file_roles import is_kustomization_file
@@ -43,11 +44,15 @@ class UnappliedValues:
         for chart in inventory.charts:
             if chart.name in targets:  # Any other chart already leaves the result open.
                 self._variants[chart.directory].append(chart)
-        self._charts = [variants[0] for variants in self._variants.values()]
+        self._charts = [
+            # The user would list a file with the chart alone, without the values of a release.
+            Chart(first.directory, first.root) if isinstance(first, ReleaseChart) else first
+            for first, *_ in self._variants.values()
+        ]
         self._keys_of = cache(Chart.keys)  # Most scans do not need to read the templates.
 
     def find(
-        self, files: Iterable[str], blocks: Iterable[ResourcesBlock], renderer: Renderer
+        self, files: Iterable[str], blocks: Iterable[ResourcesBlock], settings: HelmSettings
     ) -> Iterator[Finding]:
         """Yield the gaps, given the files without objects and the blocks of all plain files."""
         blocks_by_file: dict[str, list[ResourcesBlock]] = {file: [] for file in files}
@@ -62,9 +67,10 @@ class UnappliedValues:
                     yield unapplied_values(file, chart.directory)
             elif chart := self._chart_to_try(file):
                 trials.append(evolve(chart, values=(*chart.values, file)))
-        for trial, get_output in zip(trials, renderer.render_all(trials)):
-            if self._has_new_sizes(trial, get_output):
-                yield unapplied_values(trial.values[-1], trial.directory)
+        with render_all(trials, settings) as outputs:
+            for trial, get_output in outputs:
+                if self._has_new_sizes(trial, get_output):
+                    yield unapplied_values(trial.values[-1], trial.directory)
 
     def _unused(self, files: Iterable[str]) -> Iterator[str]:
         """Yield the found files that may be values, and that nothing is known to use."""
@@ -72,7 +78,8 @@ class UnappliedValues:
             return
         inventory = self._inventory
         all_charts = (*inventory.charts, *inventory.subcharts)
-        applied = {os.path.realpath(file) for chart in all_charts for file in chart.values}
+        listed = (file for chart in all_charts for file in chart.values)
+        applied = set(map(os.path.realpath, (*listed, *inventory.release_values)))
         for file in sorted(inventory.files.keys() & files):
             if os.path.realpath(file) in applied or is_kustomization_file(file):
                 continue

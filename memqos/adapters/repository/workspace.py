@@ -27,7 +27,7 @@ COPY = "repository"
 
 @define
 class Workspace:
-    """A partial copy of a repository that has only regular files and directories.
+    """A partial copy of a repository that has none of its links or special files.
 
     The methods take absolute, normalized paths in the repository.
 
@@ -62,13 +62,14 @@ class Workspace:
         self._count(status.st_size)
         shutil.copyfile(real, self._prepare(path))
 
-    def add_tree(self, top: str, is_ignored: Callable[[str, bool], bool]) -> list[str]:
+    def add_tree(self, top: str, is_ignored: Callable[[str, bool], bool], place: str) -> list[str]:
         """Copy a directory without ``.git``, and replace each link with its content.
 
         Args:
             top: The real path of the directory.
             is_ignored: Whether to omit an entry, given its path below `top` and whether it is a
                 directory.
+            place: The path whose place the copy takes.
 
         Returns:
             The paths of the copied files below `top`.
@@ -91,7 +92,7 @@ class Workspace:
                     self._count(0)
                     pending.append((name, (*ancestors, real)))
                 else:
-                    self.add_file(path, real)
+                    self.add_file(os.path.join(place, name), real)
                     files.append(name)
         return files
 
@@ -101,6 +102,11 @@ class Workspace:
         self._count(len(text), files=path.removeprefix(self.root).count("/"))
         with open(self._prepare(path), "xb") as file:
             file.write(os.fsencode(text))
+
+    def add_link(self, path: str, directory: str) -> None:
+        """Link to a directory that needs no copy, because it is not from the repository."""
+        self._count(0)
+        os.symlink(directory, self._prepare(path))
 
     def _prepare(self, path: str) -> str:
         destination = self.locate(path)

@@ -8,7 +8,7 @@ holds some, such as ``resources``, and a *target* is a chart, a kustomization or
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 from attrs import evolve
@@ -52,7 +52,7 @@ def _merged_findings(
     values_by_file = _values_by_file(blocks)
     planned_gated_pods = {pod.path for pod in plan.pods if pod.has_scheduling_gates}
     for target in targets:
-        values = [block for file in sorted(target.source_files) for block in values_by_file[file]]
+        values = _values_of(target, values_by_file)
         for workload, block in _workload_blocks(target, planned_gated_pods):
             for problem in find_problems([block]):
                 allowed = without_rejected_edit(problem, workload, plan.node.page_size)
@@ -73,6 +73,16 @@ def _values_by_file(blocks: Iterable[ResourcesBlock]) -> defaultdict[str, list[R
         if block.owner is None:
             values[block.source].append(block)
     return values
+
+
+def _values_of(
+    target: ManifestSet, values_by_file: Mapping[str, Sequence[ResourcesBlock]]
+) -> list[ResourcesBlock]:
+    """Return the blocks in the values of a target. A file can also have another release's."""
+    release = target.release
+    files = sorted(target.source_files.difference(release.files if release else ()))
+    blocks = [block for file in files for block in values_by_file.get(file, ())]
+    return [*blocks, *release.blocks] if release else blocks
 
 
 def _workload_blocks(

@@ -90,7 +90,7 @@ def _choose_in_chart(
         return Trace(_likeliest(block, in_template))
 
     # The template refers to the value, as in {{ .Values.db.resources }}, and has only one pod.
-    in_values = [item for item in candidates if item.block.owner is None]
+    in_values = [item for item in candidates if not item.block.is_workload]
     referenced = [
         item for item in in_values if template.names(item.block.source, item.block.field)
     ]

@@ -116,7 +116,7 @@ def test_one_run_lists_every_unparsable_file_and_missing_tool() -> None:
     result = plan()
 
     assert (result.code, len(unchecked(result)), limits(result)) == (3, 3, {"web": 200})
-    assert "helm is not on PATH" in unchecked(result)[1]
+    assert any("helm is not on PATH" in message for message in unchecked(result))
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,181 @@
+"""Read the Helm sources of an Argo CD Application, or of an ApplicationSet's template.
+
+Source: ``helmTemplate`` and ``mergeSourceParameters`` in Argo CD's reposerver/repository.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from memqos.errors import InputError
+from memqos.formats.fields import lookup
+from memqos.manifests.amounts import MEMORY_KEY
+from memqos.manifests.kustomization import KUSTOMIZATIONS
+from memqos.manifests.releases.model import (
+    Declaration,
+    Layer,
+    OutOfScopeError,
+    Release,
+    RemoteChart,
+    RepositoryFiles,
+    ValuesFile,
+    ValuesText,
+    list_at,
+    local_chart,
+    text_at,
+)
+from memqos.manifests.releases.placeholders import (
+    PLACEHOLDER,
+    has_placeholder,
+    without_parameters,
+)
+from memqos.manifests.releases.values import Parameter, merge, parse_values
+
+
+# With one of these keys, Argo CD does not use Helm, even for a directory that has a chart.
+_OTHER_TOOLS = ("directory", "kustomize", "plugin")
+# A variable of the build environment: $ARGOCD_APP_NAME or ${ARGOCD_APP_NAME}
+_BUILD_VARIABLE = re.compile(r"\$\{?(ARGOCD_\w+)\}?")
+
+
+def application_of(item: Declaration) -> Any:
+    """Return an Application, or the one that stands for all those of an ApplicationSet."""
+    if item.kind == "ApplicationSet":
+        return without_parameters(lookup(item.body, "spec", "template"))
+    return item.body
+
+
+def helm_sources(application: object, files: RepositoryFiles) -> list[Mapping[str, Any]]:
+    """Return the sources that Argo CD renders with Helm, as far as the repository shows."""
+    sources = list_at(application, "spec", "sources") or [lookup(application, "spec", "source")]
+    return [source for source in sources if isinstance(source, dict) and _uses_helm(source, files)]
+
+
+def _uses_helm(source: Mapping[str, Any], files: RepositoryFiles) -> bool:
+    if source.get("chart") or source.get("helm"):
+        return True
+    if "path" not in source or any(source.get(tool) is not None for tool in _OTHER_TOOLS):
+        return False
+    chart = local_chart(text_at(source, "path"), files)
+    if chart is None or _is_oci_artifact(source):
+        return False
+    return not any(files.exists(posixpath.join(chart, name)) for name in KUSTOMIZATIONS)
+
+
+def _is_oci_artifact(source: Mapping[str, Any]) -> bool:
+    return text_at(source, "repoURL").startswith("oci://")
+
+
+def read_helm_source(
+    item: Declaration, source: Mapping[str, Any], files: RepositoryFiles
+) -> Release:
+    """Return what one of the `helm_sources` of an Application or an ApplicationSet declares.
+
+    Raises:
+        OutOfScopeError: The repository does not show its chart or its values files.
+        InputError: A file that overrides it is invalid.
+    """
+    application = application_of(item)
+    application_name = text_at(application, "metadata", "name")
+    destination = text_at(application, "spec", "destination", "namespace")
+    variables = {"ARGOCD_APP_NAME": application_name, "ARGOCD_APP_NAMESPACE": destination}
+
+    chart = _chart(source, files)
+    override_files = _override_files(chart, application_name, files)
+    for path in override_files:
+        source = merge(source, parse_values(files.read(path), path))
+    helm = source.get("helm")
+    layers: list[Layer] = [
+        _values_file(_expand(str(path), variables), chart, helm, files)
+        for path in list_at(helm, "valueFiles")
+    ]
+    layers += [_inline_values(helm), *_parameters(helm, variables)]
+    return Release(
+        name=text_at(helm, "releaseName") or application_name,
+        namespace=text_at(helm, "namespace") or destination or "default",
+        chart=chart,
+        layers=tuple(layers),
+        override_files=override_files,
+    )
+
+
+def _chart(source: Mapping[str, Any], files: RepositoryFiles) -> str | RemoteChart:
+    url, name = text_at(source, "repoURL").rstrip("/"), text_at(source, "chart")
+    version = text_at(source, "targetRevision") or "*"
+    chart: str | RemoteChart | None
+    if name and not (_is_oci_artifact(source) and url.endswith(f"/{name}")):
+        chart = RemoteChart(url if "://" in url else f"oci://{url}", name, version)
+    elif _is_oci_artifact(source):
+        chart = RemoteChart.from_oci_url(url, version)
+    else:
+        chart = local_chart(text_at(source, "path"), files)
+
+    identity = list(chart) if isinstance(chart, RemoteChart) else text_at(source, "path")
+    if has_placeholder(identity):
+        raise OutOfScopeError("a parameter selects the chart")
+    if chart is None:
+        raise OutOfScopeError("the chart is in another Git repository")
+    return chart
+
+
+def _override_files(
+    chart: str | RemoteChart, application: str, files: RepositoryFiles
+) -> tuple[str, ...]:
+    """Return the files with which tools such as Argo CD Image Updater override a source."""
+    if isinstance(chart, RemoteChart):
+        return ()
+    names = (".argocd-source.yaml", f".argocd-source-{application}.yaml")
+    return tuple(filter(files.exists, (posixpath.join(chart, name) for name in names)))
+
+
+def _values_file(
+    path: str, chart: str | RemoteChart, helm: object, files: RepositoryFiles
+) -> ValuesFile:
+    is_optional = lookup(helm, "ignoreMissingValueFiles") is True
+    if has_placeholder(path):
+        raise OutOfScopeError("a parameter selects a values file")
+    if "://" in path:
+        raise OutOfScopeError("a values file is a URL")
+    if path.startswith("$"):  # "$values/prod.yaml" is in the source that has "ref: values".
+        path = posixpath.normpath(path.partition("/")[2].lstrip("/"))
+        if not (is_optional or files.exists(path)):
+            raise OutOfScopeError("a values file is in another Git repository")
+        return ValuesFile(path, is_optional=is_optional)
+    if isinstance(chart, RemoteChart):
+        return ValuesFile(path.lstrip("/"), is_in_remote_chart=True, is_optional=is_optional)
+    # An absolute path starts at the root of the repository.
+    path = posixpath.normpath(posixpath.join(chart, path)).lstrip("/")
+    return ValuesFile(path, is_optional=is_optional)
+
+
+def _inline_values(helm: object) -> Layer:
+    """Return ``valuesObject``, or else ``values``. Argo CD does not merge the two."""
+    values = lookup(helm, "valuesObject")
+    if isinstance(values, dict):
+        return values
+    inline = ValuesText(text_at(helm, "values") or text_at(helm, "valuesObject"), "its values")
+    # A loop or a condition of an ApplicationSet leaves no valid YAML.
+    if has_placeholder(inline.text) and not MEMORY_KEY.search(inline.text):
+        try:
+            return inline.parse()
+        except InputError:
+            raise OutOfScopeError("parameters generate the values") from None
+    return inline
+
+
+def _parameters(helm: object, variables: Mapping[str, str]) -> Iterator[Parameter]:
+    # Helm applies every --set, then every --set-string, and then every --set-file.
+    for is_string in (False, True):
+        for entry in list_at(helm, "parameters"):
+            if (lookup(entry, "forceString") is True) == is_string:
+                value = _expand(text_at(entry, "value"), variables)
+                yield Parameter(text_at(entry, "name"), value, is_string)
+    for entry in list_at(helm, "fileParameters"):
+        yield Parameter(text_at(entry, "name"), PLACEHOLDER)
+
+
+def _expand(text: str, variables: Mapping[str, str]) -> str:
+    return _BUILD_VARIABLE.sub(lambda match: variables.get(match[1], PLACEHOLDER), text)

@@ -1,0 +1,49 @@
+"""Recognize the objects that declare a release, and those that a release can refer to."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from functools import partial
+
+from memqos.formats.documents import Document
+from memqos.formats.fields import lookup
+from memqos.manifests.gitops import HELM_RELEASE
+from memqos.manifests.releases.argo import application_of, helm_sources, read_helm_source
+from memqos.manifests.releases.flux import References, read_helm_release
+from memqos.manifests.releases.model import Declaration, Release, RepositoryFiles
+
+
+RELEASE_KINDS = (HELM_RELEASE, "Application.argoproj.io", "ApplicationSet.argoproj.io")
+REFERENCED_KINDS = (
+    "ConfigMap",
+    "HelmChart.source.toolkit.fluxcd.io",
+    "HelmRepository.source.toolkit.fluxcd.io",
+    "OCIRepository.source.toolkit.fluxcd.io",
+)
+_NAMES = {kind.partition(".")[0] for kind in (*RELEASE_KINDS, *REFERENCED_KINDS)}
+_RELEASE_KIND = r"""(?m)^ *kind: *["']?(?:HelmRelease|Application|ApplicationSet)\b"""
+
+
+def may_concern_releases(document: Document) -> bool:
+    """Return whether a document can have one of the kinds. This is quick for a list of pods."""
+    kind = lookup(document.data, "kind")
+    return not isinstance(kind, str) or kind in _NAMES or kind.endswith("List")
+
+
+def read_releases(
+    item: Declaration, references: References, files: RepositoryFiles
+) -> list[Callable[[], Release]]:
+    """Return a function that reads each release of an object, so that each can fail by itself.
+
+    An Application can have several, or none.
+    """
+    if item.kind == "HelmRelease":
+        return [partial(read_helm_release, item, references, files)]
+    sources = helm_sources(application_of(item), files)
+    return [partial(read_helm_source, item, source, files) for source in sources]
+
+
+def may_declare_release(template: str) -> bool:
+    """Return whether a chart's template has a line such as ``kind: Application``."""
+    return re.search(_RELEASE_KIND, template) is not None

@@ -1,0 +1,200 @@
+"""Read a Flux HelmRelease, with the sources and ConfigMaps that it refers to.
+
+Source: ``ChartValuesFromReferences`` in fluxcd/pkg, ``GetReleaseName`` and ``ShortenName`` in
+helm-controller, and the chart builders of source-controller.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from hashlib import sha256
+from typing import Any
+
+from memqos.formats.fields import lookup
+from memqos.manifests.releases.model import (
+    Declaration,
+    Layer,
+    OutOfScopeError,
+    Release,
+    RemoteChart,
+    RepositoryFiles,
+    ValuesFile,
+    ValuesText,
+    list_at,
+    local_chart,
+    text_at,
+)
+from memqos.manifests.releases.placeholders import (
+    PLACEHOLDER,
+    without_variables,
+    yaml_without_variables,
+)
+from memqos.manifests.releases.values import Parameter
+
+
+_MAX_NAME_LENGTH = 53
+_HASH_LENGTH = 12
+
+
+class References:
+    """The objects that a HelmRelease can name."""
+
+    def __init__(self) -> None:
+        self._by_kind_and_name: dict[tuple[str, str], list[Declaration]] = defaultdict(list)
+
+    def add(self, item: Declaration) -> None:
+        """Add a source or a ConfigMap."""
+        self._by_kind_and_name[item.kind, item.name].append(item)
+
+    def find(self, reference: object, referrer: Declaration) -> Declaration | None:
+        """Return the object for a kind, name and namespace, or None if there is none.
+
+        Raises:
+            OutOfScopeError: Several objects differ, and are equally likely to be meant.
+        """
+        kind, name = text_at(reference, "kind"), text_at(reference, "name")
+        namespace = text_at(reference, "namespace") or referrer.namespace
+        # A Flux Kustomization can supply the namespace of either object.
+        candidates = [
+            item
+            for item in self._by_kind_and_name.get((kind, name), ())
+            if item.namespace == namespace or not (item.namespace and namespace)
+        ]
+
+        # Each cluster of a repository can have its own object of this name.
+        def closeness(item: Declaration) -> tuple[bool, int]:
+            return item.source == referrer.source, _shared_depth(item.source, referrer.source)
+
+        best = max(map(closeness, candidates), default=None)
+        closest = [item for item in candidates if closeness(item) == best]
+        if any(_content(item) != _content(closest[0]) for item in closest):
+            raise OutOfScopeError(f"the repository has several {kind} objects of the same name")
+        return closest[0] if closest else None
+
+
+def _shared_depth(path: str, other: str) -> int:
+    return len(posixpath.commonprefix([path.split("/"), other.split("/")]))
+
+
+def _content(item: Declaration) -> list[object]:
+    """Return the fields that decide what an object contributes to a release."""
+    fields = (lookup(item.body, "spec", key) for key in ("url", "ref", "chart", "version"))
+    return [item.body.get("data"), *fields]
+
+
+def read_helm_release(
+    item: Declaration, references: References, files: RepositoryFiles
+) -> Release:
+    """Return what a HelmRelease declares.
+
+    Raises:
+        OutOfScopeError: Its chart is neither in the repository nor in a chart repository.
+    """
+    spec = item.body.get("spec")
+    referrer, template = _chart_template(item, references)
+    chart = _chart(template, referrer, references, files)
+    values_files = [
+        ValuesFile(
+            str(path).lstrip("/"),
+            is_in_remote_chart=isinstance(chart, RemoteChart),
+            is_optional=lookup(template, "ignoreMissingValuesFiles") is True,
+        )
+        for path in list_at(template, "valuesFiles")
+    ]
+    target_namespace = without_variables(text_at(spec, "targetNamespace"))
+    name = text_at(spec, "releaseName") or "-".join(filter(None, (target_namespace, item.name)))
+    config_maps = [references.find(entry, item) for entry in list_at(spec, "valuesFrom")]
+    return Release(
+        name=_shorten(without_variables(name)),
+        namespace=target_namespace or without_variables(item.namespace) or "default",
+        chart=chart,
+        layers=(*values_files, *_value_layers(spec, config_maps)),
+        replaces_defaults=bool(values_files),
+        config_maps=tuple(filter(None, config_maps)),
+    )
+
+
+def _chart_template(item: Declaration, references: References) -> tuple[Declaration, object]:
+    """Return the chart's name, version and source, after the object that states them."""
+    reference = lookup(item.body, "spec", "chartRef")
+    if reference is None:
+        return item, lookup(item.body, "spec", "chart", "spec")
+    if text_at(reference, "kind") == "HelmChart":
+        helm_chart = _require(reference, item, references)
+        return helm_chart, helm_chart.body.get("spec")
+    return item, {"sourceRef": reference}
+
+
+def _chart(
+    template: object, referrer: Declaration, references: References, files: RepositoryFiles
+) -> str | RemoteChart:
+    name, reference = text_at(template, "chart"), lookup(template, "sourceRef")
+    kind = text_at(reference, "kind")
+    if kind == "GitRepository":
+        if path := local_chart(name, files):
+            return path
+        raise OutOfScopeError("the chart is in another Git repository")
+    if kind not in ("HelmRepository", "OCIRepository"):
+        raise OutOfScopeError("no Helm repository, OCI registry or Git repository is named")
+
+    source = _require(reference, referrer, references).body.get("spec")
+    url = text_at(source, "url").rstrip("/")
+    if kind == "HelmRepository":
+        chart = RemoteChart(url, name, text_at(template, "version") or "*")
+    else:
+        versions = (text_at(source, "ref", key) for key in ("digest", "semver", "tag"))
+        chart = RemoteChart.from_oci_url(url, next(filter(None, versions), "latest"))
+    if any("${" in part for part in chart):
+        raise OutOfScopeError("a variable selects the chart")
+    return chart
+
+
+def _require(reference: object, referrer: Declaration, references: References) -> Declaration:
+    if found := references.find(reference, referrer):
+        return found
+    raise OutOfScopeError("the chart's source is not among the manifests")
+
+
+def _value_layers(spec: object, config_maps: Sequence[Declaration | None]) -> Iterator[Layer]:
+    """Yield the layers, given the object for each item of ``valuesFrom`` that is a ConfigMap."""
+    values = lookup(spec, "values")
+    inline = without_variables(values, keeps_defaults=True) if isinstance(values, dict) else {}
+    has_applied_inline = False
+    for entry, config_map in zip(list_at(spec, "valuesFrom"), config_maps):
+        text = _referenced_text(entry, config_map)
+        target_path = text_at(entry, "targetPath")
+        if target_path:
+            if text is None and lookup(entry, "optional") is True:
+                continue
+            if not has_applied_inline:  # A value with a path overrides even the inline values.
+                yield inline
+                has_applied_inline = True
+            yield _parameter(target_path, PLACEHOLDER if text is None else text, entry)
+        elif text is not None:
+            yield ValuesText(yaml_without_variables(text), "the values in its ConfigMap")
+    if not has_applied_inline:
+        yield inline
+
+
+def _referenced_text(entry: object, config_map: Declaration | None) -> str | None:
+    """Return the text for an item of ``valuesFrom``, or None if only the cluster has it."""
+    key = text_at(entry, "valuesKey") or "values.yaml"
+    text = lookup(config_map.body, "data", key) if config_map else None
+    return text if isinstance(text, str) else None
+
+
+def _parameter(path: str, text: str, entry: Mapping[str, Any]) -> Parameter:
+    text = without_variables(text)
+    is_quoted = text[:1] in ("'", '"') and text.endswith(text[0])
+    if is_quoted:
+        return Parameter(path, text.strip("'\""), is_string=True)
+    return Parameter(path, text, is_string=entry.get("literal") is True)
+
+
+def _shorten(name: str) -> str:
+    if len(name) <= _MAX_NAME_LENGTH:
+        return name
+    digest = sha256(name.encode("utf-8", "replace")).hexdigest()[:_HASH_LENGTH]
+    return f"{name[: _MAX_NAME_LENGTH - _HASH_LENGTH - 1]}-{digest}"

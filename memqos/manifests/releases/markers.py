@@ -1,0 +1,183 @@
+"""Find the memory requests and limits in Helm values that have no effect on a chart's output.
+
+Helm ignores a value that no template reads, so a valid ``resources`` block under a wrong key
+leaves the pod at the chart's defaults. A *block* is a mapping with ``requests.memory`` or
+``limits.memory``. It is a *suspect* if the chart does not expect it there, and nothing above it is
+turned off. Only suspects cost another rendering, in which each of their sizes is a *marker*: a
+number that nothing else has.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import islice
+from typing import Any, NamedTuple, Optional
+
+from memqos.manifests.releases.chart_contents import ChartContents
+from memqos.manifests.releases.expected_values import (
+    expected_blocks,
+    expects,
+    has_section,
+    is_for_resources,
+    is_switched_off,
+    never_reads,
+)
+from memqos.manifests.releases.values import Path, spell, value_at, walk, with_value
+from memqos.manifests.wrong_keys import SIDES
+
+
+_MARKER = "7{:05}31"
+_SIZE = r" *[0-9.]+[A-Za-z]* *"
+# The value of a key in a Secret, as in "  config.yaml: bWVtb3J5OiAxR2k="
+_BASE64_VALUE = rb"""(?m)^ +\S+: ["']?([A-Za-z0-9+/]{8,}={0,2})["']?$"""
+# A checksum of the values changes even if nothing else does.
+_CHECKSUM = rb"[0-9a-f]{32,}"
+_MAX_SUGGESTIONS = 3
+_MAX_CANDIDATES = 2000
+
+#: Returns Helm's output for some values, or None if the chart rejects them.
+Render = Callable[[Mapping[str, Any]], Optional[bytes]]
+
+
+class UnreadBlock(NamedTuple):
+    """A block without effect, and the dotted paths of a few similar ones that the chart reads."""
+
+    path: Path
+    read_paths: Sequence[str]
+
+
+def memory_blocks(values: Mapping[str, Any]) -> Iterator[Path]:
+    """Yield the path of each block."""
+    for path, value in walk(values):
+        if isinstance(value, dict) and any(_sizes(value)):
+            yield path
+
+
+def _sizes(block: object) -> Iterator[Path]:
+    """Yield the path in a block of each size. A placeholder or a template is not one."""
+    for side in SIDES:
+        if re.fullmatch(_SIZE, str(value_at(block, (side, "memory")))):
+            yield side, "memory"
+
+
+def unread_blocks(
+    values: Mapping[str, Any], chart: ChartContents, render: Render
+) -> list[UnreadBlock]:
+    """Return the blocks without effect in the values that override a chart's defaults."""
+    suspects = [
+        block
+        for block in memory_blocks(values)
+        if not expects(chart, _declared_key(block, values))
+        and not is_switched_off(chart, block, values)
+    ]
+    return _describe(_without_effect(values, suspects, render) if suspects else [], values, chart)
+
+
+def unread_defaults(chart: ChartContents) -> list[UnreadBlock]:
+    """Return the blocks of a chart's own ``values.yaml`` that it certainly does not read."""
+    blocks = [
+        block
+        for block in memory_blocks(chart.defaults)
+        if block[:1] != ("exports",)  # A parent chart can import these.
+        and never_reads(chart, _declared_key(block, chart.defaults))
+        and not is_switched_off(chart, block, {})
+    ]
+    return _describe(blocks, chart.defaults, chart)
+
+
+def _describe(
+    unread: Sequence[Path], values: Mapping[str, Any], chart: ChartContents
+) -> list[UnreadBlock]:
+    """Add the paths to suggest, and drop the blocks that probably only define a YAML anchor."""
+    others = (block for block in memory_blocks(values) if block not in unread)
+    sizes_in_use = (
+        {text for block in others for text in _size_texts(values, block)} if unread else set()
+    )
+    described = []
+    for block in unread:
+        # In "x-small: &small {limits: ...}", the user has made up the key on purpose.
+        is_made_up = bool(block) and block[0] != "resources" and not has_section(chart, block[0])
+        if not (is_made_up and sizes_in_use.issuperset(_size_texts(values, block))):
+            described.append(UnreadBlock(block, _similar_paths(block, chart)))
+    return described
+
+
+def _size_texts(values: Mapping[str, Any], block: Path) -> list[str]:
+    return [str(value_at(values, (*block, *size))) for size in _sizes(value_at(values, block))]
+
+
+def _declared_key(block: Path, values: Mapping[str, Any]) -> Path:
+    """Return ``db.resources`` for that block, but ``db.limits`` for the block ``db``."""
+    if is_for_resources(block):
+        return block
+    side, _ = next(_sizes(value_at(values, block)))
+    return (*block, side)
+
+
+def _without_effect(
+    values: Mapping[str, Any], blocks: Sequence[Path], render: Render
+) -> list[Path]:
+    """Return those of some blocks whose sizes neither appear in the output nor change it."""
+    marked = values
+    for number, block in enumerate(blocks):
+        marked = _mark(marked, block, number)
+    output = render(marked)
+    text = _with_decoded_secrets(output or b"")
+    absent = [
+        block for number, block in enumerate(blocks) if _MARKER.format(number).encode() not in text
+    ]
+    if not absent:
+        return []
+
+    # A chart can also calculate with a size, as for a heap. Random passwords differ anyway.
+    first, second = _lines(render(values)), _lines(render(values))
+
+    def is_unchanged(changed_output: bytes | None) -> bool:
+        changed = _lines(changed_output)
+        if changed_output is None or not len(first) == len(second) == len(changed):
+            return False
+        return all(
+            line != again or line == new for line, again, new in zip(first, second, changed)
+        )
+
+    if is_unchanged(output):
+        return absent
+    if len(blocks) == 1:
+        return []
+    return [block for block in absent if is_unchanged(render(_mark(values, block, 0)))]
+
+
+def _mark(values: Mapping[str, Any], block: Path, number: int) -> Mapping[str, Any]:
+    marker = _MARKER.format(number)
+    for size in _sizes(value_at(values, block)):
+        path = (*block, *size)
+        # A chart that expects a plain number may calculate with it.
+        is_number = not isinstance(value_at(values, path), str)
+        values = with_value(values, path, int(marker) if is_number else f"{marker}Ki")
+    return values
+
+
+def _with_decoded_secrets(output: bytes) -> bytes:
+    parts = [output]
+    for value in re.findall(_BASE64_VALUE, output):
+        with suppress(ValueError):  # It is a plain word.
+            parts.append(base64.b64decode(value))
+    return b"\n".join(parts)
+
+
+def _lines(output: bytes | None) -> list[bytes]:
+    return re.sub(_CHECKSUM, b"", output or b"").splitlines()
+
+
+def _similar_paths(block: Path, chart: ChartContents) -> list[str]:
+    """Return the paths of a few blocks that the chart reads, the most similar to `block` first."""
+    keys = {str(key).lower() for key in block}
+
+    def distance(path: Path) -> tuple[int, int, str]:
+        return -len(keys & {str(key).lower() for key in path}), len(path), spell(path)
+
+    paths = sorted(set(islice(expected_blocks(chart), _MAX_CANDIDATES)) - {block}, key=distance)
+    return [".".join(map(str, path)) for path in paths[:_MAX_SUGGESTIONS]]

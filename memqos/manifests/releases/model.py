@@ -1,0 +1,173 @@
+"""The objects that declare releases, and what they declare."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Mapping
+from typing import Any, NamedTuple, Protocol, Union
+
+from attrs import field, frozen
+
+from memqos.errors import InputError
+from memqos.formats.fields import lookup
+from memqos.manifests.names import is_object_name
+from memqos.manifests.releases.values import Parameter, parse_values
+
+
+class Declaration(NamedTuple):
+    """A release, or an object that a release refers to, as it is deployed.
+
+    Attributes:
+        body: The object.
+        file: The file that defines it, before any rendering.
+        source: The name of the target that rendered it, or else `file`.
+        line: Its line in `file`, if that is known.
+        number: Which release of this `subject` is meant, since an Application can have several.
+    """
+
+    body: Mapping[str, Any]
+    file: str
+    source: str
+    line: int | None = None
+    number: int = 1
+
+    @property
+    def kind(self) -> str:
+        """The object's kind."""
+        return text_at(self.body, "kind")
+
+    @property
+    def qualified_kind(self) -> str:
+        """The kind with its group, such as ``Application.argoproj.io``."""
+        return f"{self.kind}.{text_at(self.body, 'apiVersion').partition('/')[0]}"
+
+    @property
+    def name(self) -> str:
+        """The object's name."""
+        return text_at(self.body, "metadata", "name")
+
+    @property
+    def namespace(self) -> str:
+        """The object's namespace, or an empty string if its deployer chooses that."""
+        return text_at(self.body, "metadata", "namespace")
+
+    @property
+    def subject(self) -> str:
+        """Its name in findings, such as ``Application.argoproj.io/argocd/web@apps``."""
+        source = self.source if self.number == 1 else f"{self.source}:{self.number}"
+        return f"{self.qualified_kind}/{self.namespace or 'default'}/{self.name}@{source}"
+
+
+class RemoteChart(NamedTuple):
+    """A chart in an HTTP repository or an OCI registry.
+
+    Attributes:
+        url: The repository. For a registry, it starts with ``oci://``, and lacks the chart's name.
+        name: The chart's name.
+        version: A version, a range of them, or a digest such as ``sha256:12ab``.
+    """
+
+    url: str
+    name: str
+    version: str
+
+    @classmethod
+    def from_oci_url(cls, url: str, version: str) -> RemoteChart:
+        """Return the chart for a URL that ends in its name."""
+        repository, name = posixpath.split(url.rstrip("/"))
+        return cls(repository, name, version)
+
+
+class ValuesFile(NamedTuple):
+    """A file of values. Its path starts at the repository's root, or else at a remote chart."""
+
+    path: str
+    is_in_remote_chart: bool = False
+    is_optional: bool = False
+
+
+class ValuesText(NamedTuple):
+    """Values as YAML in a string, and what to call them if they are invalid."""
+
+    text: str
+    source: str
+
+    def parse(self) -> Mapping[str, Any]:
+        """Return the result of `parse_values`."""
+        return parse_values(self.text.encode("utf-8", "replace"), self.source)
+
+
+#: One source of a release's values.
+Layer = Union[ValuesFile, ValuesText, Mapping[str, Any], Parameter]
+
+
+@frozen(kw_only=True)
+class Release:
+    """What Helm gets from a `Declaration`.
+
+    Attributes:
+        name: The release's name.
+        namespace: Its namespace.
+        chart: A remote chart, or the path of a chart from the root of the repository.
+        layers: The sources of its values. Each overrides those before it.
+        replaces_defaults: Whether the chart's ``values.yaml`` applies only if it is a layer.
+        config_maps: The ConfigMaps that have supplied layers.
+        override_files: The files of the repository that have changed the declaration.
+    """
+
+    name: str
+    namespace: str
+    chart: str | RemoteChart
+    layers: tuple[Layer, ...]
+    replaces_defaults: bool = False
+    config_maps: tuple[Declaration, ...] = field(default=(), repr=False)
+    override_files: tuple[str, ...] = ()
+
+    def require_valid_names(self) -> None:
+        """Raise InputError unless the name and the namespace are safe arguments for Helm."""
+        if not (is_object_name(self.name) and is_object_name(self.namespace)):
+            raise InputError("its name or namespace is not a valid name in Kubernetes")
+
+    @property
+    def repository_files(self) -> list[str]:
+        """The files of the repository that it names, and that can state values."""
+        files = (layer for layer in self.layers if isinstance(layer, ValuesFile))
+        return [
+            *(file.path for file in files if not file.is_in_remote_chart),
+            *self.override_files,
+        ]
+
+
+class RepositoryFiles(Protocol):
+    """The files of the repository, by their paths from its root."""
+
+    def exists(self, path: str) -> bool:
+        """Return whether a path leads to a file in the repository."""
+
+    def read(self, path: str) -> bytes:
+        """Return the content of a file that `exists`."""
+
+
+class OutOfScopeError(Exception):
+    """The repository lacks something that a release needs. The message completes "because"."""
+
+
+def local_chart(path: str, files: RepositoryFiles) -> str | None:
+    """Return the path of a Git source if it holds a chart in this repository.
+
+    The source's URL is ignored, because each fork and mirror of the repository has another.
+    """
+    directory = posixpath.normpath(path.lstrip("/"))
+    return directory if files.exists(posixpath.join(directory, "Chart.yaml")) else None
+
+
+def text_at(value: object, *keys: str) -> str:
+    """Return a scalar in nested mappings as text, or an empty string if there is none."""
+    found = lookup(value, *keys)
+    return str(found) if isinstance(found, (str, int, float)) else ""
+
+
+def list_at(value: object, *keys: str) -> list[Any]:
+    """Return a list in nested mappings, or an empty one if there is none."""
+    found = lookup(value, *keys)
+    return found if isinstance(found, list) else []

@@ -1,0 +1,39 @@
+"""Turn Helm's output for a release into the objects that the cluster gets."""
+
+from __future__ import annotations
+
+import re
+
+from attrs import evolve
+
+from memqos.formats.documents import Document
+from memqos.formats.fields import lookup
+from memqos.manifests.releases.placeholders import has_placeholder
+from memqos.manifests.releases.values import with_value
+
+
+# Helm starts each document with the lines "---" and "# Source: shop/templates/web.yaml".
+_SEPARATOR = b"\n---\n# Source: "
+
+
+def without_definitions(output: bytes) -> bytes:
+    """Remove the CustomResourceDefinitions, which have no pods but can be most of the output."""
+    documents = output.split(_SEPARATOR)
+    return _SEPARATOR.join([documents[0], *(item for item in documents[1:] if not _is_crd(item))])
+
+
+def _is_crd(text: bytes) -> bool:
+    if b"\nkind: CustomResourceDefinition\n" not in text or b"\n---" in text:
+        return False
+    # A repeated kind would replace the first, and kubectl applies the items of any kind.
+    return len(re.findall(rb"\n[\"']?(?:kind|items)\b", text)) == 1
+
+
+def as_installed(document: Document, namespace: str) -> Document:
+    """Give an object the release's namespace if it has none, and drop unknown numbers of pods."""
+    data = document.data
+    if isinstance(lookup(data, "metadata"), dict) and not lookup(data, "metadata", "namespace"):
+        data = with_value(data, ("metadata", "namespace"), namespace)
+    if has_placeholder(lookup(data, "spec", "replicas")):
+        data = with_value(data, ("spec", "replicas"), None)
+    return evolve(document, data=data)

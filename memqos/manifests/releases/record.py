@@ -1,0 +1,124 @@
+"""Record what became of each release that was not simply rendered, and report it."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+
+from attrs import Factory, define
+
+from memqos.base.wording import counted, format_names, join_words, sentence
+from memqos.errors import MemqosError, redact_urls
+from memqos.manifests.releases.model import Declaration, RemoteChart
+from memqos.manifests.rendering import DOWNLOAD_CHARTS, Cause, RenderError, ToolError
+from memqos.reporting.advice import MissingInput, SkippedCheck, fix
+from memqos.reporting.findings import Finding, Location, Note, Report
+from memqos.reporting.rules.manifests import NOT_RENDERED
+
+
+class MissingChartError(MemqosError):
+    """The directory of downloaded charts lacks the chart of a release."""
+
+    def __init__(self, chart: RemoteChart) -> None:
+        super().__init__(
+            f"the chart {chart.name} {chart.version} from {chart.url} was not downloaded"
+        )
+
+
+@define
+class ReleaseRecord:
+    """The releases of a scan that need a word in its report.
+
+    Attributes:
+        not_downloaded: Those with a remote chart, if no directory of downloads was given.
+        out_of_scope: The others that the repository does not describe in full, by the reason.
+        failures: The first error of each that did not render, by its subject.
+        assumed_local: The charts that Git sources were taken to mean.
+        unknown_sizes: Those with a workload that was left out, because a placeholder is in a size.
+    """
+
+    not_downloaded: list[Declaration] = Factory(list)
+    out_of_scope: dict[str, list[Declaration]] = Factory(lambda: defaultdict(list))
+    failures: dict[str, tuple[Declaration, MemqosError]] = Factory(dict)
+    assumed_local: set[str] = Factory(set)
+    unknown_sizes: list[Declaration] = Factory(list)
+
+    def fail(self, release: Declaration, error: MemqosError) -> None:
+        """Add a release to `failures`."""
+        self.failures.setdefault(release.subject, (release, error))
+
+    @property
+    def unrendered(self) -> list[Declaration]:
+        """The releases whose pods are missing from the scan."""
+        out_of_scope = (item for items in self.out_of_scope.values() for item in items)
+        failed = (item for item, _ in self.failures.values())
+        return [*self.not_downloaded, *out_of_scope, *failed, *self.unknown_sizes]
+
+    def report(self, *, verbose: bool) -> Report:
+        """Return the report. Only with `verbose` does it quote Helm, which can reveal secrets."""
+        findings = [_not_rendered(*failure, verbose=verbose) for failure in self.failures.values()]
+        gaps = {needs: phrase for needs, phrase in self._gaps_in_scope() if phrase}
+        skipped = [SkippedCheck("helm-releases", needs, phrase=gaps[needs]) for needs in gaps]
+        notes = [Note(f"did not check {gaps[needs]}", needs, is_essential=True) for needs in gaps]
+        if self.assumed_local:
+            charts = format_names(self.assumed_local)
+            message = f"assumed that the Git source for {charts} is this repository"
+            notes.append(Note(message, is_essential=True))
+        return Report(findings=findings, skipped=skipped, notes=notes)
+
+    def _gaps_in_scope(self) -> Iterator[tuple[MissingInput, str]]:
+        """Yield the words for what the repository does not have, after what would supply it."""
+        if releases := self.not_downloaded:
+            charts = "chart" if len(releases) == 1 else "charts"
+            yield MissingInput.DOWNLOADED_CHARTS, f"the remote {charts} of {_count(releases)}"
+        phrases = [
+            f"the pods of {_count(releases)} ({_names(releases)}), because {reason}"
+            for reason, releases in self.out_of_scope.items()
+        ]
+        if self.unknown_sizes:
+            phrases.append(f"the pods of {_names(self.unknown_sizes)} whose sizes are variables")
+        yield MissingInput.RENDERED_RELEASES, "; ".join(phrases)
+
+
+def _count(releases: Iterable[Declaration]) -> str:
+    kinds = Counter(item.kind for item in releases)
+    return join_words([counted(count, kind) for kind, count in sorted(kinds.items())])
+
+
+def _names(releases: Iterable[Declaration]) -> str:
+    return format_names({item.name for item in releases})
+
+
+def _not_rendered(release: Declaration, error: MemqosError, *, verbose: bool) -> Finding:
+    quotes_helm = isinstance(error, (RenderError, ToolError)) and bool(error.tool_message)
+    diagnosis = str(error)
+    if isinstance(error, MissingChartError):
+        reason, problem = "missing-chart", "its chart was not downloaded"
+        explanation = (
+            "Run 'memqos download-charts' with the same paths and --chart-dir, and correct what "
+            "it reports."
+        )
+    elif isinstance(error, RenderError) and error.cause is Cause.DEPENDENCY:
+        reason, problem = Cause.DEPENDENCY, "a dependency of its chart is missing"
+        explanation = f"{DOWNLOAD_CHARTS}."
+    elif isinstance(error, (RenderError, ToolError)) and quotes_helm:
+        reason, problem = Cause.HELM, "Helm rejected its chart or its values"
+        diagnosis = f"Helm reports: {error.tool_message}" if verbose else problem
+        explanation = f"Correct {'the error' if verbose else 'the error that -v shows'}."
+    else:
+        reason, problem = "invalid-release", "of an error in it or in its output"
+        explanation = "Correct that error."
+    return Finding(
+        rule=NOT_RENDERED,
+        message=f"This release was not rendered because {problem}, so its pods were not checked.",
+        summary=f"a release {NOT_RENDERED.predicate}",
+        predicate=NOT_RENDERED.predicate,
+        advice=fix(explanation),
+        pod=release.subject,
+        location=Location(release.file, release.line),
+        evidence={
+            "reason": reason,
+            "isRelease": True,
+            "diagnosis": sentence(redact_urls(diagnosis)),
+        },
+    )

@@ -1,0 +1,69 @@
+"""Connect the pods of a rendered release with the lines of its values."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from attrs import evolve
+
+from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.chart import NamedPaths, Template
+from memqos.manifests.releases.values import Path, spell
+from memqos.reporting.findings import Location
+
+
+class ReleaseValues(NamedTuple):
+    """Where a release and its memory sizes are written.
+
+    Attributes:
+        location: The object that declares it.
+        blocks: The source of each block of its values, as if that were a file of values: it has
+            no owner, and its field is its path in the values.
+    """
+
+    location: Location
+    blocks: Sequence[ResourcesBlock]
+
+    @classmethod
+    def from_sources(
+        cls, location: Location, sources: Mapping[Path, Sequence[ResourcesBlock]]
+    ) -> ReleaseValues:
+        """Take the blocks in source files that state the sizes at each path."""
+        blocks = [
+            evolve(block, owner=None, field=spell(path))
+            for path, written in sources.items()
+            for block in written
+        ]
+        return cls(location, blocks)
+
+    @property
+    def files(self) -> list[str]:
+        """The files of the blocks."""
+        return list(dict.fromkeys(block.source for block in self.blocks))
+
+    def states(self, source: ResourcesBlock) -> bool:
+        """Return whether a block in a source file is part of the values."""
+        return any(
+            (item.source, item.line) == (source.source, source.line) for item in self.blocks
+        )
+
+    def locate(self, rendered: Sequence[ResourcesBlock], origin: str | None) -> Location | None:
+        """Return where to edit a rendered object, unless that is in a chart of the repository.
+
+        `rendered` has the blocks of the object that matter, and `origin` is its template.
+        """
+        sizes = [_sizes(block) for block in rendered]
+        in_effect = [item for item in self.blocks if any(_sizes(item) <= each for each in sizes)]
+        if len({block.field for block in in_effect}) == 1:
+            return Location(in_effect[0].source, in_effect[0].line)
+        return self.location if origin == self.location.file else None
+
+    def extend(self, template: Template) -> Template:
+        """Return a template for which `files` override the values files that it already has."""
+        named = next(reversed(list(template.values.values())), NamedPaths([]))
+        return template._replace(values={**template.values, **dict.fromkeys(self.files, named)})
+
+
+def _sizes(block: ResourcesBlock) -> set[tuple[tuple[str, str], str]]:
+    return {(key, amount.text) for key, amount in block.amounts.items()}

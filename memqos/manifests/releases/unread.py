@@ -1,0 +1,75 @@
+"""Report the blocks of Helm values that have no effect, each once and where it is written."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from memqos.base.wording import join_words
+from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.releases.markers import UnreadBlock
+from memqos.manifests.releases.values import Path, spell
+from memqos.reporting.advice import fix
+from memqos.reporting.cautions import LIMIT_KILLS
+from memqos.reporting.findings import Finding, Location
+from memqos.reporting.rules.manifests import UNREAD_VALUE
+
+
+class ValuesUse(NamedTuple):
+    """The blocks in the values of one rendering.
+
+    Attributes:
+        release: The name of the release, if it is one.
+        fallback: Where to report a block whose source was not found.
+        sources: For the path of each block, the blocks in source files that state its sizes.
+        unread: Those without effect.
+    """
+
+    release: str | None
+    fallback: Location | None
+    sources: Mapping[Path, Sequence[ResourcesBlock]]
+    unread: Sequence[UnreadBlock]
+
+
+def unread_findings(
+    uses: Sequence[ValuesUse], is_excluded: Callable[[str], bool]
+) -> Iterator[Finding]:
+    """Yield a finding for each written block that has no effect on any chart that gets it."""
+    # Several charts can share a file of values, of which each reads only its own part.
+    settled: set[tuple[ResourcesBlock, Path]] = set()
+    for use in uses:
+        unread_paths = {block.path for block in use.unread}
+        for path in use.sources.keys() - unread_paths:
+            settled.update((source, path) for source in use.sources[path])
+
+    for use in uses:
+        for block in use.unread:
+            sources = use.sources[block.path]
+            if sources and all((source, block.path) in settled for source in sources):
+                continue
+            if any(source.wrong_keys for source in sources):
+                continue  # The misspelled or misplaced key has a finding of its own.
+            settled.update((source, block.path) for source in sources)
+            location = Location(sources[0].source, sources[0].line) if sources else use.fallback
+            if location and not is_excluded(location.file):
+                yield _finding(block, use.release or location.file, location)
+
+
+def _finding(block: UnreadBlock, subject: str, location: Location) -> Finding:
+    field = spell(block.path)
+    path = f".Values.{field}".removesuffix(".")
+    explanation = UNREAD_VALUE.fix
+    if block.read_paths:
+        read_paths = join_words([f".Values.{item}" for item in block.read_paths])
+        explanation += f" It reads {read_paths}."
+    return Finding(
+        rule=UNREAD_VALUE,
+        message=f"The chart does not read the memory request or limit in {path}, so no pod "
+        "gets it.",
+        summary=f"a chart ignores the memory in {path}",
+        predicate=UNREAD_VALUE.predicate,
+        advice=fix(explanation, side_effects=[LIMIT_KILLS]),
+        pod=subject,
+        location=location,
+        evidence={"field": field, "readPaths": list(block.read_paths)},
+    )
