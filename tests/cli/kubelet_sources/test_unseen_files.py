@@ -244,4 +244,5 @@ def test_named_directory_is_needed_without_a_node_and_can_be_empty(tmp_path, com
         return memqos(command, *(f"--kubelet-config={tmp_path / name}" for name in names)).code
 
     assert exit_code("config.yaml", "flags.env") == exit_code("empty") == 3
-    assert exit_code("config.yaml", "flags.env", "empty") == exit_code("flags.env") == 0
+    assert exit_code("config.yaml", "flags.env", "empty") == 0
+    assert memqos("plan-cgroups", "--kubelet-config", tmp_path / "flags.env").code == 0
