@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from memqos.adapters.node.checkpoint.report import validate_node
     from memqos.adapters.node.memory import read_numa_sizes
     from memqos.adapters.oom.reader import select_node_victim
-    from memqos.adapters.repository.check import PlanOptions, RepositoryPlan, plan_repository
+    from memqos.adapters.repository_plan import PlanOptions, RepositoryPlan, plan_repository
 
 
 __all__ = [
@@ -57,6 +57,6 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "node.checkpoint.rebaseline": "rebaseline_node",
             "node.memory": "read_numa_sizes",
             "oom.reader": "select_node_victim",
-            "repository.check": "PlanOptions RepositoryPlan plan_repository",
+            "repository_plan": "PlanOptions RepositoryPlan plan_repository",
         },
     )

@@ -6,7 +6,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.inputs import read_input
 from memqos.adapters.fs.spelling import respell, respell_subject
-from memqos.adapters.settings import SETTINGS_FILE, Settings
+from memqos.adapters.repository.settings import SETTINGS_FILE, Settings
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
 from memqos.reporting.baseline import Baseline, baseline_of, parse_baseline

@@ -14,7 +14,7 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from memqos.adapters.settings import (
+from memqos.adapters.repository.settings import (
     PATH_PRESETS,
     PRESETS,
     SETTINGS_FILE,

@@ -12,7 +12,7 @@ from memqos.adapters.manifests import require_used
 from memqos.adapters.process import exit_on_signals
 from memqos.adapters.repository.discovery import Inventory
 from memqos.adapters.repository.scan import Progress, Scan
-from memqos.adapters.settings import SETTINGS_FILE
+from memqos.adapters.repository.settings import SETTINGS_FILE
 from memqos.manifests.reader import Entry, ReadOptions
 from memqos_cli.options.common import filenames_option, option_group
 from memqos_cli.options.defaults import is_isolated, read_settings

@@ -12,7 +12,7 @@ from attrs import evolve, frozen
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, read_file
 from memqos.adapters.fs.inputs import decode_input
 from memqos.adapters.fs.own_files import write_atomically
-from memqos.adapters.settings import SETTINGS_FILE, Settings
+from memqos.adapters.repository.settings import SETTINGS_FILE, Settings
 from memqos.adapters.suppressions import read_suppressions
 from memqos.base.wording import counted
 from memqos.errors import InputError
@@ -103,11 +103,13 @@ class SuppressionOptions:
 
     def _note_refusal(self, remaining: Report, fail_on: Collection[str]) -> None:
         """Name what no baseline accepts, because the headline can be about something else."""
-        causes = (*remaining.failures(fail_on), *remaining.unchecked, *remaining.open_findings)
+        causes = [finding.message for finding in remaining.failures(fail_on)]
+        causes += [item.message for item in remaining.unchecked]
+        causes += [finding.message for finding in remaining.open_findings]
         others = f" (and {len(causes) - 1:,} more)" if len(causes) > 1 else ""
         note(
             f"{self.write_baseline} was not written, because the check would not pass with it. "
-            f"A baseline cannot accept this{others}: {causes[0].message}",
+            f"A baseline cannot accept this{others}: {causes[0]}",
             always=True,
         )
 

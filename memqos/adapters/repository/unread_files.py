@@ -14,7 +14,7 @@ from memqos.adapters.fs.files import open_file
 from memqos.adapters.repository.boundary import is_inside, require_inside
 from memqos.adapters.repository.discovery import Inventory
 from memqos.adapters.repository.helm import CHART_FILE
-from memqos.adapters.settings import SETTINGS_FILE
+from memqos.adapters.repository.settings import SETTINGS_FILE
 from memqos.errors import MemqosError
 from memqos.manifests.file_roles import (
     has_template_name,

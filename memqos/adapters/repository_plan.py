@@ -14,7 +14,7 @@ from memqos.adapters.node.kubelet.config import StrPath
 from memqos.adapters.plan import PlanInput, read_plan_input
 from memqos.adapters.repository.discovery import Inventory
 from memqos.adapters.repository.scan import Progress, Scan
-from memqos.adapters.settings import (
+from memqos.adapters.repository.settings import (
     PATH_PRESETS,
     SETTINGS_FILE,
     Settings,
@@ -39,7 +39,9 @@ from memqos.reporting.suppressions import Suppressions
 
 def _strings(items: StrPath | Sequence[StrPath]) -> tuple[str, ...]:
     """Accept one item in place of a list, because a string would pass for a list of letters."""
-    return tuple(map(os.fspath, [items] if isinstance(items, (str, os.PathLike)) else items))
+    if isinstance(items, (str, os.PathLike)):
+        items = [items]
+    return tuple(os.fspath(item) for item in items)
 
 
 @frozen(kw_only=True)
