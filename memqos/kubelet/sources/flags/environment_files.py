@@ -19,7 +19,7 @@ from memqos.kubelet.sources.flags.arguments import split_flags
 from memqos.kubelet.sources.flags.systemd_syntax import BYTE_ORDER_MARK, NOT_UTF_8
 
 
-_VARIABLE_NAME: Final = r"[A-Za-z_][A-Za-z0-9_]*"
+VARIABLE_NAME: Final = r"[A-Za-z_][A-Za-z0-9_]*"
 #: 'a b' or "a \" b", which can span lines. A quote that is never closed takes the rest.
 _QUOTED: Final = r"""'(?P<single>[^']*)'?|"(?P<double>(?:[^"\\]|\\.?)*)"?"""
 #: An assignment such as A="1" 2, or a line without "=". A value has any number of quoted parts,
@@ -66,7 +66,7 @@ def parse_passed_environment(text: str) -> dict[str, str]:
 
 def _passed_entry_problem(entry: re.Match[str]) -> str | None:
     bare = _before_comment(entry["bare"] or "")
-    has_name = re.fullmatch(rf"(?:export +)?{_VARIABLE_NAME}", _name(entry))
+    has_name = re.fullmatch(rf"(?:export +)?{VARIABLE_NAME}", _name(entry))
     if not has_name or entry["bare"] is None or (entry["quoted"] and bare):
         return "the line is not NAME=VALUE, and shell scripts are not supported"
     if entry.end("quoted") in (entry.end("double"), entry.end("single")):
@@ -111,7 +111,7 @@ def undecodable_line(text: str) -> int | None:
 
 
 def _is_assignment(entry: re.Match[str]) -> bool:
-    return entry["bare"] is not None and re.fullmatch(_VARIABLE_NAME, _name(entry)) is not None
+    return entry["bare"] is not None and re.fullmatch(VARIABLE_NAME, _name(entry)) is not None
 
 
 def _name(entry: re.Match[str]) -> str:

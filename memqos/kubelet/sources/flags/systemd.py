@@ -14,7 +14,11 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from memqos.errors import InputError
-from memqos.kubelet.sources.flags.environment_files import format_environment, parse_environment
+from memqos.kubelet.sources.flags.environment_files import (
+    VARIABLE_NAME,
+    format_environment,
+    parse_environment,
+)
 from memqos.kubelet.sources.flags.shell_words import split_words
 from memqos.kubelet.sources.flags.systemd_commands import (
     Command,
@@ -166,7 +170,7 @@ def _service_variables(
     for line in settings["Environment"]:
         for assignment in _assignments(line, allows_open_quote=environment is not None):
             name, has_value, value = assignment.partition("=")
-            if has_value:
+            if has_value and re.fullmatch(VARIABLE_NAME, name):
                 variables[name] = value
     for file in environment or ():
         variables.update(parse_environment(file))
