@@ -792,3 +792,18 @@ def test_component_counts_as_rendered_only_if_its_parent_was(
     [note] = [item["message"] for item in plan().json["notes"] if "extra" in item["message"]]
 
     assert claim in note
+
+
+def test_wrong_value_below_an_alias_is_reported_once():
+    dependency = "dependencies: [{name: shop, version: 1.0.0, alias: orders}]"
+    write_files({f"app/charts/{name}": text for name, text in CHART_WITH_VALUES.items()})
+    write_files(
+        {
+            "app/Chart.yaml": f"{{apiVersion: v2, name: app, version: 1.0.0, {dependency}}}",
+            "app/values.yaml": "a: 1\norders: {resources: {limits: {memory: 512m}}}",
+        }
+    )
+
+    result = plan()
+
+    assert errors(result) == [("limit-below-page", "app/values.yaml", 2)]
