@@ -83,7 +83,11 @@ class UnappliedValues:
         for file in sorted(inventory.files.keys() & files):
             if os.path.realpath(file) in applied or is_kustomization_file(file):
                 continue
-            if not any(chart.has_as_test_data(file) for chart in all_charts):
+            # The values of a subchart, or of a chart that did not render, are not another chart's.
+            has_other_owner = inventory.is_left_out(file) or any(
+                chart.owns(file) for chart in all_charts
+            )
+            if self._chart_beside(file) or not has_other_owner:
                 yield file
 
     def _chart_for_blocks(self, file: str, blocks: Sequence[ResourcesBlock]) -> Chart | None:

@@ -139,3 +139,12 @@ status: {nodeInfo: {kubeletVersion: v1.35.2-eks-1}}
     write_files({**chart(template), "vendor/node.yaml": node})
 
     assert plan(*arguments).code == code
+
+
+@pytest.mark.parametrize("owner", ["db", "shop/charts/db"])
+def test_values_of_another_chart_are_not_taken_for_those_of_a_rendered_one(owner):
+    files = {"Chart.yaml": CHART, "values-prod.yaml": SIZES}
+    write_files({f"{owner}/{name}": text for name, text in files.items()})
+    write_files({**chart("", SIZES), "db/templates/a.yaml": '{{ fail "no" }}'})
+
+    assert gaps(plan()) == {}
