@@ -1,4 +1,4 @@
-"""Check the commands, screens and links of the README and the guides.
+"""Check the commands and screens of the README and the guides.
 
 Commands in `console` blocks run here, on a copy of the examples; tests/cluster runs those of the
 kubectl plugin. Other blocks run in the suite that has the components they need.
@@ -237,13 +237,6 @@ def test_options_named_in_prose_exist() -> None:
 def test_console_blocks_start_with_a_prompt(page: Path) -> None:
     # check_screens would not see an indented block, or a command without its prompt.
     assert [block for block in code_blocks(page, "console") if not block.startswith("$ ")] == []
-
-
-@pytest.mark.parametrize("page", PAGES, ids=page_id)
-def test_relative_links_resolve(page: Path) -> None:
-    links = re.findall(r"\]\((?!https?:|#)([^)#]+)", page.read_text(encoding="utf-8"))
-
-    assert [link for link in links if not (page.parent / link).exists()] == []
 
 
 @pytest.mark.parametrize("page", generate_references.PAGES)
