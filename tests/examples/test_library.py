@@ -231,7 +231,7 @@ def test_documented_program_passes_its_assertions(
     [
         ("0.9", "0.8", "values will change"),
         ("0.9", "1.5", "No preview: error"),
-        ("({},", '({"memoryThrottlingFactor": 1.5},', "No preview: error"),
+        ("({},", '({"memoryThrottlingFactor": 1.5},', "rejects the current one"),
         ("pods=pods", 'pods=pods, proposed_version="1.38"', "version is unknown"),
     ],
 )
