@@ -369,14 +369,17 @@ def test_documented_settings_supply_options_and_ignore_a_finding(repository: Pat
     assert "min-equals-max" not in output
 
 
-def test_pre_commit_hook_plans_the_working_directory(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pre_commit_hook_plans_the_working_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (hook,) = yaml.safe_load(HOOKS.read_text(encoding="utf-8"))
     entry = shlex.split(hook["entry"])
 
     assert (hook["id"], hook["language"], entry[0]) == ("memqos-plan-cgroups", "python", "memqos")
     assert hook["pass_filenames"] is False
     assert hook["always_run"] is True
-    monkeypatch.chdir(CI)
+    shutil.copy(CI / "pods.yaml", tmp_path)
+    monkeypatch.chdir(tmp_path)
     result = memqos(*entry[1:], *hook["args"])
     assert result.code == 0
     assert "shop/db" in result.out

@@ -17,6 +17,7 @@ from memqos.manifests.manifest_set import with_unique_paths
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.reader import read_argument
 from memqos.memory_qos.plan.targets import plan_targets
+from tests.support.kubelet_files import HEADER
 from tests.support.permissions import unreadable
 from tests.support.program import memqos
 from tests.support.repositories import (
@@ -533,7 +534,7 @@ def test_tiny_request_is_an_error_unless_the_pod_runs(
 ) -> None:
     spec = {"containers": [{"name": "app", "resources": {"requests": {"memory": "512m"}}}]}
     pod = {"kind": "Pod", "metadata": {"name": "web", "uid": uid}, "spec": spec}
-    config = f"{{kind: KubeletConfiguration, memoryReservationPolicy: {policy}}}"
+    config = f"{HEADER}memoryReservationPolicy: {policy}"
     write_files({"pod.json": json.dumps(pod), "kubelet.yaml": config})
 
     result = memqos("plan-cgroups", "pod.json", "--kubelet-config", "kubelet.yaml", "-o", "json")

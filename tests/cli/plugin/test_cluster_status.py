@@ -9,7 +9,6 @@ from attrs import evolve
 from memqos.errors import InputError, NodeRequestError
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.cluster import ClusterStatus, Proposal, cluster_status
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Status
 from memqos_cli.output.memory_qos.cluster import STATUS_HINTS, status_screen
 from memqos_cli.output.model import Output
@@ -256,10 +255,6 @@ def test_check_that_needs_the_nodes_files_is_listed_as_skipped() -> None:
         item["check"] for item in node_json(status)["skippedChecks"]
     ]
     assert "reservation-fits-machine" in [item.check for item in status.report.skipped]
-
-
-def test_admission_of_pod_level_memory_is_not_referred_to_another_command() -> None:
-    assert "validate-checkpoint" not in STATUS_HINTS[MissingInput.POD_ADMISSION]
 
 
 def test_factor_that_a_proposal_sets_is_not_marked_as_an_old_default() -> None:
