@@ -10,15 +10,19 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.reporting.findings import Finding, Report, Severity, expand_findings, object_path
 from memqos.reporting.rules import LEVELS
-from memqos.reporting.rules.manifests import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
+from memqos.reporting.rules.manifests import (
+    INVALID_WORKLOAD,
+    UNKNOWN_RESOURCES_FIELD,
+    UNREAD_VALUE,
+)
 from memqos.reporting.serialize import document
 
 
 _KIND = "Baseline"
 # The JSON names of the fields of `BaselineEntry`, in the same order.
 _NAMES = ("code", "pod", "container", "path", "setting", "cgroupFile", "field", "severity", "file")
-# One container can break these rules in several fields. Other rules do not always name a field.
-_CODES_BY_FIELD = (INVALID_WORKLOAD.code, UNKNOWN_RESOURCES_FIELD.code)
+# One subject can break these rules in several fields. Other rules do not always name a field.
+_CODES_BY_FIELD = (INVALID_WORKLOAD.code, UNKNOWN_RESOURCES_FIELD.code, UNREAD_VALUE.code)
 
 
 class BaselineEntry(NamedTuple):

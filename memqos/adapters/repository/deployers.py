@@ -43,7 +43,7 @@ def with_deployers(
             unapplied_patch(item)
             for item in sources
             if item.may_resize_local_pods(names)
-            or (item.changes_sizes and item.subject in releases)
+            or (item.changes_sizes and object_path(item.subject) in releases)
         )
         results[name] = evolve(
             target, deployed_sources=sources, findings=(*target.findings, *gaps)

@@ -16,6 +16,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, NamedTuple, Optional
 
+from memqos.base._util import parse_int
 from memqos.manifests.releases.chart_contents import ChartContents
 from memqos.manifests.releases.expected_values import (
     expected_blocks,
@@ -156,7 +157,7 @@ def _mark(values: Mapping[str, Any], block: Path, number: int) -> Mapping[str, A
         path = (*block, *size)
         # A chart that expects a plain number may calculate with it.
         is_number = not isinstance(value_at(values, path), str)
-        values = with_value(values, path, int(marker) if is_number else f"{marker}Ki")
+        values = with_value(values, path, parse_int(marker) if is_number else f"{marker}Ki")
     return values
 
 

@@ -118,7 +118,7 @@ def _not_rendered(release: Declaration, error: MemqosError, *, verbose: bool) ->
         location=Location(release.file, release.line),
         evidence={
             "reason": reason,
-            "isRelease": True,
+            "release": release.name,
             "diagnosis": sentence(redact_urls(diagnosis)),
         },
     )

@@ -71,5 +71,5 @@ def _finding(block: UnreadBlock, subject: str, location: Location) -> Finding:
         advice=fix(explanation, side_effects=[LIMIT_KILLS]),
         pod=subject,
         location=location,
-        evidence={"field": field, "readPaths": list(block.read_paths)},
+        evidence={"field": field, "read_paths": list(block.read_paths)},
     )

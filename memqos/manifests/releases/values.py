@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, Union
 
+from memqos.base._util import parse_int
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
 from memqos.formats.fields import MAX_DEPTH, member
@@ -66,7 +67,8 @@ def with_parameter(values: Mapping[str, Any], parameter: Parameter) -> Any:
         InputError: The name is not a path, or exceeds a limit.
     """
     path: Path = tuple(
-        int(index) if index else _unescape(key) for key, index in re.findall(_STEP, parameter.name)
+        parse_int(index) if index else _unescape(key)
+        for key, index in re.findall(_STEP, parameter.name)
     )
     has_large_index = any(isinstance(step, int) and step > _MAX_INDEX for step in path)
     if not 0 < len(path) <= MAX_DEPTH or isinstance(path[0], int) or has_large_index:
@@ -87,7 +89,7 @@ def typed(text: str, is_string: bool = False) -> object:
     if is_string:
         return _unescape(text)
     if re.fullmatch(r"0|[-+]?[1-9][0-9]{0,17}", text):
-        return int(text)
+        return parse_int(text)
     return _WORDS.get(text.lower(), _unescape(text))
 
 

@@ -1,0 +1,373 @@
+"""Render the releases of Flux and Argo CD with the real Helm."""
+
+from pathlib import Path
+
+import pytest
+
+from memqos.adapters import PlanOptions, plan_repository
+from memqos.adapters.repository.chart_store import ChartStore
+from memqos.manifests.releases.model import RemoteChart
+from tests.support.gitops import (
+    SHOP,
+    application,
+    application_set,
+    chart_at,
+    config_map,
+    flux_source,
+    helm_release,
+    limit,
+    to_yaml,
+)
+from tests.support.program import memqos
+from tests.support.repositories import errors, limits, plan, unrendered, wrapper_chart, write_files
+
+
+pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
+
+URL = "https://charts.example"
+STORE = ("--chart-dir", "../downloads")
+REMOTE_RELEASE = {
+    "chart": {
+        "spec": {
+            "chart": "shop",
+            "version": "1.x",
+            "sourceRef": {"kind": "HelmRepository", "name": "charts"},
+        }
+    }
+}
+
+
+@pytest.fixture(autouse=True)
+def local_chart(work_tree):  # noqa: ARG001 - it changes the directory
+    write_files(chart_at("charts/shop"))
+
+
+def deploy(*objects):
+    write_files({"apps/all.yaml": to_yaml(*objects)})
+
+
+def download(chart, files=SHOP):
+    write_files(chart_at(ChartStore("../downloads").path_of(chart), files))
+
+
+def deploy_remote(**spec):
+    deploy(
+        flux_source("HelmRepository", "charts", url=URL), helm_release(**REMOTE_RELEASE, **spec)
+    )
+    write_files({".memqos.yaml": "exclude: [./charts]"})
+
+
+def needs(result):
+    return {
+        item["needs"] for item in result.json["skippedChecks"] if item["check"] == "helm-releases"
+    }
+
+
+def text_at(location):
+    file, line = location
+    return Path(file).read_text().splitlines()[line - 1].strip()
+
+
+def test_release_replaces_the_bare_defaults_and_has_its_name_and_namespace():
+    deploy(helm_release(targetNamespace="prod", values=limit("200Mi")))
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (0, {"prod-web": 200})
+    assert {item["pod"] for item in result.json["cgroups"]} - {None} == {
+        "Deployment/prod/prod-web"
+    }
+
+
+@pytest.mark.parametrize(
+    ("references", "inline", "expected"),
+    [
+        (["a"], {}, 110),
+        (["a", "b"], {}, 120),
+        (["a", "b"], limit("130Mi"), 130),
+        (["path"], limit("130Mi"), 140),
+        (["path", "a"], limit("130Mi"), 110),
+        (["secret"], {}, 100),
+    ],
+)
+def test_flux_merges_references_in_order(references, inline, expected):
+    entries = {
+        "a": {"kind": "ConfigMap", "name": "values"},
+        "b": {"kind": "ConfigMap", "name": "values", "valuesKey": "b"},
+        "path": {"kind": "ConfigMap", "name": "values", "valuesKey": "size"}
+        | {"targetPath": "web.resources.limits.memory"},
+        "secret": {"kind": "Secret", "name": "values"},
+    }
+    data = {"values.yaml": to_yaml(limit("110Mi")), "b": to_yaml(limit("120Mi")), "size": "140Mi"}
+    release = helm_release(valuesFrom=[entries[name] for name in references], values=inline)
+    deploy(release, config_map("values", **data))
+
+    assert limits(plan()) == {"web": expected}
+
+
+@pytest.mark.parametrize(("files", "expected"), [(["values", "prod"], 100), (["prod"], None)])
+def test_flux_values_files_replace_the_defaults(files, expected):
+    write_files({"charts/shop/prod.yaml": "web: {resources: {requests: {memory: 50Mi}}}"})
+    release = helm_release()
+    release["spec"]["chart"]["spec"]["valuesFiles"] = [f"charts/shop/{n}.yaml" for n in files]
+    deploy(release)
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (0, {"web": expected})
+
+
+def test_each_overlay_patches_its_own_release_and_a_finding_names_the_patch():
+    patch = helm_release(values=limit("1GB"))
+    write_files(
+        {
+            "base/release.yaml": to_yaml(helm_release(values=limit("200Mi"))),
+            "base/kustomization.yaml": "resources: [release.yaml]",
+            "dev/kustomization.yaml": "resources: [../base]",
+            "prod/kustomization.yaml": "resources: [../base]\npatches: [{path: size.yaml}]",
+            "prod/size.yaml": to_yaml(patch),
+        }
+    )
+
+    result = plan()
+
+    (location,) = {tuple(location) for _, *location in errors(result)}
+    assert (location[0], text_at(location)) == ("prod/size.yaml", "memory: 1GB")
+    assert list(limits(result).values()) == [200]
+
+
+PARAMETER = [{"name": "web.resources.limits.memory", "value": "150Mi"}]
+
+
+@pytest.mark.parametrize(
+    ("helm", "expected"),
+    [
+        ({"valueFiles": ["a.yaml", "/envs/b.yaml"]}, 120),
+        ({"valueFiles": ["../../envs/b.yaml", "a.yaml"]}, 110),
+        ({"valueFiles": ["a.yaml", "none.yaml"], "ignoreMissingValueFiles": True}, 110),
+        ({"valueFiles": ["a.yaml"], "values": to_yaml(limit("130Mi"))}, 130),
+        ({"values": to_yaml(limit("130Mi")), "valuesObject": {"other": 1}}, 100),
+        ({"valuesObject": limit("140Mi"), "parameters": PARAMETER}, 150),
+        ({"valuesObject": limit(None)}, None),
+    ],
+)
+def test_argo_merges_in_its_order_of_precedence(helm, expected):
+    write_files(
+        {"charts/shop/a.yaml": to_yaml(limit("110Mi")), "envs/b.yaml": to_yaml(limit("120Mi"))}
+    )
+    deploy(application(**helm))
+
+    assert limits(plan()) == {"web": expected}
+
+
+def test_override_file_replaces_the_parameters_of_its_application():
+    override = {"helm": {"parameters": [PARAMETER[0] | {"value": "160Mi"}]}}
+    write_files({"charts/shop/.argocd-source-web.yaml": to_yaml(override)})
+    deploy(application(parameters=PARAMETER), application("api", parameters=PARAMETER))
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (0, {"web": 160, "api": 150})
+
+
+def test_remote_chart_of_an_application_takes_a_values_file_from_another_source():
+    download(RemoteChart("oci://registry.example/charts", "shop", "1.0.0"))
+    write_files({"envs/prod.yaml": to_yaml(limit("300Mi")), ".memqos.yaml": "exclude: [./charts]"})
+    chart = {"repoURL": "registry.example/charts", "chart": "shop", "targetRevision": "1.0.0"}
+    helm = {"valueFiles": ["$values/envs/prod.yaml"]}
+    deploy(application("web", chart | {"helm": helm}, {"repoURL": "git", "ref": "values"}))
+
+    result = plan(*STORE)
+
+    assert (result.code, limits(result)) == (0, {"web": 300})
+
+
+def test_generated_application_is_rendered_and_traced_to_the_values_of_its_generator():
+    template = to_yaml(application("NAME", valuesObject="VALUES"))
+    template = template.replace("NAME", "{{ .name }}").replace("VALUES", "{{ toJson .values }}")
+    apps = [{"name": name, "values": limit("200Mi")["web"]} for name in ("first", "second")]
+    write_files(
+        {
+            "root/Chart.yaml": "{apiVersion: v2, name: root, version: 1.0.0}",
+            "root/values.yaml": to_yaml({"apps": apps}),
+            "root/templates/a.yaml": f"{{{{ range .Values.apps }}}}\n---\n{template}{{{{ end }}}}",
+        }
+    )
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (3, {"first": 100, "second": 100})
+    found = {item["pod"].split("/")[2]: item["location"] for item in result.json["findings"]}
+    assert found == {
+        "first@root": {"file": "root/values.yaml", "line": 6},
+        "second@root": {"file": "root/values.yaml", "line": 11},
+    }
+
+
+def test_application_that_generates_itself_without_end_is_refused():
+    template = to_yaml(application("loop", valuesObject={"turn": "NEXT"}))
+    write_files(
+        {"charts/shop/templates/a.yaml": template.replace("NEXT", "{{ add1 .Values.turn }}")}
+    )
+    deploy(application("loop"))
+
+    result = plan()
+
+    assert (result.code, list(unrendered(result).values())) == (3, ["invalid-release"])
+
+
+@pytest.mark.parametrize(
+    "release",
+    [
+        helm_release(values=limit("${LIMIT}")),
+        helm_release(values=limit("${LIMIT:=1m}")),
+        application_set(application("{{ .name }}", values=to_yaml(limit("{{ .size }}Mi")))),
+    ],
+)
+def test_size_that_is_a_variable_gives_no_finding(release):
+    deploy(release, helm_release("api"))
+
+    result = plan("--fail-on", "warning")
+
+    assert (result.code, limits(result), needs(result)) == (0, {"api": 100}, {"rendered-releases"})
+
+
+def test_other_variables_do_not_hide_a_pod():
+    values = {"replicas": "{{ .replicas }}", **limit("1m")}
+    deploy(application_set(application("{{ .name }}-web", valuesObject=values)))
+
+    result = plan()
+
+    assert (result.code, [code for code, *_ in errors(result)]) == (1, ["limit-below-page"])
+
+
+@pytest.mark.parametrize(
+    ("release", "reason"),
+    [
+        (helm_release(values={"web": "text"}), "helm-error"),
+        (helm_release(releaseName="--post-renderer=x"), "invalid-release"),
+        (application(valueFiles=["none.yaml"]), "invalid-release"),
+        (application(valueFiles=["../../../outside.yaml"]), "invalid-release"),
+        (application(parameters=[{"name": "a[999999]", "value": "1"}]), "invalid-release"),
+    ],
+)
+def test_release_that_does_not_render_is_open_until_it_is_accepted(release, reason):
+    write_files({"../outside.yaml": "{}"})
+    deploy(release)
+
+    result = plan()
+    plan("--write-baseline", "accepted.json")
+
+    assert (result.code, list(unrendered(result).values())) == (3, [reason])
+    assert plan("--baseline", "accepted.json").code == 0
+
+
+def test_error_of_helm_is_quoted_only_on_request():
+    write_files({"charts/shop/templates/a.yaml": "{{ fail .Values.token }}"})
+    deploy(helm_release(values={"token": "CANARY"}))
+
+    assert ("CANARY" in plan().out, "CANARY" in plan("-v").out) == (False, True)
+
+
+def test_remote_chart_is_out_of_scope_until_a_directory_is_given():
+    deploy_remote(values=limit("200Mi"))
+    download(RemoteChart(URL, "shop", "2.x"))
+    download(RemoteChart("https://other.example", "shop", "1.x"))
+
+    assert (plan().code, needs(plan())) == (0, {"downloaded-charts"})
+    for directory in ("../downloads", "../lost"):
+        result = plan("--chart-dir", directory)
+        assert (result.code, list(unrendered(result).values())) == (3, ["missing-chart"])
+
+    download(RemoteChart(URL, "shop", "1.x"))
+    result = plan(*STORE)
+    assert (result.code, limits(result), needs(result)) == (0, {"web": 200}, set())
+    assert plan_repository(".", PlanOptions(chart_dir=STORE[1])).to_dict() == result.json
+
+
+def test_findings_about_a_remote_chart_name_no_downloaded_file():
+    download(RemoteChart(URL, "shop", "1.x"))
+    deploy_remote(values={"web": {"resources": {"requests": {"memory": "1Gi"}}}})
+
+    result = plan(*STORE)
+
+    ((_, *location),) = errors(result)
+    assert (location[0], text_at(location)) == ("apps/all.yaml", "memory: 1Gi")
+    assert "downloads" not in result.out
+
+
+def test_directory_of_downloads_in_the_repository_is_refused():
+    deploy_remote()
+
+    result = plan("--chart-dir", "downloads")
+
+    assert (result.code, "cgroups" in result.json) == (3, False)
+
+
+def test_each_cluster_uses_its_own_source():
+    for cluster, version, size in (("dev", "1.0.0", "110Mi"), ("prod", "2.0.0", "120Mi")):
+        source = flux_source("OCIRepository", "shop", url="oci://a/shop", ref={"tag": version})
+        release = helm_release(cluster, chartRef={"kind": "OCIRepository", "name": "shop"})
+        write_files(
+            {f"{cluster}/sources/a.yaml": to_yaml(source), f"{cluster}/a.yaml": to_yaml(release)}
+        )
+        download(
+            RemoteChart("oci://a", "shop", version), SHOP | {"values.yaml": to_yaml(limit(size))}
+        )
+
+    assert limits(plan(*STORE)) == {"dev": 110, "prod": 120, "release-name": 100}
+
+
+@pytest.mark.parametrize(("patch", "code"), [("memory", 3), ("image", 0)])
+def test_post_renderer_that_mentions_memory_leaves_the_result_open(patch, code):
+    download(RemoteChart(URL, "shop", "1.x"))
+    path = {"memory": "resources/limits/memory", "image": "image"}[patch]
+    operation = f"- {{op: remove, path: /spec/template/spec/containers/0/{path}}}"
+    deploy_remote(
+        values=limit("1Gi"), postRenderers=[{"kustomize": {"patches": [{"patch": operation}]}}]
+    )
+
+    assert (plan(*STORE).code, plan().code) == (code, 0)
+
+
+def test_chart_gets_its_local_and_downloaded_dependencies_without_a_change_of_the_repository():
+    write_files(
+        {
+            "outer/Chart.yaml": wrapper_chart("outer", inner="file://../charts/inner"),
+            "charts/inner/Chart.yaml": wrapper_chart("inner", shop=URL),
+            "charts/inner/Chart.lock": to_yaml(
+                {"dependencies": [{"name": "shop", "repository": URL, "version": "1.0.0"}]}
+            ),
+            ".memqos.yaml": "exclude: [./charts]",
+        }
+    )
+    deploy(helm_release(path="outer", values={"inner": {"shop": limit("200Mi")}}))
+    files = sorted(Path().rglob("*"))
+    assert list(unrendered(plan()).values()) == ["missing-dependency"]
+
+    download(RemoteChart(URL, "shop", "1.0.0"))
+    result = plan(*STORE)
+
+    assert (result.code, limits(result)) == (0, {"web": 200})
+    assert sorted(Path().rglob("*")) == files
+
+
+def test_preview_and_list_killable_see_the_pods_of_a_release():
+    deploy(helm_release(values=limit(None)), helm_release("db"))
+
+    preview = plan("--kubelet-version", "1.35", "--diff-version", "1.37")
+
+    assert set(limits(preview)) == {"web", "db"}
+    for name, code in (("web", 1), ("db", 0), ("*", 1), ("d*", 0)):
+        assert memqos("list-killable", ".", "--protect", f"shop/{name}").code == code
+
+
+def test_release_from_a_pipe_or_a_cluster_is_not_followed():
+    release = helm_release(values={"web": {"resources": {"requests": {"memory": "1Gi"}}}})
+    assert memqos("plan-cgroups", "-", stdin=to_yaml(release).encode()).code == 0
+    deploy(release)
+    assert memqos("plan-cgroups", "apps/all.yaml").code == 1
+
+    release["metadata"]["uid"] = "1"
+    deploy(release)
+    assert memqos("plan-cgroups", "apps/all.yaml").code == 0

@@ -1,0 +1,197 @@
+"""Find the memory sizes in Helm values that have no effect, with the real Helm."""
+
+import json
+import shutil
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from memqos.adapters.repository import helm
+from tests.support.gitops import SHOP, application, chart_at, helm_release, limit, to_yaml
+from tests.support.repositories import plan, write_files
+
+
+pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
+
+BLOCK = {"limits": {"memory": "200Mi"}}
+# With this template, the chart can read any value without naming it.
+OPAQUE = {"templates/_a.tpl": '{{ define "a" }}{{ toYaml .Values }}{{ end }}'}
+
+
+def config(text):
+    return {"templates/a.yaml": f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\n{text}"}
+
+
+def check(values, files=OPAQUE):
+    write_files(chart_at("charts/shop", SHOP | files))
+    write_files({"app.yaml": to_yaml(helm_release(values=values))})
+    return plan()
+
+
+def unread(result):
+    findings = (item for item in result.json["findings"] if item["code"] == "unread-value")
+    return {item["evidence"]["field"]: item for item in findings}
+
+
+def line_of(finding):
+    location = finding["location"]
+    return Path(location["file"]).read_text().splitlines()[location["line"] - 1].strip()
+
+
+@pytest.mark.parametrize(
+    ("values", "field"),
+    [
+        ({"resources": BLOCK}, "resources"),
+        ({"web": BLOCK}, "web"),
+        ({"web": {"pod": {"resources": BLOCK}}}, "web.pod.resources"),
+        ({"side-cars": [{"resources": BLOCK}]}, "['side-cars'][0].resources"),
+        ({"resources": {"requests": {"memory": 1073741824}}}, "resources"),
+    ],
+)
+def test_block_at_another_path_is_open_and_names_the_path_that_is_read(values, field):
+    result = check(values)
+
+    finding = unread(result)[field]
+    assert (result.code, finding["leavesOpen"]) == (3, True)
+    assert finding["evidence"]["readPaths"] == ["web.resources"]
+    assert line_of(finding).startswith("memory:")
+
+
+GET = '(get .Values "extra").resources.limits.memory'
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        config(f"data: {{a: {{{{ {GET} }}}}}}".replace("{a: {{", "{a: x{{")),
+        config(f"data:\n  a: {{{{ print (randAlpha 3) {GET} | b64enc }}}}"),
+        config(f'data:\n  a: "{{{{ div (trimSuffix "Mi" {GET}) 2 }}}}"'),
+        config(f'{{{{ if ne {GET} "200Mi" }}}}{{{{ fail "no" }}}}{{{{ end }}}}'),
+        config("{{ if .Values.token }}{{ .Values.extra.resources }}{{ end }}"),
+        OPAQUE | {"values.yaml": SHOP["values.yaml"] + "extra: {resources: {}}"},
+        OPAQUE | {"values.yaml": SHOP["values.yaml"] + "extra: {create: false}"},
+        OPAQUE
+        | {
+            "values.schema.json": json.dumps(
+                {
+                    "additionalProperties": {"$ref": "#/$defs/a"},
+                    "$defs": {"a": {"allOf": [{"properties": {"resources": {}}}]}},
+                }
+            )
+        },
+    ],
+)
+def test_block_that_the_chart_uses_or_expects_is_accepted(files):
+    result = check({"extra": {"resources": BLOCK}}, files)
+
+    assert (result.code, result.json["findings"]) == (0, [])
+
+
+def test_random_output_and_checksums_do_not_hide_a_block():
+    text = "data:\n  a: {{ randAlpha 9 }}\n  b: {{ toYaml .Values | sha256sum }}"
+
+    assert list(unread(check({"resources": BLOCK}, config(text)))) == ["resources"]
+
+
+def test_block_with_effect_does_not_hide_another():
+    files = config(f'data:\n  a: "{{{{ div (trimSuffix "Mi" {GET}) 2 }}}}"')
+
+    result = check({"extra": {"resources": BLOCK}, "resources": dict(BLOCK)}, files)
+
+    assert list(unread(result)) == ["resources"]
+
+
+def test_expected_block_costs_no_second_rendering(monkeypatch):
+    calls = []
+    run_tool = helm.run_tool
+    monkeypatch.setattr(helm, "run_tool", lambda *a, **k: calls.append(a) or run_tool(*a, **k))
+
+    assert (check(limit("200Mi")).code, len(calls)) == (0, 1)
+
+
+def test_anchor_is_reported_only_at_a_key_that_looks_meant():
+    result = check({"x-small": BLOCK, "resources": BLOCK, "web": {"resources": BLOCK}})
+
+    assert list(unread(result)) == ["resources"]
+    assert line_of(unread(result)["resources"]) == "memory: 200Mi"
+
+
+def test_block_that_the_chart_copies_to_a_wrong_field_is_reported_where_it_is_written():
+    result = check({"probe": {"resources": BLOCK}})
+
+    (finding,) = result.json["findings"]
+    assert (result.code, finding["location"]["file"]) == (3, "app.yaml")
+
+
+@pytest.mark.parametrize("is_packaged", [False, True])
+def test_values_of_a_subchart_are_below_its_alias(is_packaged):
+    dependency = {"name": "shop", "version": "1.0.0", "alias": "db", "condition": "uses.db"}
+    metadata = {"apiVersion": "v2", "name": "outer", "version": "1.0.0"}
+    write_files(chart_at("outer/charts/shop"))
+    write_files({"outer/Chart.yaml": to_yaml(metadata | {"dependencies": [dependency]})})
+    if is_packaged:
+        with tarfile.open("outer/charts/shop-1.0.0.tgz", "w:gz") as archive:
+            archive.add("outer/charts/shop", "shop")
+        shutil.rmtree("outer/charts/shop")
+
+    def findings(values):
+        write_files({"app.yaml": to_yaml(helm_release(path="outer", values=values))})
+        return unread(plan())
+
+    assert findings({"db": limit("1Gi")}) == {}
+    assert findings({"db": {"resources": BLOCK}, "uses": {"db": False}}) == {}
+    (finding,) = findings({"shop": limit("1Gi")}).values()
+    assert finding["evidence"]["readPaths"] == ["db.web.resources"]
+
+
+@pytest.mark.parametrize(("files", "expected"), [({}, ["resources"]), (OPAQUE, [])])
+def test_own_default_is_reported_only_if_no_template_can_reach_it(files, expected):
+    values = SHOP["values.yaml"] + "resources:\n  limits: {memory: 1Gi}"
+    write_files(chart_at("chart", SHOP | files | {"values.yaml": values}))
+
+    assert list(unread(plan())) == expected
+
+
+def test_shared_values_file_needs_only_one_chart_that_reads_each_block():
+    other = {name: text.replace("web", "api") for name, text in SHOP.items()}
+    write_files(chart_at("charts/shop") | chart_at("charts/api", other))
+    values = limit("1Gi") | {
+        key: {"resources": {"limits": {"memory": size}}}
+        for key, size in (("api", "2Gi"), ("old", "3Gi"))
+    }
+    apps = [application(name, valueFiles=["/common.yaml"]) for name in ("web", "api")]
+    apps[1]["spec"]["source"]["path"] = "charts/api"
+    write_files({"common.yaml": to_yaml(values), "apps.yaml": to_yaml(*apps)})
+
+    findings = plan().json["findings"]
+
+    assert [(item["evidence"]["field"], line_of(item)) for item in findings] == [
+        ("old.resources", "memory: 3Gi")
+    ]
+
+
+def test_equal_mistakes_in_one_file_are_reported_at_the_line_of_each_release():
+    write_files(chart_at("charts/shop"))
+    text = "---\n".join(to_yaml(helm_release(name, values={"resources": BLOCK})) for name in "ab")
+    write_files({"apps/all.yaml": text, "apps/kustomization.yaml": "resources: [all.yaml]"})
+    lines = [number for number, line in enumerate(text.split("\n"), 1) if "memory" in line]
+
+    assert [item["location"]["line"] for item in plan().json["findings"]] == lines
+
+
+def test_baseline_accepts_one_block_but_not_the_next():
+    check({"resources": BLOCK})
+    plan("--write-baseline", "accepted.json")
+    write_files({".memqos.yaml": "baseline: accepted.json"})
+
+    assert check({"resources": BLOCK}).code == 0
+    assert list(unread(check({"resources": BLOCK, "web": dict(BLOCK)}))) == ["web"]
+
+
+def test_annotation_of_a_release_accepts_its_block():
+    release = helm_release(values={"resources": BLOCK})
+    release["metadata"]["annotations"] = {"memqos/ignore": "unread-value: for the next version"}
+    write_files(chart_at("charts/shop") | {"app.yaml": to_yaml(release)})
+
+    assert plan().code == 0

@@ -1,0 +1,72 @@
+"""Write the objects of Flux and Argo CD, and a chart for them to install."""
+
+import yaml
+
+
+SHOP = {
+    "Chart.yaml": "{apiVersion: v2, name: shop, version: 1.0.0}",
+    "values.yaml": "web:\n  resources:\n    limits: {memory: 100Mi}\n",
+    "templates/web.yaml": """\
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ .Release.Name }}
+spec:
+  replicas: {{ .Values.replicas | default 1 }}
+  template:
+    spec:
+      containers:
+      - name: app
+        resources: {{ toJson .Values.web.resources }}
+        livenessProbe: {{ toJson .Values.probe }}
+""",
+}
+
+
+def chart_at(directory, files=SHOP):
+    return {f"{directory}/{name}": text for name, text in files.items()}
+
+
+def limit(size):
+    """Return values of the chart that set its memory limit."""
+    return {"web": {"resources": {"limits": {"memory": size}}}}
+
+
+def to_yaml(*documents):
+    return yaml.safe_dump_all(documents, sort_keys=False)
+
+
+def helm_release(name="web", path="./charts/shop", **spec):
+    """Return a HelmRelease for a chart in a Git repository, unless `spec` names another."""
+    if "chartRef" not in spec:
+        source = {"kind": "GitRepository", "name": "self"}
+        spec = {"chart": {"spec": {"chart": path, "sourceRef": source}}} | spec
+    return _object("helm.toolkit.fluxcd.io/v2", "HelmRelease", name, spec=spec)
+
+
+def flux_source(kind, name, **spec):
+    return _object("source.toolkit.fluxcd.io/v1", kind, name, spec=spec)
+
+
+def config_map(name, **data):
+    return _object("v1", "ConfigMap", name, data=data)
+
+
+def application(name="web", *sources, **helm):
+    """Return an Application with some sources, or else for the local chart and its settings."""
+    spec = {"destination": {"namespace": "shop"}}
+    if sources:
+        spec["sources"] = list(sources)
+    else:
+        spec["source"] = {"repoURL": "https://git.example/a", "path": "charts/shop", "helm": helm}
+    return _object("argoproj.io/v1alpha1", "Application", name, spec=spec)
+
+
+def application_set(template):
+    spec = {"generators": [{"clusters": {}}], "template": template}
+    return _object("argoproj.io/v1alpha1", "ApplicationSet", "all", spec=spec)
+
+
+def _object(version, kind, name, **fields):
+    metadata = {"name": name, "namespace": "shop"}
+    return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
