@@ -96,7 +96,7 @@ def _is_drop_in(replacing_file: str) -> bool:
 def _edit_warning(edit: EditedFlag) -> Finding:
     flag, setting = f"--{edit.flag}", flag_setting(edit.flag)
     # The rule's text has Markdown for the documentation, but advice is plain text.
-    advice = fix(FLAG_EDITED.fix.replace("`", ""))
+    advice = FLAG_EDITED.advice
     is_no_longer_passed = edit.values == ()
     # An edit keeps its values only if they are valid for one of `FLAGS`, which memqos can parse.
     has_invalid_value = edit.values is None and edit.flag in FLAGS

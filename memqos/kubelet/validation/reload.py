@@ -6,7 +6,7 @@ in memory. After an edit of those, it starts kubelet with the old flags until it
 
 from __future__ import annotations
 
-from memqos.reporting.advice import CommonCaution
+from memqos.reporting.cautions import CommonCaution
 
 
 RELOAD = "Then run 'systemctl daemon-reload'."

@@ -10,8 +10,8 @@ from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.releases.markers import UnreadBlock
 from memqos.manifests.releases.values import Path, spell
 from memqos.reporting.advice import fix
-from memqos.reporting.cautions import LIMIT_KILLS
 from memqos.reporting.findings import Finding, Location
+from memqos.reporting.resize import Move, ResizeChange
 from memqos.reporting.rules.manifests import UNREAD_VALUE
 
 
@@ -62,13 +62,14 @@ def _finding(block: UnreadBlock, subject: str, location: Location) -> Finding:
     if block.read_paths:
         read_paths = join_words([f".Values.{item}" for item in block.read_paths])
         explanation += f" It reads {read_paths}."
+    change = ResizeChange(request=Move.KEEP, limit=Move.ADD, request_may_be_copy=False)
     return Finding(
         rule=UNREAD_VALUE,
         message=f"The chart does not read the memory request or limit in {path}, so no pod "
         "gets it.",
         summary=f"a chart ignores the memory in {path}",
         predicate=UNREAD_VALUE.predicate,
-        advice=fix(explanation, side_effects=[LIMIT_KILLS]),
+        advice=fix(explanation, changes=[change]),
         pod=subject,
         location=location,
         evidence={"field": field, "read_paths": list(block.read_paths)},

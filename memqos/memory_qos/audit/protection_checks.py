@@ -11,21 +11,25 @@ from memqos.base.quantity import format_bytes
 from memqos.cgroup.paths import container_scope
 from memqos.cgroup.values import MAX
 from memqos.manifests.pod import Pod, is_resizing
-from memqos.memory_qos.advice import change_unit, is_systemd_cgroup
+from memqos.memory_qos.advice import is_systemd_cgroup, unit_changes
 from memqos.memory_qos.audit.audited import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.audit.value_checks import LEFTOVERS, allow_for_delay, check_leftovers
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, role_kind
 from memqos.memory_qos.plan.min_advice import lower_min, node_wide_fix, use_soft_policy
-from memqos.memory_qos.plan.pod_edits import edit_memory, with_statefulset_caution
+from memqos.memory_qos.plan.pod_edits import resize, rollout_past
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.memory_qos.sizing import unless_request_is_lowered
-from memqos.reporting.advice import Advice, fix, no_action
+from memqos.reporting.advice import Advice, fix, no_action, with_changes
 from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.resize import LOWER_REQUEST, UnitChange
 from memqos.reporting.rules import memory_qos as rules
 
 
-_LOWER_REQUESTS = edit_memory(
-    None, "Move pods to other nodes, or lower their resources.requests.memory.", for_any_pod=True
+_LOWER_REQUESTS = resize(
+    None,
+    "Move pods to other nodes, or lower their resources.requests.memory.",
+    LOWER_REQUEST,
+    for_any_pod=True,
 )
 
 
@@ -112,9 +116,8 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
         "If it contains kubepods, you can also remove cgroupRoot.",
         setting="cgroupRoot",
     )
-    return change_unit(
-        advice, "MemoryMin=SIZE" if file == "memory.min" else "MemoryLow=SIZE", path
-    )
+    change = UnitChange("MemoryMin" if file == "memory.min" else "MemoryLow")
+    return with_changes(advice, *unit_changes(path, change))
 
 
 def _protect_total(cgroup: AuditedCgroup, file: str, node: AuditedNode) -> Advice:
@@ -243,17 +246,18 @@ def _lower_min_of_listed_pod(pod: Pod, cgroup: AuditedCgroup, node: AuditedNode)
     if use_soft_policy(node.plan):  # That fix changes kubelet instead of the workload.
         return advice
     advice = unless_request_is_lowered(advice, pod, replicas)
-    return with_statefulset_caution(advice, pod) if _was_killed(cgroup, node) else advice
+    return with_changes(advice, *rollout_past(pod)) if _was_killed(cgroup, node) else advice
 
 
 def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
     if cgroup.pod is not None:
         return _lower_min_of_listed_pod(node.pods[cgroup.pod], cgroup, node)
     if cgroup.kind in ("pod", "container"):
-        advice = edit_memory(
+        advice = resize(
             None,
             "Set the pod's memory request below its limit, with resources.requests.memory at "
             f"{ADVISED_RATIO:.0%} of the limit.",
+            LOWER_REQUEST,
             for_any_pod=True,
             side_effects=_burstable_effects(node),
         )
@@ -269,7 +273,7 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         f"remove it from enforceNodeAllocatable. Otherwise, lower {setting}.",
         setting="enforceNodeAllocatable",
     )
-    return change_unit(advice, "MemoryMin=SIZE", cgroup.path)
+    return with_changes(advice, *unit_changes(cgroup.path, UnitChange("MemoryMin")))
 
 
 def _burstable_effects(node: AuditedNode) -> Iterator[str]:

@@ -14,7 +14,7 @@ from memqos.manifests.pod import Container, Pod
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.swap import explicit_swap_limit
-from memqos.reporting.advice import fix, no_action
+from memqos.reporting.advice import no_action
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.rules import memory_qos as rules
 
@@ -63,7 +63,7 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
         message=f"{subject} may stall above memory.high instead of being OOM-killed promptly, "
         f"because the kernel cannot reclaim anonymous memory without swap ({reason}).",
         evidence={"containers": count} if count else {},
-        advice=fix(rules.THROTTLED_WITHOUT_SWAP.fix.replace("`", "")),
+        advice=rules.THROTTLED_WITHOUT_SWAP.advice,
     )
 
 

@@ -23,9 +23,10 @@ from memqos.manifests.amounts import (
 )
 from memqos.manifests.pod import Container, Pod, to_bytes
 from memqos.memory_qos.model import Plan
-from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
+from memqos.memory_qos.plan.pod_edits import container_ref, resize
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.resize import Move, ResizeChange
 from memqos.reporting.rules import memory_qos as rules
 
 
@@ -209,9 +210,16 @@ def _use_mebibytes(pod: Pod, container: Container) -> Advice:
     if "limits" in texts and nanos["requests"] == nanos["limits"]:
         texts = {"requests": texts["limits"], **texts}  # An omitted request equals the limit.
     corrected = in_mebibytes(texts, nanos)
-    sizes = {memory_field(container, side): text for side, text in corrected.items()}
+    change = ResizeChange(
+        request=Move.CORRECT, limit=Move.CORRECT, container=container_ref(container)
+    )
+    # Each size is a change of its own, so that the request is listed before the limit.
+    changes = (
+        evolve(change, new_request=corrected.get("requests")),
+        evolve(change, new_limit=corrected.get("limits")),
+    )
     corrects_all = bool(corrected) and len(corrected) == len(texts)
-    return edit_memory(pod, USE_MEBIBYTES if corrects_all else CORRECT_UNIT, sizes)
+    return resize(pod, USE_MEBIBYTES if corrects_all else CORRECT_UNIT, *changes)
 
 
 def in_mebibytes(texts: Mapping[str, str], nanos: Mapping[str, int | None]) -> dict[str, str]:

@@ -18,6 +18,7 @@ from memqos.manifests.replicas import Workloads
 from memqos.memory_qos.plan.pod_edits import intended_edit
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.resize import MemoryField, new_sizes
 from memqos.reporting.rules import memory_qos as rules
 from memqos.triage.doctor.urgency import SHORTAGE_RULES, urgency
 
@@ -60,15 +61,13 @@ def resolve_conflicts(
     return [(item.finding, advice[item.position]) for item in candidates]
 
 
-def advised_nanos(finding: Finding) -> dict[str, int]:
-    """Return the requests and limits that a fix gives to the finding's pod, by field.
-
-    A field looks like ``containers[app].resources.requests.memory``. Sizes are in 10^-9 bytes.
-    """
+def advised_nanos(finding: Finding) -> dict[MemoryField, int]:
+    """Return the requests and limits that a fix gives to the finding's pod, in 10^-9 bytes."""
     edit = intended_edit(finding.advice)
     if edit is None or edit.target != finding.pod:
         return {}
-    return {field: parse_exact_quantity(str(value)).nanos for field, value in edit.fields.items()}
+    sizes = new_sizes(finding.advice.changes)
+    return {field: parse_exact_quantity(size).nanos for field, size in sizes.items()}
 
 
 def _list_candidates(findings: Iterable[Finding]) -> list[_Candidate]:
@@ -123,7 +122,7 @@ def _refer_to_winner(loser: Finding, winner: Finding) -> Advice:
 
 def _sets_request_to_limit(finding: Finding) -> bool:
     sizes = advised_nanos(finding)
-    for field, size in sizes.items():  # such as containers[app].resources.limits.memory
-        if ".limits." in field and sizes.get(field.replace(".limits.", ".requests.")) == size:
-            return True
-    return False
+    return any(
+        field.side == "limits" and sizes.get(MemoryField(field.container, "requests")) == size
+        for field, size in sizes.items()
+    )

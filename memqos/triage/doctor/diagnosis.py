@@ -79,7 +79,8 @@ def _merge_risks_into_kills(findings: Sequence[Finding]) -> Iterator[Finding]:
 def _includes_fix(advice: Advice, other: Advice) -> bool:
     """Return whether `advice` is the same as `other`, apart from any further cautions."""
     has_all_cautions = all(caution in advice.side_effects for caution in other.side_effects)
-    return has_all_cautions and evolve(advice, side_effects=other.side_effects) == other
+    without_further = evolve(advice, side_effects=other.side_effects, changes=other.changes)
+    return has_all_cautions and without_further == other
 
 
 def summarize_deleted_pods(diagnosis: NodeDiagnosis) -> NodeDiagnosis:

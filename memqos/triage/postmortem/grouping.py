@@ -12,10 +12,12 @@ from typing import NamedTuple
 
 from attrs import evolve
 
+from memqos.base.quantity import MIB
 from memqos.manifests.owners import workload_name
 from memqos.memory_qos.plan.pod_edits import intended_edit
-from memqos.memory_qos.sizing import limit_fields
+from memqos.memory_qos.sizing import limit_changes
 from memqos.reporting.findings import Evidence, Finding, Location
+from memqos.reporting.resize import new_sizes
 from memqos.reporting.rules.postmortem import PROCESS_MEMORY, TMPFS
 from memqos.triage.postmortem.causes.incident import uncertainty_label
 from memqos.triage.postmortem.causes.leaks import Stage, as_possible_leak, find_rising_limits
@@ -169,18 +171,17 @@ def _split_by_edit(kills: Sequence[KillExplanation]) -> Iterable[list[KillExplan
 def _edited_limit(kill: KillExplanation) -> _EditedLimit | None:
     """Return the limit that the fix for the main cause edits, or that a replica already has."""
     advice = kill.diagnoses[0].advice
-    edit = intended_edit(advice)
-    fields = list(edit.fields) if edit else []
+    fields = list(new_sizes(advice.changes)) if intended_edit(advice) else []
     # If a replica already has the new limit, the advice can lack an edit. Use the fields that it
     # would have changed, so that the kills of two containers still stay apart.
     if advice.fix_state and not fields:
-        fields = limit_fields(reached_limit(kill))
+        fields = list(new_sizes(limit_changes(reached_limit(kill), size=MIB)))
     if not (kill.is_own_limit and kill.pod_name and fields):
         return None
     workload = kill.workload if is_named_by_kubernetes(kill) else workload_name(kill.pod_name)
     # The first field is enough to tell edits apart, because its path names the container, as in
     # containers[app].resources.limits.memory.
-    return _EditedLimit(workload, field=fields[0])
+    return _EditedLimit(workload, field=fields[0].path)
 
 
 def group_events(events: Iterable[KillExplanation], source: str) -> KillGroup:

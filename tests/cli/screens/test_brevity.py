@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from memqos.reporting.advice import CommonCaution, Edit, MissingInput, SkippedCheck, Step, fix
+from memqos.reporting.advice import Edit, MissingInput, SkippedCheck, Step, fix
+from memqos.reporting.cautions import CommonCaution
 from memqos.reporting.findings import Finding, Note, Report, Rule, Severity
 from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX, PRESSURE
 from memqos_cli.output.model import Output, Screen

@@ -7,7 +7,8 @@ from attrs import evolve
 
 from memqos.manifests.pod import Pod, ignore_false_mirrors, owner_path
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_qos.plan.pod_edits import edit_memory
+from memqos.memory_qos.plan.pod_edits import resize
+from memqos.reporting.resize import RAISE_LIMIT
 
 
 MIRROR = {"kubernetes.io/config.mirror": "abc"}
@@ -45,7 +46,7 @@ def test_owner_is_the_workload_that_defines_the_pod(pod: Pod, path: str) -> None
 def test_static_pod_is_fixed_at_its_source_under_its_full_name(is_talos: bool, place: str) -> None:
     pod = evolve(pod_of("Node", "cp-1", annotations=MIRROR), is_from_talos=is_talos)
 
-    assert f"{place} of static pod a/etcd-cp-1 " in edit_memory(pod, "").explanation
+    assert f"{place} of static pod a/etcd-cp-1 " in resize(pod, "", RAISE_LIMIT).explanation
 
 
 def test_false_mirror_is_not_a_static_pod() -> None:
@@ -58,4 +59,6 @@ def test_false_mirror_is_not_a_static_pod() -> None:
     ("job", "is_standalone"), [("scan", True), ("scan-20261229", True), ("scan-29123456", False)]
 )
 def test_only_a_standalone_job_is_created_again(job: str, is_standalone: bool) -> None:
-    assert ("created again" in edit_memory(pod_of("Job", job), "").explanation) is is_standalone
+    assert (
+        "created again" in resize(pod_of("Job", job), "", RAISE_LIMIT).explanation
+    ) is is_standalone

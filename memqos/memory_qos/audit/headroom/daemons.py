@@ -18,8 +18,9 @@ from memqos.cgroup.values import MAX
 from memqos.memory_qos.audit.audited import AuditedNode
 from memqos.memory_qos.audit.headroom.signals import working_set_bytes
 from memqos.memory_qos.model import KUBEPODS
-from memqos.memory_qos.sizing import NODE_SERVICE, limit_daemon
+from memqos.memory_qos.sizing import NODE_SERVICE
 from memqos.reporting.advice import Advice, fix
+from memqos.reporting.resize import SET_MEMORY_MAX
 
 
 FREE_SHMEM = "A restart does not free files in tmpfs, so delete them or move them to disk."
@@ -127,4 +128,4 @@ def advise_freeing_daemon(largest: Daemon) -> Advice:
 def advise_restart_and_limit(service: Daemon) -> Advice:
     """Advise on a service that may leak, may be restarted, and has no limit yet."""
     remedy = f"If {service.path} leaks, restart it, and then limit it with MemoryMax=."
-    return limit_daemon(fix(remedy))
+    return fix(remedy, changes=[SET_MEMORY_MAX])

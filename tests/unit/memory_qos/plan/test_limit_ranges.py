@@ -3,10 +3,12 @@
 from typing import Any
 
 import pytest
+from attrs import evolve
 
 from memqos import parse_manifests, plan_cgroups
-from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field
+from memqos.memory_qos.plan.pod_edits import container_ref, resize
 from memqos.reporting.findings import Finding, expand_findings
+from memqos.reporting.resize import RAISE_LIMIT
 from tests.support.plans import FACTOR, GUARANTEED, TIERED, edits, pod, resources
 
 
@@ -141,6 +143,7 @@ def test_edit_of_a_running_pod_respects_the_limit_range(maximum: str, has_edit: 
     running = manifest(resources("1Gi", "1Gi")) | {"metadata": {"name": "p", "uid": "1"}}
     (stored,) = parse_manifests([limit_range(max=maximum), running]).written.running()
 
-    advice = edit_memory(stored, "", {memory_field(stored.containers[0], "limits"): 2 << 30})
+    change = evolve(RAISE_LIMIT, container=container_ref(stored.containers[0]), new_limit=2 << 30)
+    advice = resize(stored, "", change)
 
     assert bool(advice.edits) is has_edit

@@ -10,9 +10,10 @@ from attrs import evolve
 
 from memqos.base.qos import ADVISED_RATIO
 from memqos.manifests.pod import pod_limit, pod_request
-from memqos.memory_qos.plan.pod_edits import edit_memory, scale_requests, with_statefulset_caution
+from memqos.memory_qos.plan.pod_edits import resize, rollout_past, scale_requests
 from memqos.memory_qos.sizing import double_limit, only_if, unless_request_is_lowered
-from memqos.reporting.advice import Advice, command_step, fix
+from memqos.reporting.advice import Advice, command_step, fix, with_changes
+from memqos.reporting.resize import LOWER_REQUEST
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.causes.remedies.processes import (
     resize_victim,
@@ -98,12 +99,12 @@ def lower_request(incident: Incident) -> Advice:
     if limit.target and pod and 0 < pod_request(pod) == pod_limit(pod):
         advice = scale_requests(limit.replicas.with_newest_sizes(pod), explanation, ADVISED_RATIO)
     else:
-        advice = edit_memory(limit.target, explanation)
+        advice = resize(limit.target, explanation, LOWER_REQUEST)
     effect = (
         "A lower request will allow the kernel to throttle the pod. A Guaranteed pod will become "
         "Burstable and lose its CPU and NUMA pinning."
     )
-    advice = with_statefulset_caution(evolve(advice, side_effects=(effect,)), pod)
+    advice = with_changes(evolve(advice, side_effects=(effect,)), *rollout_past(pod))
     return unless_request_is_lowered(advice, pod, limit.replicas, limit.container)
 
 

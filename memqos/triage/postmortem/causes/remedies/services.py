@@ -12,15 +12,10 @@ from attrs import evolve
 
 from memqos.base.quantity import format_bytes
 from memqos.cgroup.paths import CRUN_CHILD
-from memqos.memory_qos.advice import change_unit
-from memqos.memory_qos.sizing import (
-    NODE_SERVICE,
-    ReachedLimit,
-    double_limit,
-    limit_daemon,
-    only_if,
-)
-from memqos.reporting.advice import Advice, ReservationChange, fix
+from memqos.memory_qos.advice import unit_changes
+from memqos.memory_qos.sizing import NODE_SERVICE, ReachedLimit, double_limit, only_if
+from memqos.reporting.advice import Advice, ReservationChange, fix, with_changes
+from memqos.reporting.resize import SET_MEMORY_MAX, UnitChange
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.events import CONTAINER_ID, OOMEvent
 
@@ -48,7 +43,7 @@ def fit_service_to_node(incident: Incident) -> Advice:
         f"Reduce the memory usage of {subject}, add memory, or raise {reservation}.",
         setting=ReservationChange(reservation),
     )
-    return evolve(_with_unit_cautions(advice, subject), on_talos=on_talos)
+    return evolve(_with_unit_change(advice, subject), on_talos=on_talos)
 
 
 def node_service_advice(name: str) -> Advice:
@@ -71,19 +66,19 @@ def raise_service_limit(incident: Incident) -> Advice:
             setting=ReservationChange(reservation),
         )
     if NODE_SERVICE.fullmatch(name):
-        advice = fix(
+        return fix(
             f"Remove the limit of {name}, because every pod on the node depends on this service. "
             "Reserve its memory with kubeReserved instead.",
             setting=ReservationChange("kubeReserved"),
+            changes=unit_changes(cgroup, UnitChange("MemoryMax", is_removal=True)),
         )
-        return change_unit(advice, "MemoryMax=infinity", cgroup)
     if incident.is_blamed:
         look_for_leak = _leak_sentence(incident.subject, _usage_before_limit(incident.event))
         return fix(
             f"{look_for_leak} Keep the limit, because the same program also used up memory that "
             "other processes need. If the kill stopped the program, start it again."
         )
-    return _with_unit_cautions(_raise_unless_leaking(incident, cgroup), cgroup)
+    return _with_unit_change(_raise_unless_leaking(incident, cgroup), cgroup)
 
 
 def _raise_unless_leaking(incident: Incident, cgroup: str) -> Advice:
@@ -146,13 +141,13 @@ def _limit_setting(cgroup: str) -> str:
     return "memory.max of its cgroup"
 
 
-def _with_unit_cautions(advice: Advice, cgroup: str) -> Advice:
+def _with_unit_change(advice: Advice, cgroup: str) -> Advice:
     """Complete advice that changes the `_limit_setting` of a cgroup, if it is a systemd unit."""
     if not _is_unit(cgroup):
         return advice
     if cgroup.endswith(".slice"):  # kubelet may set a slice's limit from a reservation.
         advice = evolve(advice, setting=ReservationChange("systemReserved"))
-    return limit_daemon(advice)
+    return with_changes(advice, SET_MEMORY_MAX)
 
 
 def _is_unit(cgroup: str) -> bool:

@@ -1,0 +1,167 @@
+"""What a fix changes in a pod's memory or in a systemd unit, and what follows from that.
+
+A change of a request or limit can kill a pod or leave it Pending. A fix therefore *declares* each
+such change, and this module derives the cautions and the lines to paste. No fix or rule words one
+of these cautions itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple, Union
+
+from attrs import frozen
+
+from memqos.base._util import StrEnum
+from memqos.base.quantity import MIB, bytes_quantity
+from memqos.reporting import cautions
+
+
+class Move(StrEnum):
+    """What a fix does to a request or limit.
+
+    Attributes:
+        KEEP: It stays as it is.
+        ADD: It gets a size, and may have had none.
+        RAISE: It gets a larger size.
+        LOWER: It gets a smaller size.
+        CORRECT: It gets the size that was meant, because its unit is wrong. This needs no caution,
+            because the container may not start at all with the present size.
+    """
+
+    KEEP = "keep"
+    ADD = "add"
+    RAISE = "raise"
+    LOWER = "lower"
+    CORRECT = "correct"
+
+
+class ContainerRef(NamedTuple):
+    """A container, and the list of the pod spec that it is in, such as ``initContainers``."""
+
+    list_name: str
+    name: str
+
+
+class MemoryField(NamedTuple):
+    """The memory in ``requests`` or ``limits`` of a container, or of the pod if that is None."""
+
+    container: ContainerRef | None
+    side: str
+
+    @property
+    def path(self) -> str:
+        """The key in `Edit.fields`, such as ``containers[app].resources.limits.memory``."""
+        prefix = f"{self.container.list_name}[{self.container.name}]." if self.container else ""
+        return f"{prefix}resources.{self.side}.memory"
+
+
+@frozen(kw_only=True)
+class ResizeChange:
+    """A change of the memory request and limit of a container or pod.
+
+    Attributes:
+        request: What happens to the request.
+        limit: What happens to the limit.
+        container: The container that gets the new sizes, or None for the pod level.
+        new_request: The request to paste, if it is known. It is a quantity, or a number of bytes,
+            which is rounded down to whole MiB.
+        new_limit: The limit to paste, in the same form.
+        request_may_be_copy: Whether the manifest may omit the request, so that it is a copy of
+            the limit.
+        reclaims_cache: Whether the limit is meant to be below the current usage.
+    """
+
+    request: Move
+    limit: Move
+    container: ContainerRef | None = None
+    new_request: int | str | None = None
+    new_limit: int | str | None = None
+    request_may_be_copy: bool = True
+    reclaims_cache: bool = False
+
+    @property
+    def raises_request(self) -> bool:
+        """Whether the pod will need more room on its node."""
+        return self.request in (Move.ADD, Move.RAISE)
+
+    @property
+    def pins_request(self) -> bool:
+        """Whether the request is written down at its current size."""
+        return self.request is Move.KEEP and self.new_request is not None
+
+    def cautions(self) -> Iterator[str]:
+        """Yield what the change can cause."""
+        if self.limit in (Move.ADD, Move.LOWER) and not self.reclaims_cache:
+            yield cautions.LIMIT_KILLS
+        if self.raises_request:
+            yield cautions.FEWER_PODS_FIT
+        elif self.request is Move.KEEP and self.request_may_be_copy and not self.pins_request:
+            if self.limit is Move.ADD:
+                yield cautions.LIMIT_BECOMES_REQUEST
+            elif self.limit is Move.RAISE:
+                yield cautions.REQUEST_FOLLOWS_LIMIT
+
+
+@frozen
+class StatefulSetRollout:
+    """A new pod template for a StatefulSet whose `pod`, as ``namespace/name``, may be unready."""
+
+    pod: str
+
+    def cautions(self) -> Iterator[str]:
+        """Yield what the change can cause."""
+        yield cautions.UNREADY_POD_STAYS.format(pod=self.pod)
+
+
+@frozen
+class UnitChange:
+    """A change of a systemd unit's memory `setting`, such as ``MemoryMin``."""
+
+    setting: str
+    is_removal: bool = False
+
+    def cautions(self) -> Iterator[str]:
+        """Yield what the change can cause."""
+        if self.setting == "MemoryMax" and not self.is_removal:
+            yield cautions.MEMORY_MAX_KILLS
+        assignment = f"{self.setting}={'infinity' if self.is_removal else 'SIZE'}"
+        yield cautions.CommonCaution(cautions.AVOID_RELOAD.format(assignment=assignment))
+
+
+Change = Union[ResizeChange, StatefulSetRollout, UnitChange]
+
+RAISE_REQUEST: Final = ResizeChange(request=Move.RAISE, limit=Move.KEEP)
+LOWER_REQUEST: Final = ResizeChange(request=Move.LOWER, limit=Move.KEEP)
+ADD_LIMIT: Final = ResizeChange(request=Move.KEEP, limit=Move.ADD)
+RAISE_LIMIT: Final = ResizeChange(request=Move.KEEP, limit=Move.RAISE)
+#: For a request that differs from the limit, and so is no copy of it. That holds for every
+#: throttled container, because kubelet sets no memory.high if the two are equal.
+RAISE_LIMIT_ALONE: Final = ResizeChange(
+    request=Move.KEEP, limit=Move.RAISE, request_may_be_copy=False
+)
+SET_MEMORY_MAX: Final = UnitChange("MemoryMax")
+
+
+def all_cautions(changes: Iterable[Change], others: Iterable[str] = ()) -> tuple[str, ...]:
+    """Return `others` and then the cautions of `changes`, each once."""
+    derived = (caution for change in changes for caution in change.cautions())
+    return tuple(dict.fromkeys((*others, *derived)))
+
+
+def new_sizes(changes: Sequence[Change]) -> dict[MemoryField, str]:
+    """Return the quantities to paste. Those that change come before the pinned requests."""
+    changed, pinned = {}, {}
+    for change in changes:
+        if not isinstance(change, ResizeChange):
+            continue
+        if change.new_limit is not None:
+            changed[MemoryField(change.container, "limits")] = _quantity(change.new_limit)
+        if change.new_request is not None:
+            sizes = pinned if change.pins_request else changed
+            sizes[MemoryField(change.container, "requests")] = _quantity(change.new_request)
+    return {**changed, **pinned}
+
+
+def _quantity(size: int | str) -> str:
+    return size if isinstance(size, str) else str(bytes_quantity(size // MIB * MIB or size))
