@@ -15,7 +15,7 @@ from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.releases.values import typed
 
 
-PLACEHOLDER = "placeholder"
+PLACEHOLDER = "anyvalue"  # Real names can contain a common word, as in "node-placeholder".
 _SIZE_KEYS = ("memory", "cpu")
 # ${DOMAIN} or ${REPLICAS:=2}, but not the escaped $${HOME}
 _VARIABLE = re.compile(r"(?<!\$)\$\{[A-Za-z_]\w*(?::?[=-](?P<default>[^${}]*))?[^{}]*\}")
