@@ -13,7 +13,7 @@ from collections.abc import Collection, Mapping
 
 from attrs import evolve
 
-from memqos.base.quantity import MIB, bytes_quantity, parse_exact_quantity
+from memqos.base.quantity import MIB, bytes_quantity, parse_exact_quantity, round_up_to_mib
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
@@ -153,7 +153,7 @@ def system_reserved_to_match(
     wanted_total = listed_memory_bytes(config.reserved_memory)
     threshold = eviction_threshold_bytes(config.memory_available, capacity_bytes or 0)
     if config.has_relative_threshold:  # `with_absolute_threshold` will replace the percentage.
-        threshold = _round_up_to_mib(threshold)
+        threshold = round_up_to_mib(threshold)
     amount = wanted_total - threshold
     fits_node = capacity_bytes is None or wanted_total < capacity_bytes
     # Any memory in systemReserved is Talos' default here, and may already be the right amount.
@@ -190,11 +190,7 @@ def with_absolute_threshold(
         difference = existing_total - total
         if abs(difference) <= total // 100 and threshold + difference > 0:
             return _with_threshold(config, str(bytes_quantity(threshold + difference)))
-    return _with_threshold(config, str(bytes_quantity(_round_up_to_mib(threshold))))
-
-
-def _round_up_to_mib(size: int) -> int:
-    return (size + MIB - 1) // MIB * MIB
+    return _with_threshold(config, str(bytes_quantity(round_up_to_mib(threshold))))
 
 
 def _with_threshold(config: KubeletConfig, amount: str) -> KubeletConfig:
