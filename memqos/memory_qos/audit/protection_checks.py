@@ -18,7 +18,7 @@ from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, role_kind
 from memqos.memory_qos.plan.min_advice import lower_min, node_wide_fix, use_soft_policy
 from memqos.memory_qos.plan.pod_edits import resize, rollout_past
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
-from memqos.memory_qos.sizing import unless_request_is_lowered
+from memqos.memory_qos.rollout import unless_request_is_lowered
 from memqos.reporting.advice import Advice, fix, no_action, with_changes
 from memqos.reporting.findings import Finding, Severity
 from memqos.reporting.resize import LOWER_REQUEST, UnitChange

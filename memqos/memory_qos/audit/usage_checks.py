@@ -25,8 +25,9 @@ from memqos.memory_qos.audit.kill_checks import kill_findings
 from memqos.memory_qos.audit.reserved_limits import with_enforced_reservation
 from memqos.memory_qos.audit.throttling_checks import kubelet_never_throttles, throttling_findings
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.memory_qos.sizing import ReachedLimit, double_limit, only_if
-from memqos.reporting.advice import Advice
+from memqos.memory_qos.reached_limit import ReachedLimit
+from memqos.memory_qos.sizing import double_limit
+from memqos.reporting.advice import Advice, only_if
 from memqos.reporting.findings import Finding, Severity
 
 

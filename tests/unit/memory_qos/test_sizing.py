@@ -9,7 +9,8 @@ from memqos import plan_cgroups
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import NANO
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
-from memqos.memory_qos.sizing import ReachedLimit, double_limit
+from memqos.memory_qos.reached_limit import ReachedLimit
+from memqos.memory_qos.sizing import double_limit
 from memqos.reporting.advice import Advice
 from memqos.reporting.cautions import FEWER_PODS_FIT, REQUEST_FOLLOWS_LIMIT
 from tests.support.cluster import pod_object

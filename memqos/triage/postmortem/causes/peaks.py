@@ -13,7 +13,8 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.memory_qos.sizing import Peak, doubled_bytes
+from memqos.memory_qos.reached_limit import Peak
+from memqos.memory_qos.sizing import doubled_bytes
 from memqos.triage.postmortem.causes.incident import Incident, comparable_times, known_workload
 from memqos.triage.postmortem.causes.remedies.victim_limit import reached_limit
 from memqos.triage.postmortem.events import recorded_bytes

@@ -11,8 +11,9 @@ from attrs import evolve
 from memqos.base.qos import ADVISED_RATIO
 from memqos.manifests.pod import pod_limit, pod_request
 from memqos.memory_qos.plan.pod_edits import resize, rollout_past, scale_requests
-from memqos.memory_qos.sizing import double_limit, only_if, unless_request_is_lowered
-from memqos.reporting.advice import Advice, command_step, fix, with_changes
+from memqos.memory_qos.rollout import unless_request_is_lowered
+from memqos.memory_qos.sizing import double_limit
+from memqos.reporting.advice import Advice, command_step, fix, only_if, with_changes
 from memqos.reporting.resize import LOWER_REQUEST
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.causes.remedies.processes import (

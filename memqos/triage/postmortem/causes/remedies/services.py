@@ -13,8 +13,9 @@ from attrs import evolve
 from memqos.base.quantity import format_bytes
 from memqos.cgroup.paths import CRUN_CHILD
 from memqos.memory_qos.advice import unit_changes
-from memqos.memory_qos.sizing import NODE_SERVICE, ReachedLimit, double_limit, only_if
-from memqos.reporting.advice import Advice, ReservationChange, fix, with_changes
+from memqos.memory_qos.reached_limit import ReachedLimit
+from memqos.memory_qos.sizing import NODE_SERVICE, double_limit
+from memqos.reporting.advice import Advice, ReservationChange, fix, only_if, with_changes
 from memqos.reporting.resize import SET_MEMORY_MAX, UnitChange
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.events import CONTAINER_ID, OOMEvent
