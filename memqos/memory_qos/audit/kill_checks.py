@@ -14,7 +14,7 @@ from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import parse_flat
-from memqos.memory_qos.audit.event_checks import kernel_log_advice
+from memqos.memory_qos.audit.event_advice import kernel_log_advice
 from memqos.memory_qos.hierarchy import Identity, identify
 from memqos.memory_qos.model import KUBEPODS
 from memqos.reporting.findings import Finding, Severity

@@ -18,7 +18,8 @@ from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.tree import CgroupTree
 from memqos.cgroup.values import MAX
 from memqos.memory_qos.audit.audited import AuditedCgroup, AuditedNode
-from memqos.memory_qos.audit.event_checks import event_findings, stop_throttling
+from memqos.memory_qos.audit.event_advice import stop_throttling
+from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import CounterSample, event_delta
 from memqos.memory_qos.audit.headroom.signals import allocatable_bytes
 from memqos.memory_qos.audit.kill_checks import kill_findings

@@ -20,7 +20,7 @@ from memqos.memory_qos.audit.audited import (
     AuditedCgroup,
     AuditedNode,
 )
-from memqos.memory_qos.audit.event_checks import raise_memory_high
+from memqos.memory_qos.audit.event_advice import raise_memory_high
 from memqos.memory_qos.model import (
     BESTEFFORT,
     BURSTABLE,

@@ -16,7 +16,7 @@ from attrs import evolve
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import sentence
 from memqos.cgroup.paths import find_pod, parent_of
-from memqos.memory_qos.audit.event_checks import asks_for_kernel_log
+from memqos.memory_qos.audit.event_advice import asks_for_kernel_log
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.reporting.advice import Advice
 from memqos.reporting.findings import Finding, Report, Severity, Status, expand_findings
