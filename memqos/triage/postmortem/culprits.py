@@ -8,8 +8,8 @@ from typing import NamedTuple
 from memqos.manifests.owners import workload_name
 from memqos.reporting.rules.postmortem import BYSTANDER, PROCESS_MEMORY
 from memqos.triage.postmortem.causes.blame import blamed_process
+from memqos.triage.postmortem.causes.eviction_rules import find_runaway
 from memqos.triage.postmortem.causes.incident import is_certain
-from memqos.triage.postmortem.causes.userspace_rules import find_runaway
 from memqos.triage.postmortem.events import recorded_bytes
 from memqos.triage.postmortem.explanations import KillExplanation
 

@@ -19,6 +19,7 @@ from memqos.memory_qos.sizing import limit_changes
 from memqos.reporting.findings import Evidence, Finding, Location
 from memqos.reporting.resize import new_sizes
 from memqos.reporting.rules.postmortem import PROCESS_MEMORY, TMPFS
+from memqos.triage.postmortem.causes.eviction_rules import find_runaway
 from memqos.triage.postmortem.causes.incident import uncertainty_label
 from memqos.triage.postmortem.causes.leaks import Stage, as_possible_leak, find_rising_limits
 from memqos.triage.postmortem.causes.remedies.victim_limit import reached_limit
@@ -27,7 +28,6 @@ from memqos.triage.postmortem.causes.talos_memory import (
     suggests_unprotected_runtime,
     unrecorded_suspects,
 )
-from memqos.triage.postmortem.causes.userspace_rules import find_runaway
 from memqos.triage.postmortem.events import KillCause, Killer, KillOutcome
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 from memqos.triage.postmortem.summaries import summarize
