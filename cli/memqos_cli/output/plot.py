@@ -7,6 +7,7 @@ matplotlib is optional (``memqos[plot]``), so imports are deferred until a plot 
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable
 from functools import partial
 from importlib.util import find_spec
@@ -149,7 +150,9 @@ def _draw(draw: Callable[[Figure], None], file_format: str) -> bytes:
         raise MemqosError(f"matplotlib is installed but cannot be loaded: {reason}") from None
 
     buffer = BytesIO()
-    with rc_context(_STYLE):
+    with rc_context(_STYLE), warnings.catch_warnings():
+        # The font lacks scripts such as Chinese. A browser finds another one, and a PNG has boxes.
+        warnings.filterwarnings("ignore", r"Glyph \d+ .* missing from")
         figure = Figure(figsize=_INCHES, layout="constrained")
         FigureCanvasAgg(figure)  # attaches itself to the figure
         draw(figure)

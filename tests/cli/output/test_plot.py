@@ -39,6 +39,13 @@ def svg_labels(svg: str) -> list[str]:
 # --- files ---------------------------------------------------------------------------------------
 
 
+def test_name_that_the_font_lacks_is_kept_without_a_warning(recwarn) -> None:
+    svg = render_plot("title", lambda figure: figure.add_subplot().set_title("内存"))
+
+    assert "内存" in svg_labels(svg)
+    assert not recwarn
+
+
 def test_svg_is_valid_xml_with_selectable_text() -> None:
     svg = render_plot("a & b", draw)
     root = ET.fromstring(svg)
