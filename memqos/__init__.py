@@ -76,11 +76,10 @@ if TYPE_CHECKING:
         AdviceType,
         Command,
         Edit,
-        MissingInput,
-        SkippedCheck,
         Step,
     )
     from memqos.reporting.findings import Evidence, Finding, Location, Note, Report, Status
+    from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
     from memqos.reporting.rules import Severity
     from memqos.triage.doctor.diagnosis import NodeDiagnosis
     from memqos.triage.explain import explain_oom
@@ -218,8 +217,9 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "oom.config": "OOMConfig parse_oom_config",
             "oom.selection": "VictimSelection",
             "reporting.advice": "Advice AdviceType Command Edit KERNEL_COMMAND_LINE "
-            "KUBELET_CONFIGURATION MissingInput NODE SkippedCheck Step",
+            "KUBELET_CONFIGURATION NODE Step",
             "reporting.findings": "Evidence Finding Location Note Report Status",
+            "reporting.missing_inputs": "MissingInput SkippedCheck",
             "reporting.rules": "Severity",
             "triage.doctor.diagnosis": "NodeDiagnosis",
             "triage.explain": "explain_oom",

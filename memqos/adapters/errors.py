@@ -6,8 +6,8 @@ import errno
 import os
 
 from memqos.errors import HostIOError, MemqosError
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput
 
 
 def describe_error(error: MemqosError) -> Note:

@@ -28,8 +28,8 @@ from memqos.kubelet.known_gates import (
     intended_gate,
     versions_with_gate,
 )
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput
 
 
 #: The gate that KEP-6232 proposes, with which the Memory Manager tolerates a change in memory.

@@ -25,7 +25,7 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
     unknown_reservations,
 )
-from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
 #: What Talos reserves while ``systemReserved`` has no entries, besides memory.

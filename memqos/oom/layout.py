@@ -13,8 +13,8 @@ from memqos.cgroup.paths import is_kubepods
 from memqos.cgroup.tree import TreeFiles
 from memqos.core.expression import OOMClass
 from memqos.errors import InputError
-from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
 #: Pairs of a cgroup path and its class.

@@ -26,8 +26,8 @@ from memqos.oom.config import OOMConfig
 from memqos.oom.handler import Cycle, CycleOutcome, initial_cycle, run_cycle
 from memqos.oom.layout import Layout, class_sources, detect_layout, missing_cgroup_warnings
 from memqos.oom.variables import needs_psi
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note, Report
+from memqos.reporting.missing_inputs import MissingInput
 
 
 # Larger than any real clock value.

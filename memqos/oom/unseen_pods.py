@@ -14,8 +14,8 @@ from attrs import evolve
 from memqos.base.wording import format_names, join_words
 from memqos.manifests.gitops import DEPLOYERS, DeployedSource
 from memqos.oom.killable import KillablePod, KillablePods
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note, Report, object_path
+from memqos.reporting.missing_inputs import MissingInput
 
 
 # The pods of shop/db have names such as db-0, so its exact name matches nothing in a pod list.

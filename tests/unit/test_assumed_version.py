@@ -3,7 +3,7 @@
 import pytest
 
 from memqos import plan_cgroups, validate_checkpoint
-from memqos.reporting.advice import MissingInput
+from memqos.reporting.missing_inputs import MissingInput
 from tests.support.static_node import static_node
 
 

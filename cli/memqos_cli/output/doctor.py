@@ -11,8 +11,8 @@ from attrs import evolve
 from memqos.cgroup.paths import parent_of
 from memqos.manifests.pod import Pod, workloads_by_pod
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Finding, Status
+from memqos.reporting.missing_inputs import MissingInput
 from memqos.triage.doctor.areas import Area
 from memqos.triage.doctor.diagnosis import NodeDiagnosis
 from memqos_cli.output.advice import HINTS

@@ -9,8 +9,8 @@ from time import time as now
 from attrs import Factory, evolve, frozen
 
 from memqos.errors import HostIOError
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Finding, Note, Report, Severity
+from memqos.reporting.missing_inputs import MissingInput
 
 
 CI_FORMATS = ("junit", "sarif", "github")

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from attrs import evolve
 
 from memqos.base.wording import counted, join_words
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput
 from memqos_cli.output.advice import note_texts
 from memqos_cli.output.terminal import QUIET, note
 

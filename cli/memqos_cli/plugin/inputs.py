@@ -22,8 +22,8 @@ from memqos.kubelet.sources.settings.configz import parse_configz
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
 from memqos.manifests.events import SELECT_WARNINGS, concerns_kill
 from memqos.manifests.node import NodeFacts, parse_node
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput
 from memqos_cli.options.plugin import (
     COMMAND_INPUTS,
     CONNECTION_OPTIONS,

@@ -21,7 +21,7 @@ from attrs import field, frozen
 from memqos.adapters.fs.files import host_io_error
 from memqos.base._util import parse_int
 from memqos.errors import HostIOError, NodeRequestError
-from memqos.reporting.advice import MissingFileError, MissingInput
+from memqos.reporting.missing_inputs import MissingFileError, MissingInput
 
 
 _PAGE_SIZE: Final = 500

@@ -43,8 +43,8 @@ from memqos.memory_qos.hierarchy import name_cgroups
 from memqos.memory_qos.inputs import PodsInput, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS
 from memqos.placement.site import site_of
-from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 from memqos.reporting.suppressions import ANNOTATIONS, Suppressions
 from memqos.triage.node_audit import AuditInput, require_conclusive
 

@@ -10,7 +10,7 @@ from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.inputs import MAX_LOG_BYTES, decode_log
 from memqos.errors import HostIOError
-from memqos.reporting.advice import MissingFileError, MissingInput
+from memqos.reporting.missing_inputs import MissingFileError, MissingInput
 
 
 KMSG = "dev/kmsg"

@@ -23,7 +23,7 @@ from memqos.memory_manager.policy.machine import (
     parse_mem_total,
     parse_numa_node,
 )
-from memqos.reporting.advice import MissingFileError, MissingInput
+from memqos.reporting.missing_inputs import MissingFileError, MissingInput
 
 
 CHECKPOINT = "var/lib/kubelet/memory_manager_state"

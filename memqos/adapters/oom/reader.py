@@ -36,7 +36,7 @@ from memqos.oom.config import OOMConfig, parse_oom_config
 from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Layout, detect_layout, expand_selectors
 from memqos.oom.recording import Sample, parse_sample
 from memqos.oom.selection import VictimSelection
-from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
 _MAX_FILE_BYTES = 64 * 1024

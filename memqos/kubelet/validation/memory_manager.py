@@ -21,8 +21,8 @@ from memqos.kubelet.reservation_repairs import reserved_memory_field
 from memqos.kubelet.reservations import allocatable_reservation, listed_memory_bytes, unknown_total
 from memqos.kubelet.validation.choices import MEMORY_POLICIES
 from memqos.kubelet.validation.rejections import REPORTS, describe_entries, reject, reject_choice
-from memqos.reporting.advice import MissingInputError
 from memqos.reporting.findings import Finding
+from memqos.reporting.missing_inputs import MissingInputError
 from memqos.reporting.rules import kubelet as rules
 
 

@@ -28,8 +28,9 @@ from memqos.kubelet.sources.node.kubeadm import KUBEADM_CONFIG, NO_CONFIG_FLAG
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.kubelet.validation.reload import RELOAD, RELOAD_CAUTION
 from memqos.kubelet.validation.unit_mistakes import after_unit_fix, mistakes_in, unit_mistakes
-from memqos.reporting.advice import MissingInput, SkippedCheck, fix
+from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location, Note, Report
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.rules.memory_manager import FLAG_EDITED
 
 

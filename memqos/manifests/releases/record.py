@@ -11,8 +11,9 @@ from memqos.base.wording import counted, format_names, join_words, sentence
 from memqos.errors import MemqosError, redact_urls
 from memqos.manifests.releases.model import Declaration, RemoteChart
 from memqos.manifests.rendering import DOWNLOAD_CHARTS, Cause, RenderError, ToolError
-from memqos.reporting.advice import MissingInput, SkippedCheck, fix
+from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location, Note, Report
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.rules.manifests import NOT_RENDERED
 
 

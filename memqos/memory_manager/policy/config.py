@@ -32,8 +32,8 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailur
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map
-from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note, Report
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
 class DriftAssumption(StrEnum):

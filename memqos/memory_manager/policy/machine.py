@@ -20,7 +20,7 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.k0s_logs import unwrap_k0s
 from memqos.memory_manager.state import MEMORY, UINT64, MachineState, MemoryTable, NUMANodeState
-from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
 _MEM_TOTAL = r"MemTotal:\s*([0-9]+) kB"

@@ -22,8 +22,8 @@ from memqos.kubelet.validation.choices import TOPOLOGY_POLICIES
 from memqos.kubelet.validation.cpu_manager import has_cpu_option
 from memqos.memory_manager.policy.allocation import Allocation, Holding, NUMAUsage
 from memqos.memory_manager.state import MEMORY
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput
 
 
 # Like kubelet, this module enumerates subsets of the NUMA nodes, which takes exponential time.

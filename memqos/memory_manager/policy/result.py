@@ -23,8 +23,8 @@ from memqos.memory_manager.reasons import (
     Verdict,
 )
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map
-from memqos.reporting.advice import SkippedCheck
 from memqos.reporting.findings import Finding, Note
+from memqos.reporting.missing_inputs import SkippedCheck
 from memqos.reporting.rules import kubelet as kubelet_rules
 from memqos.reporting.rules import memory_manager as rules
 

@@ -30,8 +30,9 @@ from memqos.memory_manager.remediation.remedy import Remedy, has_new_values
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import hidden_excess
-from memqos.reporting.advice import MissingInputError, edited_fields
+from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import NO_FURTHER_CAUSE
+from memqos.reporting.missing_inputs import MissingInputError
 from memqos.reporting.rules.kubelet import RESERVATION_EXCEEDS_CAPACITY
 
 

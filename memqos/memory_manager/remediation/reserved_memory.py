@@ -40,7 +40,7 @@ from memqos.memory_manager.remediation.resets import reset_needs_drain, with_uns
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.validate import evaluate, with_new_checkpoint
 from memqos.memory_manager.state import MEMORY, CheckpointContent
-from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 
 
 @frozen

@@ -18,7 +18,7 @@ from memqos.memory_manager.remediation.resets import cover_unseen_checkpoints
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import depends_on_machine
 from memqos.memory_manager.startup.validate import RESERVATION_FITS, hidden_excess
-from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 
 
 class MemoryFailure(NamedTuple):

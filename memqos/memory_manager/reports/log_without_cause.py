@@ -15,7 +15,7 @@ from memqos.memory_manager.log_parsing.plain_lines import has_json_fragment
 from memqos.memory_manager.log_parsing.starts import DRIFT_TOLERATED, last_fatal_error, last_match
 from memqos.memory_manager.policy.state_comparison import Difference
 from memqos.memory_manager.reasons import ConfigRejection
-from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
 # These say that the checkpoint differs from the machine. Only an earlier line says how.

@@ -21,8 +21,8 @@ from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.tolerances import kubelet_tolerance, repair_tolerance
 from memqos.memory_manager.remediation.undo import with_undo_first
 from memqos.memory_manager.startup.inputs import ValidationInput
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Finding, Location, Note
+from memqos.reporting.missing_inputs import MissingInput
 
 
 @frozen(kw_only=True)

@@ -18,7 +18,7 @@ from memqos.memory_manager.startup.prediction import (
     with_unit_errors,
 )
 from memqos.memory_manager.startup.validate import evaluate
-from memqos.reporting.advice import MissingInput
+from memqos.reporting.missing_inputs import MissingInput
 
 
 _REASONS: Mapping[MissingInput | None, UnknownReason] = {

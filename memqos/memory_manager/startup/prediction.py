@@ -23,7 +23,7 @@ from memqos.memory_manager.reasons import ConfigRejection, Reason, UnknownReason
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.validate import evaluate
 from memqos.memory_manager.state import memory_map
-from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
 class UnknownVerdictError(MissingInputError):

@@ -18,8 +18,8 @@ from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
 from memqos.memory_manager.startup.memory_loss import memory_loss_warnings
 from memqos.memory_manager.startup.prediction import require_matching_machine
 from memqos.memory_manager.startup.validate import evaluate
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput
 
 
 _LOCAL_MACHINE = Note(

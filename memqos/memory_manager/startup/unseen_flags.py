@@ -8,8 +8,8 @@ copy of a Talos node can never show them, so there they are only a skipped check
 from __future__ import annotations
 
 from memqos.memory_manager.startup.inputs import ValidationInput
-from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.reporting.findings import Finding, Note
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 
 
 def check_unseen_flags(inputs: ValidationInput) -> Note | SkippedCheck | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
-from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 
 
 _PRESSURE = "memory.pressure"

@@ -28,8 +28,8 @@ from memqos.memory_qos.hierarchy import (
 )
 from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.plan.checks import validate_and_calculate
-from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 
 
 OTHER_PODS = Note("none of the listed pods has a cgroup here, so pass the pods of this node")

@@ -14,7 +14,7 @@ from memqos.base.quantity import format_bytes
 from memqos.errors import InputError
 from memqos.memory_qos.audit.events import Window
 from memqos.memory_qos.canary.measurement import POD_LEVEL, ContainerSample, Measurement
-from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.serialize import pick
 
 

@@ -22,7 +22,7 @@ from memqos.memory_qos.audit.events import (
 )
 from memqos.memory_qos.audit.gaps import skipped_for_gaps
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.rules import memory_qos as rules
 
 

@@ -14,8 +14,8 @@ from memqos.cgroup.values import parse_flat, parse_size
 from memqos.errors import InputError
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.hierarchy import name_cgroups
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput
 
 
 class Usage(NamedTuple):

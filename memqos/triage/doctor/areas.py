@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 from attrs import evolve, field, frozen
 
 from memqos.base._util import StrEnum
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Finding, Note, Report, Rule, Severity, expand_findings
+from memqos.reporting.missing_inputs import MissingInput
 
 
 if TYPE_CHECKING:  # Importing these at run time would slow the check of a healthy node.

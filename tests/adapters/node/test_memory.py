@@ -13,7 +13,7 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.memory import read_checkpoint, read_image, read_machine, read_numa_sizes
 from memqos.errors import HostIOError, InputError
 from memqos.memory_manager.policy.machine import Hugepages, NUMANode
-from memqos.reporting.advice import MissingFileError, MissingInput
+from memqos.reporting.missing_inputs import MissingFileError, MissingInput
 from tests.support.boots import Boot, boots, configs
 
 

@@ -8,15 +8,8 @@ from memqos.adapters.package_data import check_names
 from memqos.base.distributions import BOTTLEROCKET, TALOS
 from memqos.memory_qos.advice import while_drained
 from memqos.placement.syntax import edit_lines
-from memqos.reporting.advice import (
-    Advice,
-    AdviceType,
-    Command,
-    Edit,
-    MissingInput,
-    SkippedCheck,
-    Step,
-)
+from memqos.reporting.advice import Advice, AdviceType, Command, Edit, Step
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.rules.skipped import PHRASES, describe_check
 from memqos_cli.output.advice import HINTS, advice_text, command_line, skipped_text
 

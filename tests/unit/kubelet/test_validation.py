@@ -26,8 +26,8 @@ from memqos.memory_manager.startup.inputs import Coverage, ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import with_new_checkpoint
 from memqos.memory_qos.plan.pipeline import plan_cgroups
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput
 from tests.conformance.manager_cases import CAPACITY_BYTES
 from tests.conformance.settings import random_settings
 from tests.support.plans import REFUSED, SYSTEM

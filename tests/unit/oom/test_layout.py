@@ -8,7 +8,7 @@ from memqos.core import OOMClass
 from memqos.errors import InputError
 from memqos.oom.candidates import find_candidates
 from memqos.oom.layout import children, class_sources, detect_layout, missing_cgroup_warnings
-from memqos.reporting.advice import MissingInput
+from memqos.reporting.missing_inputs import MissingInput
 
 
 SYSTEM, RUNTIME = OOMClass.SYSTEM, OOMClass.PODRUNTIME

@@ -7,8 +7,8 @@ from attrs import evolve
 
 from memqos import Finding, Report, Severity, Status
 from memqos.errors import InputError
-from memqos.reporting.advice import MissingInput, SkippedCheck
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.rules.catalog import RULES
 from memqos.reporting.rules.kubelet import FACTOR_RANGE
 from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX

@@ -14,7 +14,8 @@ from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
 from memqos.memory_manager.remediation.reserved_memory import Reservation
 from memqos.placement.edits import introduce_edit
 from memqos.placement.syntax import edit_lines
-from memqos.reporting.advice import Advice, Edit, MissingInput
+from memqos.reporting.advice import Advice, Edit
+from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
 from memqos_cli.output.advice import HINTS, advice_text, explanation_text, steps_text
 from memqos_cli.output.memory_manager.allocation import admission_text

@@ -15,8 +15,8 @@ from typing import NamedTuple
 from memqos.base._util import parse_int
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import counted, join_words
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Finding
+from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.causes.incident import is_certain, uncertainty_label

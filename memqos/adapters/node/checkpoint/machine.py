@@ -31,8 +31,8 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager.policy.machine import Machine, find_logged_machine, parse_machine_info
 from memqos.memory_manager.startup.enforced_cgroups import CGROUP_FILES, cgroups_to_read
 from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
-from memqos.reporting.advice import MissingInput
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput
 
 
 _UNKNOWN_DRIFT = "memqos cannot tell how much a reboot can change the size of a NUMA node"

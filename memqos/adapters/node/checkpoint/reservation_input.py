@@ -30,7 +30,7 @@ from memqos.errors import HostIOError
 from memqos.memory_manager.policy.config import placeholder_machine
 from memqos.memory_manager.startup.inputs import Coverage, ValidationInput
 from memqos.memory_manager.startup.reading import assess_reservation
-from memqos.reporting.advice import MissingInput
+from memqos.reporting.missing_inputs import MissingInput
 
 
 def read_reservation_input(

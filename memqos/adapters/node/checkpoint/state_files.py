@@ -18,8 +18,8 @@ from memqos.adapters.node.cpus import read_cpu_checkpoint
 from memqos.adapters.node.memory import CHECKPOINT, locate_checkpoint, read_checkpoint
 from memqos.errors import InputError
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
-from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
 class CheckpointFile(NamedTuple):

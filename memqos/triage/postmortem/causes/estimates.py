@@ -10,7 +10,7 @@ from __future__ import annotations
 from functools import partial
 
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
-from memqos.reporting.advice import MissingInput, SkippedCheck
+from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.triage.postmortem.causes.accounting import Consumer, MemoryKind
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.causes.shares import POSSIBLE_SHARE

@@ -9,8 +9,9 @@ from memqos.base.quantity import format_bytes, format_compared
 from memqos.manifests.events import GET_WARNINGS
 from memqos.memory_qos.plan.pod_edits import resize
 from memqos.memory_qos.sizing import raise_request
-from memqos.reporting.advice import Advice, MissingInput, command_step, fix
+from memqos.reporting.advice import Advice, command_step, fix
 from memqos.reporting.findings import Finding
+from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.resize import Move, ResizeChange
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.causes.incident import Incident, diagnosis

@@ -21,7 +21,7 @@ from memqos.adapters.node.memory import CHECKPOINT
 from memqos.errors import HostIOError, InputError
 from memqos.memory_manager.reports.validation import validate_checkpoint
 from memqos.memory_manager.startup.prediction import OtherMachineError
-from memqos.reporting.advice import MissingInput
+from memqos.reporting.missing_inputs import MissingInput
 from tests.support.nodes import GATE_WITHOUT_VERSION
 from tests.support.processes import add_process
 

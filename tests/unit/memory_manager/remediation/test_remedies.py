@@ -15,7 +15,8 @@ from memqos.memory_manager.remediation.remedy import Action, Remedy, ToleranceOu
 from memqos.memory_manager.remediation.resets import reset_needs_drain
 from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
 from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.reporting.advice import AdviceType, MissingInput
+from memqos.reporting.advice import AdviceType
+from memqos.reporting.missing_inputs import MissingInput
 from tests.support.static_node import (
     GIB,
     IOMEM,

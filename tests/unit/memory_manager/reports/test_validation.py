@@ -7,8 +7,9 @@ from memqos.memory_manager.reports.node_context import NodeContext
 from memqos.memory_manager.reports.validation import report_validation
 from memqos.memory_manager.startup.inputs import with_coverage
 from memqos.memory_manager.startup.prediction import predict_startup
-from memqos.reporting.advice import MissingInput, edited_fields
+from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput
 from tests.support.static_node import GIB, MIB, machine, reserved_memory, static_node
 
 

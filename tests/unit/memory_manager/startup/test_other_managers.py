@@ -13,8 +13,9 @@ from memqos.memory_manager.startup.other_managers import (
     check_reserved_cgroups,
     check_swap,
 )
-from memqos.reporting.advice import SkippedCheck, edited_fields
+from memqos.reporting.advice import edited_fields
 from memqos.reporting.findings import Finding, Note
+from memqos.reporting.missing_inputs import SkippedCheck
 from tests.support.static_node import kubelet_config
 from tests.support.vectors import v3_text
 

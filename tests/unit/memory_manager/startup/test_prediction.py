@@ -22,8 +22,8 @@ from memqos.memory_manager.startup.prediction import (
 )
 from memqos.memory_manager.startup.reading import fails_on_any_machine
 from memqos.memory_manager.startup.validate import evaluate, hidden_excess
-from memqos.reporting.advice import MissingInput, MissingInputError
 from memqos.reporting.findings import Note
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 from tests.support.static_node import (
     GIB,
     MIB,

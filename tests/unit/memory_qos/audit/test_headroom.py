@@ -11,7 +11,7 @@ from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.audit.auditor import audit_cgroups
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
-from memqos.reporting.advice import MissingInput
+from memqos.reporting.missing_inputs import MissingInput
 from tests.support.audit_trees import (
     BURSTABLE,
     BURSTABLE_POD,

@@ -6,7 +6,7 @@ import pytest
 
 from memqos.memory_qos.audit.pinning import NUMAAssignments
 from memqos.memory_qos.hierarchy import name_cgroups
-from memqos.reporting.advice import MissingInput
+from memqos.reporting.missing_inputs import MissingInput
 from tests.support.audit_trees import (
     BURSTABLE,
     CONTAINER,

@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from memqos.reporting.advice import AdviceType, MissingInput
+from memqos.reporting.advice import AdviceType
+from memqos.reporting.missing_inputs import MissingInput
 from tests.support.audit_trees import (
     BURSTABLE,
     BURSTABLE_CONTAINER,

@@ -10,7 +10,7 @@ from memqos.errors import HostIOError
 from memqos.kubelet.process import KubeletProcesses, Process, identify_kubelet, is_untrusted
 from memqos.kubelet.sources.flags.conversion import FLAGS, Flags
 from memqos.kubelet.sources.node.launchers import process_flags
-from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
 #: If several kubelets run, they must agree on these flags.

@@ -19,7 +19,7 @@ from memqos.kubelet.sources.flags.arguments import list_flags
 from memqos.kubelet.sources.flags.conversion import Flags
 from memqos.kubelet.sources.node.launchers import find_launcher, process_flags, resolve_root_dir
 from memqos.kubelet.sources.node.rancher import rancher_config_path
-from memqos.reporting.advice import MissingInput, MissingInputError
+from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
 #: The launchers whose files are tried, in this order, if no unit seems to start kubelet.

@@ -10,7 +10,7 @@ from memqos.errors import InputError
 from memqos.manifests.clients import as_documents
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.reader import Entry, ReadOptions, read_manifests
-from memqos.reporting.advice import MissingInputError
+from memqos.reporting.missing_inputs import MissingInputError
 from memqos.triage.postmortem.analysis import OOMAnalysis
 from memqos.triage.postmortem.events import Killer
 from memqos.triage.postmortem.report import explain_text
