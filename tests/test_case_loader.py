@@ -10,7 +10,17 @@ from attrs import evolve
 from memqos import __version__
 from tests.support.cases import CASES, Step, check_step, load_case
 from tests.support.golden import check_golden_file, transcript
+from tests.support.json_paths import value_at
 from tests.support.program import CommandResult
+
+
+REPORT = {
+    "findings": [
+        {"code": "tmpfs", "pod": "Pod/a/db", "severity": "error"},
+        {"code": "eviction", "pod": "Pod/a/web.1", "severity": "warning"},
+        {"code": "eviction", "pod": "Pod/a/db", "severity": "error"},
+    ]
+}
 
 
 def write_case(directory: Path, **fields: Any) -> Path:
@@ -43,6 +53,13 @@ def test_step_with_one_exit_code_and_a_positive_assertion_is_loaded(
         ({"exit": 0, "says": [r"OK|\A(?!.*FAIL)"]}, "matches empty output"),
         ({"exit": 0, "says": "OK"}, "'says' must be"),
         ({"exit": 0, "says": ["OK"], "nevr": ["FAIL"]}, "'nevr'"),
+        ({"exit": 0, "absent": ["eviction"]}, "positive assertion"),
+        ({"exit": 0, "says": ["OK"], "absent": "eviction"}, "'absent' must be"),
+        ({"exit": 0, "says": ["OK"], "absent": ["evictoin"]}, "'evictoin'"),
+        ({"exit": 0, "findings": {"evictoin": "error"}}, "'evictoin'"),
+        ({"exit": 0, "json": {"findings[code=evictoin]": []}}, "'evictoin'"),
+        ({"exit": 0, "json": {"skippedChecks[check=pod-name]": []}}, "'pod-name'"),
+        ({"exit": 0, "json": {"findings[eviction].pod": None}}, "not a path"),
     ],
 )
 def test_loose_or_misspelled_step_is_rejected(
@@ -68,7 +85,10 @@ def test_empty_or_misspelled_case_is_rejected(key: str, value: object, tmp_path:
         {"never": ["shop/hog"]},
         {"findings": {"eviction": "warning"}},
         {"findings": {"process-memory": "error"}},
+        {"absent": ["eviction"]},
         {"json": {"status": "OK"}},
+        {"json": {"findings[code=eviction]": []}},
+        {"json": {"findings[code=tmpfs].severity": "error"}},
         {"json": {"findings[0].misspelled": None}},
     ],
     ids=str,
@@ -77,11 +97,60 @@ def test_step_fails_if_one_expectation_is_wrong(
     wrong: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(CASES / "explain-oom/eviction-in-kubelet-log")
-    step = Step(["explain-oom", "kubelet.log"], 1, findings={"eviction": "error"})
+    step = Step(
+        ["explain-oom", "kubelet.log"], 1, findings={"eviction": "error"}, absent=["tmpfs"]
+    )
     check_step(step)
 
     with pytest.raises(AssertionError):
         check_step(evolve(step, **wrong))
+
+
+@pytest.mark.parametrize(
+    ("case", "run", "exit_code", "code"),
+    [
+        # The screen only counts an informational finding.
+        ("doctor/tmpfs-fix-has-a-size", "explain-oom dmesg.txt -f pods.json", 1, "group-kill"),
+        # A refusal has no report.
+        (
+            "validate-checkpoint/unfinished-start-is-called-a-success",
+            "validate-checkpoint failing.log",
+            3,
+            "policy-mismatch",
+        ),
+    ],
+)
+def test_code_is_not_absent_if_only_the_report_or_only_the_screen_has_it(
+    case: str, run: str, exit_code: int, code: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(CASES / case)
+    step = Step(run.split(), exit_code, says=[r"\w"], absent=["eviction"])
+    check_step(step)
+
+    with pytest.raises(AssertionError, match=f"(has|names) {code}"):
+        check_step(evolve(step, absent=[code]))
+
+
+@pytest.mark.parametrize(
+    ("path", "value"),
+    [
+        ("findings[1].pod", "Pod/a/web.1"),
+        ("findings[code=tmpfs].pod", "Pod/a/db"),
+        ("findings[code=eviction][1].pod", "Pod/a/db"),
+        ("findings[code=eviction][pod=Pod/a/web.1].severity", "warning"),
+        ("findings[code=bystander]", []),
+    ],
+)
+def test_path_selects_by_position_or_by_field(path: str, value: object) -> None:
+    assert value_at(REPORT, path) == value
+
+
+@pytest.mark.parametrize(
+    "path", ["findings[code=eviction].pod", "findings[code=bystander].pod", "findings[cod=tmpfs]"]
+)
+def test_ambiguous_empty_or_misspelled_selection_fails(path: str) -> None:
+    with pytest.raises(AssertionError):
+        value_at(REPORT, path)
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,9 @@ from typing import Any
 from attrs import field, frozen
 from attrs.validators import instance_of, min_len
 
+from memqos.reporting.rules.catalog import RULES
 from tests.support.frame import check_frame
+from tests.support.json_paths import parse_path, value_at
 from tests.support.program import CommandResult, memqos
 
 
@@ -28,7 +30,9 @@ class Step:
     stdin: str | None = None
     #: The severity of each code that must be reported. Other findings are allowed.
     findings: dict[str, str] = field(factory=dict)
-    #: Values in the JSON report, by a path such as ``cgroups[0].files``.
+    #: The codes that must not be reported, with any severity.
+    absent: list[str] = field(factory=list, validator=instance_of(list))
+    #: Values in the JSON report, by a path such as ``findings[code=tmpfs].advice.fields``.
     json: dict[str, Any] = field(factory=dict)
     #: Patterns that stdout and stderr together must match, or must not match. Case is ignored.
     says: list[str] = field(factory=list, validator=instance_of(list))
@@ -43,6 +47,11 @@ class Step:
         for pattern in self.says:
             if re.search(pattern, ""):
                 raise ValueError(f"{pattern!r} matches empty output")
+        for code in (*self.findings, *self.absent):
+            if code not in RULES:
+                raise ValueError(f"no rule has the code {code!r}")
+        for path in self.json:
+            parse_path(path)
 
 
 @frozen
@@ -77,7 +86,7 @@ def load_case(directory: Path) -> Case:
 def check_step(step: Step) -> CommandResult:
     """Run a step in the current directory, assert its result, and return that result.
 
-    For `findings` and `json`, a command that prints text runs again with ``-o json``.
+    For `findings`, `absent` and `json`, a command that prints text runs again with ``-o json``.
     """
     stdin = Path(step.stdin) if step.stdin else b""
     result = memqos(*step.run, stdin=stdin)
@@ -91,25 +100,24 @@ def check_step(step: Step) -> CommandResult:
     for pattern in step.never:
         wrapped = re.sub(r"(?<=\w) (?=\w)", r"\\s+", pattern)  # A phrase can span two lines.
         assert not re.search(wrapped, text, re.IGNORECASE | re.DOTALL), f"says {pattern}{screen}"
-    if not (step.findings or step.json):
+    for code in step.absent:
+        assert f"[{code}]" not in text, f"names {code}{screen}"
+    if not (step.findings or step.absent or step.json):
         return result
 
     as_json = result if result.is_json else memqos(*step.run, "-o", "json", stdin=stdin)
     assert as_json.code == step.exit, f"exit code {as_json.code} with -o json{screen}"
+    is_refusal = not as_json.out
+    if is_refusal and not (step.findings or step.json):
+        return result  # There is no report, so only the message could name an absent code.
     report = json.loads(as_json.out)
     for code, severity in step.findings.items():
         found = {finding["severity"] for finding in report["findings"] if finding["code"] == code}
         assert severity in found, f"lacks {severity}[{code}]{screen}"
+    for code in step.absent:
+        # A screen can leave out a finding, or its code.
+        assert code not in {found["code"] for found in report["findings"]}, f"has {code}{screen}"
     for path, expected in step.json.items():
-        value = _value_at(report, path)
+        value = value_at(report, path)
         assert value == expected, f"{path} is {value!r}, not {expected!r}{screen}"
     return result
-
-
-def _value_at(value: Any, path: str) -> Any:
-    try:
-        for key, index in re.findall(r"([^.\[\]]+)|\[(\d+)\]", path):
-            value = value[int(index)] if index else value[key]
-    except (LookupError, TypeError):
-        raise AssertionError(f"the report has no {path}") from None
-    return value
