@@ -347,6 +347,15 @@ def test_k3s_plus_key_appends_to_kubelet_arg() -> None:
     assert (config.kube_reserved, config.memory_manager_policy) == ({"memory": "1Gi"}, "Static")
 
 
+def test_k3s_plus_key_above_kubelet_arg_is_refused() -> None:
+    text = b"kubelet-arg+: [kube-reserved=memory=1Gi]\nkubelet-arg: [memory-manager-policy=Static]"
+
+    with pytest.raises(InputError) as refusal:
+        parse_fragment(text, "f")
+
+    assert refusal.value.line == 1
+
+
 def test_kubelet_config_in_a_list_is_read() -> None:
     config = {"kind": "KubeletConfig", "spec": {"kubeletConfig": CONFIG}}
     text = json.dumps({"kind": "List", "items": [{"kind": "ConfigMap", "data": {}}, config]})
