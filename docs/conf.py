@@ -20,11 +20,9 @@ GENERATED = HERE / "generated"
 ROOT_PAGES = ("CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
 REFERENCE_BY_GUIDE = {
     "ci": "ci-reference",
-    "doctor": "doctor-reference",
     "explain-oom": "explain-oom-reference",
     "kubelet-does-not-start": "checkpoint-reference",
     "library": "library-reference",
-    "memory-qos": "memory-qos-reference",
 }
 
 project = "memqos"

@@ -135,7 +135,7 @@ def test_audit_of_a_process_shows_only_its_container(tmp_path: Path) -> None:
     (tmp_path / "proc/4242/cgroup").write_text(f"0::/{limit.parent.relative_to(cgroups)}\n")
     sudo = 'sudo() { "$@" --root .; }\n'
 
-    output = run_shell(sudo + snippet("docs/memory-qos-reference.md", "--pid"), tmp_path)
+    output = run_shell(sudo + snippet("docs/memory-qos.md", "--pid"), tmp_path)
 
     assert "243.2Mi" in output  # 128Mi + 0.9 * (256Mi - 128Mi)
     assert "shop/db" not in output
