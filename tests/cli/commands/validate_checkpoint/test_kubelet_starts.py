@@ -34,6 +34,8 @@ def _in_empty_directory(tmp_path, monkeypatch):
         ("edited-flag-behind-a-wrapper/node.tar.gz", 3, None, []),
         ("swap-shows-only-in-meminfo/node", 1, False, [0]),
         ("default-decides-verdict/node", 3, None, []),
+        ("cgroup-root-is-unusable/node", 3, None, []),
+        ("reserved-cgroup-lacks-a-controller/node", 3, None, []),
     ],
 )
 def test_repair_passes_but_claims_no_more_than_the_validation(node, code, field, samples):
