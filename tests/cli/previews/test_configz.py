@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.support.cases import CASES
 from tests.support.program import CommandResult, memqos
@@ -98,3 +99,34 @@ def test_reservation_from_edited_configz_lacks_the_removed_setting(edited_config
     assert "removed-settings" in skipped(memqos(*reserve, *WITH_DRAFT, "-ojson"))
     # This is 300Mi of systemReserved, and the eviction threshold of 100Mi.
     assert "total of 400Mi" in memqos(*reserve, "--kubelet-config", edited_configz).out
+
+
+def with_whole_file(directory: Path, name: str = "config.yaml", **fields: object) -> list[object]:
+    """Return the options for configz, and for `DRAFT` with a field that shows it to be whole."""
+    content = {**yaml.safe_load(DRAFT.read_text()), "clusterDomain": "cluster.local", **fields}
+    (directory / name).write_text(yaml.safe_dump(content))
+    return ["--kubelet-config", CONFIGZ, "--kubelet-config", directory / name]
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "plan-cgroups"])
+@pytest.mark.parametrize(
+    ("fields", "code"),
+    [
+        ({}, 3),
+        ({"kubeReserved": {"cpu": "1"}}, 3),
+        ({"kubeReserved": None}, 1),
+        ({"kubeReserved": {"memory": None}}, 1),
+        ({"kubeReserved": {"memory": "400Mi"}}, 0),
+    ],
+)
+def test_whole_file_after_configz_must_settle_each_running_setting(
+    command: str, fields: dict[str, object], code: int, tmp_path: Path
+) -> None:
+    result = memqos(command, *with_whole_file(tmp_path, **fields))
+
+    assert result.code == code
+    assert ("kubeReserved.memory" in result.err) == (code == 3)
+
+
+def test_drop_in_after_configz_keeps_the_running_settings(tmp_path: Path) -> None:
+    assert memqos("validate-checkpoint", *with_whole_file(tmp_path, "20-dns.conf")).code == 0

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from memqos.base.qos import ALPHA_FACTOR
 from memqos.base.versions import Feature, kubelet_has
 from memqos.errors import InputError
 from memqos.formats import fields
+from memqos.kubelet.config import DEFAULT_EVICTION_HARD, MEMORY_AVAILABLE, QOS_GATE
 from memqos.kubelet.feature_gates import is_upstream_gate
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
 
@@ -16,6 +17,23 @@ FACTOR_ASSUMED_UNSET = (
     "this result assumes that memoryThrottlingFactor is not set, because before 1.37, configz "
     f"shows {ALPHA_FACTOR} either way"
 )
+#: The path of each memory setting, and what configz can show for it if it is not set.
+_DEFAULTS: Mapping[tuple[str, ...], object] = {
+    ("enforceNodeAllocatable",): ["pods"],
+    ("evictionHard", MEMORY_AVAILABLE): DEFAULT_EVICTION_HARD[MEMORY_AVAILABLE],
+    ("evictionSoft", MEMORY_AVAILABLE): None,
+    ("failSwapOn",): True,
+    ("featureGates", QOS_GATE): None,
+    ("kubeReserved", "memory"): None,
+    ("memoryManagerPolicy",): "None",
+    ("memoryReservationPolicy",): "None",
+    ("memorySwap", "swapBehavior"): "",
+    ("memoryThrottlingFactor",): ALPHA_FACTOR,
+    ("qosReserved", "memory"): None,
+    ("reservedMemory",): [],
+    ("singleProcessOOMKill",): False,
+    ("systemReserved", "memory"): None,
+}
 
 
 def parse_configz(
@@ -59,3 +77,24 @@ def is_default_factor(factor: object, minor_version: int | None) -> bool:
     if minor_version is None or kubelet_has(minor_version, Feature.MEMORY_QOS_BETA):
         return False
     return factor == ALPHA_FACTOR
+
+
+def omitted_settings(configz: ConfigFragment, *drafts: ConfigFragment) -> Iterator[str]:
+    """Yield each memory setting that kubelet runs with, but that no draft sets or removes."""
+    running = configz.document()
+    documents = [{**(draft.fields or {}), **draft.flags} for draft in drafts]
+    for path, default in _DEFAULTS.items():
+        is_set = fields.lookup(running, *path) not in (None, default)
+        if is_set and not any(_mentions(document, path) for document in documents):
+            yield ".".join(path)
+
+
+def _mentions(document: object, path: tuple[str, ...]) -> bool:
+    """Return whether a document has a value at a path, or a null at or above it."""
+    for key in path:
+        if not isinstance(document, dict):
+            return True
+        if key not in document:
+            return False
+        document = document[key]
+    return True
