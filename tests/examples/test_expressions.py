@@ -1,4 +1,4 @@
-"""Test the examples in docs/expressions.md."""
+"""Test the examples in docs/expressions.md, and one for each function that memqos lists."""
 
 import re
 
@@ -12,13 +12,46 @@ from memqos.oom.lint_variables import lint_variables
 from tests.support.screens import PAGES, code_blocks
 
 
+#: Standard CEL, which the page leaves to the documentation of that language.
+STANDARD_EXAMPLES = """\
+7.0 / 2.0  // 3.5
+1 / 0  // fails: division by zero
+int(2.9)  // 2
+uint(3)  // 3u
+string(12u)  // "12"
+bool(true)  // true
+2 > 1 && !(3 > 4)  // true
+false && 1 / 0 > 0  // false
+2 > 1 ? "yes" : "no"  // "yes"
+Podruntime in [System, Podruntime]  // true
+duration("1m30s") > duration("5s")  // true
+duration("90s").getMinutes()  // 1
+duration("2h").getHours()  // 2
+duration("1500ms").getSeconds()  // 1
+duration("1500ms").getMilliseconds()  // 1500
+[3, 4][0]  // 3
+size([3, 4])  // 2
+[1, 2, 3].exists(n, n > 2)  // true
+[1, 2, 3].all(n, n > 2)  // false
+[1, 2, 3].exists_one(n, n > 2)  // true
+[1, 2, 3].filter(n, n > 1)  // [2, 3]
+[1, 2, 3].map(n, n * 2)  // [2, 4, 6]
+has({"a": 1}.a)  // true
+optional.of(5u).hasValue()  // true
+optional.none().or(optional.of(5u)).value()  // 5u
+optional.of(5u).optFlatMap(n, optional.of(n + 1u)).value()  // 6u
+optional.ofNonZeroValue(0u).hasValue()  // false
+"/init.scope".endsWith(".scope")  // true
+""".splitlines()
+
+
 def examples(language: str) -> list[str]:
     """Return the lines of all code blocks in one language."""
     blocks = [block for page in PAGES for block in code_blocks(page, language)]
     return [line for block in blocks for line in block.splitlines()]
 
 
-@pytest.mark.parametrize("line", examples("cel"))
+@pytest.mark.parametrize("line", [*examples("cel"), *STANDARD_EXAMPLES])
 def test_expression_has_the_documented_result(line: str) -> None:
     text, _, expected = line.partition("  // ")
     kind, _, reason = expected.partition(": ")
@@ -43,5 +76,7 @@ def test_example_ranking_works_on_talos(line: str) -> None:
 
 
 def test_every_function_and_macro_has_an_example() -> None:
-    text = "\n".join([*examples("cel"), *examples("trigger"), *examples("ranking")])
+    text = "\n".join(
+        [*STANDARD_EXAMPLES, *examples("cel"), *examples("trigger"), *examples("ranking")]
+    )
     assert [name for name in expression_names()["functions"] if f"{name}(" not in text] == []
