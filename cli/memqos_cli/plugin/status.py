@@ -18,7 +18,8 @@ from memqos.kubelet.sources.files.loader import parse_fragment
 from memqos.kubelet.sources.settings.effective import effective_config
 from memqos.kubelet.sources.settings.merging import merge_patch
 from memqos.manifests.node import NodeFacts, parse_node
-from memqos.memory_qos.cluster import Proposal, cluster_status
+from memqos.memory_qos.cluster import cluster_status
+from memqos.memory_qos.cluster_results import Proposal
 from memqos.memory_qos.plan.usage import NodeUsage, parse_summary
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.rules.kubelet import REJECTED

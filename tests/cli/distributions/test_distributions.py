@@ -15,7 +15,8 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.distribution import read_distribution
 from memqos.base.distributions import DISTRIBUTIONS
 from memqos.manifests.node import NodeFacts
-from memqos.memory_qos.cluster import Proposal, cluster_status
+from memqos.memory_qos.cluster import cluster_status
+from memqos.memory_qos.cluster_results import Proposal
 from tests.support.cases import CASES
 from tests.support.examples import EXAMPLES
 from tests.support.nodes import HEAD, write_files

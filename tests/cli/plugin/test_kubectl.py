@@ -22,7 +22,8 @@ from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.reader_pod import ReaderPod
 from memqos.errors import HostIOError
 from memqos.manifests.node import parse_node
-from memqos.memory_qos.cluster import Proposal, cluster_status
+from memqos.memory_qos.cluster import cluster_status
+from memqos.memory_qos.cluster_results import Proposal
 from memqos_cli import kubectl
 from memqos_cli.options.plugin import COMMAND_INPUTS, CONNECTION_OPTIONS, parse_arguments
 from tests.support.cases import CASES

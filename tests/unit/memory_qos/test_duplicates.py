@@ -9,7 +9,8 @@ from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.audit.auditor import audit_cgroups
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import event_deltas
-from memqos.memory_qos.cluster import Proposal, cluster_status
+from memqos.memory_qos.cluster import cluster_status
+from memqos.memory_qos.cluster_results import Proposal
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.reporting.findings import Report
 from memqos.reporting.suppressions import IgnoreRule, Suppressions, suppress

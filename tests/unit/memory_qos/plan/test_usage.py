@@ -11,7 +11,8 @@ from attrs import evolve
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.errors import HostIOError, InputError
 from memqos.manifests.node import parse_node
-from memqos.memory_qos.cluster import Proposal, cluster_status
+from memqos.memory_qos.cluster import cluster_status
+from memqos.memory_qos.cluster_results import Proposal
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.comparison import compare_plans
 from memqos.memory_qos.plan.usage import NodeUsage, Usage, parse_summary, usage_from_cgroups

@@ -1,0 +1,119 @@
+"""Group the findings of all nodes, so that each problem is stated once and has one fix."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from attrs import evolve
+
+from memqos.base.wording import format_names
+from memqos.manifests.pod import owner_path, pod_limit
+from memqos.manifests.workload import Workload
+from memqos.memory_qos.cluster_results import FindingGroup, NodeStatus
+from memqos.memory_qos.plan.usage_checks import raise_factor
+from memqos.reporting.advice import edited_fields
+from memqos.reporting.findings import Finding, Note, Severity, group_notes
+
+
+_FACTOR: Final = "memoryThrottlingFactor"
+_MAX_NAMES: Final = 3
+
+
+def group_findings(
+    results: Iterable[NodeStatus], workloads: Mapping[str, Sequence[Workload]]
+) -> tuple[FindingGroup, ...]:
+    """Group the findings by workload, starting with the most severe. `workloads` is by node."""
+    pods = {item.pod.path: item.pod for on_node in workloads.values() for item in on_node}
+
+    def relevance(member: tuple[str, Finding]) -> tuple[int, int]:
+        # The example's fix is shown for the whole workload, whose pods can have different limits
+        # during a rollout. At equal usage, prefer the lowest limit, as a request below it fits
+        # all.
+        _, finding = member
+        pod = pods.get(finding.pod or "")
+        return int(finding.evidence.get("anon_bytes", 0)), -pod_limit(pod) if pod else 0
+
+    occurrences = defaultdict(list)
+    for result in results:
+        node = result.node.name or ""
+        owners = {workload.pod.path: owner_path(workload.pod) for workload in workloads[node]}
+        for finding in result.report.findings:
+            owner = owners.get(finding.pod or "")
+            # The fix for one node's configuration can be wrong for another node.
+            edits = repr(finding.advice.edits)
+            if owner:
+                # Replicas stay in one group although each edit names its own pod. They also do if
+                # their nodes need different factors, because `share_factor` then picks one.
+                fields = edited_fields(finding.advice)
+                edits = _FACTOR if _FACTOR in fields else repr(fields)
+            key = (owner, finding.container, finding.codes, finding.severity, edits)
+            occurrences[key].append((node, finding))
+    groups = [
+        FindingGroup(
+            workload=owner,
+            example=_retarget(_on_node(*max(members, key=relevance)), owner),
+            nodes=tuple(dict.fromkeys(node for node, _ in members)),
+            pods=len({finding.pod for _, finding in members} - {None}),
+        )
+        for (owner, *_), members in occurrences.items()
+    ]
+    rank = list(reversed(Severity)).index
+    groups.sort(key=lambda group: (rank(group.example.severity), group.workload or ""))
+    return tuple(groups)
+
+
+def _on_node(node: str, finding: Finding) -> Finding:
+    """Add the node to a finding's cause, so that findings of different nodes are not merged."""
+    if finding.cause is None:
+        return finding
+    origin, setting = finding.cause
+    symptoms = tuple(_on_node(node, symptom) for symptom in finding.symptoms)
+    return evolve(finding, cause=(f"{node}:{origin}", setting), symptoms=symptoms)
+
+
+def _retarget(finding: Finding, workload: str | None) -> Finding:
+    """Redirect a fix from a pod to its controller, so that the fix survives pod replacement."""
+    if workload is None or workload == finding.pod:
+        return finding
+    steps = [
+        evolve(step, description="", edit=evolve(step.edit, target=workload))
+        if step.edit and step.edit.target == finding.pod
+        else step
+        for step in finding.advice.steps
+    ]
+    return evolve(finding, advice=evolve(finding.advice, steps=tuple(steps)))
+
+
+def share_factor(
+    groups: Sequence[FindingGroup], results: Iterable[NodeStatus]
+) -> tuple[FindingGroup, ...]:
+    """Advise one factor for all nodes, so that the fix for one workload does not undo another."""
+    findings = (finding for result in results for finding in result.report.findings)
+    factor = max(map(_advised_factor, findings), default=0)
+    return tuple(
+        evolve(group, example=evolve(group.example, advice=raise_factor(factor)))
+        if _advised_factor(group.example)
+        else group
+        for group in groups
+    )
+
+
+def _advised_factor(finding: Finding) -> float:
+    """Return the factor that the fix for a container's usage sets, or 0."""
+    factor = edited_fields(finding.advice).get(_FACTOR) if finding.pod else None
+    return factor if isinstance(factor, float) else 0
+
+
+def group_unchecked(results: Iterable[NodeStatus]) -> Iterator[Note]:
+    """Yield one note for each reason that nodes could not be checked."""
+    notes = ((item.node.name or "", note) for item in results for note in item.report.unchecked)
+    for nodes, note in group_notes(notes):
+        subject = "node" if len(nodes) == 1 else "nodes"
+        yield evolve(note, message=f"{subject} {abbreviate_names(nodes)}: {note.message}")
+
+
+def abbreviate_names(names: Sequence[str]) -> str:
+    """Join the first few names, and count the others."""
+    return format_names(names, _MAX_NAMES)
