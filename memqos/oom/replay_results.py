@@ -16,7 +16,8 @@ from memqos.oom.action_log import ActionRecord, evaluate_actions, logged_values
 from memqos.oom.config import OOMConfig, single_expression_note
 from memqos.oom.handler import Cycle, CycleOutcome, explain_trigger
 from memqos.oom.lint_variables import lint_variables
-from memqos.oom.recording import ReplayedSample, ReplaySummary, summarize
+from memqos.oom.recording import ReplayedSample
+from memqos.oom.replay_summary import ReplaySummary, summarize
 from memqos.reporting.findings import Note, Report
 from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.serialize import document, pick

@@ -14,7 +14,7 @@ from memqos.adapters.node.snapshot.save import save_snapshot
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionRecord
-from memqos.oom.recording import Sample
+from memqos.oom.samples import Sample
 
 
 ACTION = ActionRecord(id=0, time=0.0, outcome="none", trigger_context="{}")

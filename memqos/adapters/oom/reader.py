@@ -34,7 +34,7 @@ from memqos.oom.action_log import ActionRecord, parse_actions
 from memqos.oom.candidates import NO_GUARDS, Guards, select_victim_in_tree
 from memqos.oom.config import OOMConfig, parse_oom_config
 from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Layout, detect_layout, expand_selectors
-from memqos.oom.recording import Sample, parse_sample
+from memqos.oom.samples import Sample, parse_sample
 from memqos.oom.selection import VictimSelection
 from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 

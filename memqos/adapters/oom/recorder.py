@@ -11,7 +11,7 @@ from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.fs.own_files import open_state_file, read_state_file, write_atomically
 from memqos.errors import HostIOError, InputError
 from memqos.oom.action_log import ActionRecord, append_record, parse_action_log
-from memqos.oom.recording import Sample
+from memqos.oom.samples import Sample
 
 
 _LINE_PREFIX = b'{"t":'

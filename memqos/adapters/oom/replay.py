@@ -11,13 +11,14 @@ from memqos.adapters.oom.recorder import rotated_path
 from memqos.base.wording import quote_command
 from memqos.errors import InputError
 from memqos.oom.config import OOMConfig
-from memqos.oom.recording import ReplayedSample, Sample
+from memqos.oom.recording import ReplayedSample
 from memqos.oom.replay_results import (
     ActionsResult,
     RecordingResult,
     collect_replay,
     replay_actions,
 )
+from memqos.oom.samples import Sample
 from memqos.reporting.findings import Note
 
 

@@ -15,7 +15,7 @@ from memqos.base.wording import counted
 from memqos.errors import MemqosError
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.handler import Cycle, CycleOutcome
-from memqos.oom.recording import Sample
+from memqos.oom.samples import Sample
 from memqos.reporting.findings import Note
 
 

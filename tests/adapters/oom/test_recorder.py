@@ -11,7 +11,7 @@ import pytest
 from memqos.adapters.oom.reader import read_history
 from memqos.adapters.oom.recorder import Recorder
 from memqos.errors import HostIOError
-from memqos.oom.recording import Sample
+from memqos.oom.samples import Sample
 
 
 def test_sample_round_trips_through_a_private_file(tmp_path: Path) -> None:

@@ -14,7 +14,9 @@ from memqos.errors import InputError
 from memqos.oom.candidates import Guards
 from memqos.oom.config import parse_oom_config
 from memqos.oom.layout import detect_layout
-from memqos.oom.recording import ReplayedSample, Sample, parse_sample, replay, summarize
+from memqos.oom.recording import ReplayedSample, replay
+from memqos.oom.replay_summary import summarize
+from memqos.oom.samples import Sample, parse_sample
 
 
 RECORDINGS = Path(__file__).parents[2] / "data" / "recordings"

@@ -8,7 +8,9 @@ import pytest
 from hack.generate_example_actions import RECORDINGS, action_records, example
 from memqos.core.policy import DEFAULT_TRIGGER
 from memqos.oom.config import parse_oom_config
-from memqos.oom.recording import Sample, replay, summarize
+from memqos.oom.recording import replay
+from memqos.oom.replay_summary import summarize
+from memqos.oom.samples import Sample
 from tests.support.oom_commands import config_file
 from tests.support.program import memqos
 from tests.support.talos_actions import action
