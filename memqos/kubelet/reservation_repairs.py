@@ -19,8 +19,6 @@ from memqos.kubelet.config import (
     KubeletConfig,
     eviction_hard_or_default,
     eviction_hard_with_memory,
-    eviction_threshold_bytes,
-    reservation_bytes,
     unknown_reservations,
 )
 from memqos.kubelet.reservations import (
@@ -29,7 +27,9 @@ from memqos.kubelet.reservations import (
     allocatable_reservation,
     capacity_errors,
     listed_memory_bytes,
+    reservation_bytes,
 )
+from memqos.kubelet.thresholds import eviction_threshold_bytes
 
 
 #: The amount to propose if nothing suggests another. It is kubelet's default eviction threshold.

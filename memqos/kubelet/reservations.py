@@ -19,12 +19,8 @@ from memqos.base.quantity import (
     parse_exact_quantity,
 )
 from memqos.errors import QuantityError
-from memqos.kubelet.config import (
-    KubeletConfig,
-    MemoryReservation,
-    eviction_threshold_bytes,
-    unknown_reservations,
-)
+from memqos.kubelet.config import KubeletConfig, MemoryReservation, unknown_reservations
+from memqos.kubelet.thresholds import eviction_threshold_bytes
 from memqos.reporting.missing_inputs import MissingInput, MissingInputError
 
 
@@ -134,3 +130,17 @@ def capacity_errors(
             f"but the node has {format_bytes(capacity_bytes)}."
         )
     return problems
+
+
+def reservation_bytes(amounts: Mapping[str, str]) -> int:
+    """Return the memory in ``systemReserved`` or ``kubeReserved`` in bytes, or 0 if unset.
+
+    Raises:
+        InputError: The reservation is negative or not a quantity.
+    """
+    if "memory" not in amounts:
+        return 0
+    quantity = parse_exact_quantity(amounts["memory"])
+    if quantity.nanos < 0:
+        raise QuantityError(f"{amounts['memory']} is negative")
+    return quantity.value

@@ -8,13 +8,9 @@ from memqos.base.duration import parse_duration
 from memqos.base.quantity import nearest_quantity
 from memqos.base.wording import intended_name, sentence
 from memqos.errors import InputError
-from memqos.kubelet.config import (
-    EVICTION_SIGNALS,
-    KubeletConfig,
-    eviction_threshold_bytes,
-    parse_percentage,
-)
+from memqos.kubelet.config import EVICTION_SIGNALS, KubeletConfig
 from memqos.kubelet.reservation_entries import needs_binary_units
+from memqos.kubelet.thresholds import eviction_threshold_bytes, parse_percentage
 from memqos.kubelet.validation.rejections import REPORTS, describe_entries, reject
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules import kubelet as rules

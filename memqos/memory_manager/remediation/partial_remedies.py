@@ -11,7 +11,8 @@ from collections.abc import Mapping
 from attrs import evolve
 
 from memqos.base.quantity import Quantity, bytes_quantity, shortest_text
-from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
+from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig
+from memqos.kubelet.thresholds import eviction_threshold_bytes
 from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.memory_manager.checkpoint.cpu import is_cpu_checkpoint
 from memqos.memory_manager.checkpoint.loader import LoadFailure

@@ -10,11 +10,8 @@ from __future__ import annotations
 from memqos.base.distributions import BootService
 from memqos.base.quantity import bytes_quantity, format_bytes, format_compared
 from memqos.core.iomem import KernelImage, has_implausible_size
-from memqos.kubelet.config import (
-    KubeletConfig,
-    eviction_hard_with_memory,
-    eviction_threshold_bytes,
-)
+from memqos.kubelet.config import KubeletConfig, eviction_hard_with_memory
+from memqos.kubelet.thresholds import eviction_threshold_bytes
 from memqos.memory_manager.policy.config import Tolerance, ToleranceSource
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.remediation.rebaseline import unknown_field_refusal

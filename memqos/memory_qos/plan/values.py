@@ -24,8 +24,9 @@ from memqos.core.calculator import (
     memory_high,
     request_protection,
 )
-from memqos.kubelet.config import KubeletConfig, eviction_threshold_bytes, unknown_reservations
+from memqos.kubelet.config import KubeletConfig, unknown_reservations
 from memqos.kubelet.talos_hugepages import hugepage_bytes
+from memqos.kubelet.thresholds import eviction_threshold_bytes
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,

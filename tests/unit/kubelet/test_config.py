@@ -6,13 +6,9 @@ import attrs
 import pytest
 
 from memqos.errors import InputError
-from memqos.kubelet.config import (
-    KubeletConfig,
-    eviction_threshold_bytes,
-    parse_kubelet_config,
-    same_settings,
-)
+from memqos.kubelet.config import KubeletConfig, parse_kubelet_config, same_settings
 from memqos.kubelet.sources.files.loader import parse_kubelet
+from memqos.kubelet.thresholds import eviction_threshold_bytes
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from typing import Any, Final
 from memqos.base._util import parse_int
 from memqos.base.quantity import MAX_INT32, parse_exact_quantity
 from memqos.errors import InputError
-from memqos.kubelet.config import eviction_threshold_bytes
+from memqos.kubelet.thresholds import eviction_threshold_bytes
 
 
 #: Source: Go's ``strconv.ParseBool``.

@@ -13,7 +13,8 @@ from typing import NamedTuple
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.cgroup.values import MAX, parse_flat, parse_size
 from memqos.formats.meminfo import meminfo_bytes
-from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE, eviction_threshold_bytes
+from memqos.kubelet.config import ALLOCATABLE_AVAILABLE, MEMORY_AVAILABLE
+from memqos.kubelet.thresholds import eviction_threshold_bytes
 from memqos.memory_qos.audit.audited import AuditedNode
 from memqos.memory_qos.model import KUBEPODS
 
