@@ -19,11 +19,11 @@ from memqos_cli.options.common import (
     cgroup_root_option,
     kubelet_config_option,
     pass_source,
-    require_one_stdin,
     snapshot_options,
     validate_option,
     verbosity_options,
 )
+from memqos_cli.options.file_checks import require_one_stdin
 from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source

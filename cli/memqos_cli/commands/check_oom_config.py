@@ -10,7 +10,8 @@ from attrs import evolve
 from memqos.oom.config_check import expression_names
 from memqos.reporting.findings import Location
 from memqos.reporting.rules.oom import LINT
-from memqos_cli.options.common import refuse_unread_input, require_one_stdin, verbosity_options
+from memqos_cli.options.common import verbosity_options
+from memqos_cli.options.file_checks import refuse_unread_input, require_one_stdin
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.output import document

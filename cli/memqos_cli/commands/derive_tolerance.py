@@ -13,11 +13,11 @@ from memqos.memory_manager.reports.tolerance import ToleranceReport
 from memqos_cli.options.common import (
     explaining_argument,
     file_option,
-    require_one_stdin,
     root_option,
     snapshot_argument,
     verbosity_options,
 )
+from memqos_cli.options.file_checks import require_one_stdin
 from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.memory_manager.tolerance import tolerance_screen
 from memqos_cli.output.model import Output

@@ -23,11 +23,11 @@ from memqos_cli.options.common import (
     filenames_option,
     kubelet_version_option,
     pass_source,
-    require_one_stdin,
     rereadable_config_option,
     snapshot_options,
     verbosity_options,
 )
+from memqos_cli.options.file_checks import require_one_stdin
 from memqos_cli.options.pod_names import load_pods
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source

@@ -18,13 +18,8 @@ from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
 from memqos.triage.postmortem.parsing.long_pod_lists import without_quiet_pods
 from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills
 from memqos.triage.postmortem.report import FAILED_START, explain_text
-from memqos_cli.options.common import (
-    explaining_argument,
-    filenames_option,
-    refuse_unread_input,
-    require_one_stdin,
-    verbosity_options,
-)
+from memqos_cli.options.common import explaining_argument, filenames_option, verbosity_options
+from memqos_cli.options.file_checks import refuse_unread_input, require_one_stdin
 from memqos_cli.options.pod_names import load_pods
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.wrong_files import run_hint

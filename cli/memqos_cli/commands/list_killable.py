@@ -11,12 +11,8 @@ from memqos.adapters.oom.killable import add_locations, check_scan
 from memqos.adapters.source_map import SourceMap
 from memqos.oom.killable import KillablePods
 from memqos.reporting.rules.oom import KILLABLE, LINT
-from memqos_cli.options.common import (
-    pass_source,
-    refuse_unread_input,
-    require_one_stdin,
-    verbosity_options,
-)
+from memqos_cli.options.common import pass_source, verbosity_options
+from memqos_cli.options.file_checks import refuse_unread_input, require_one_stdin
 from memqos_cli.options.manifests import ManifestOptions, manifest_path_options
 from memqos_cli.options.oom import Policy, policy_options, talos_label
 from memqos_cli.options.report import ReportCommand, report_options

@@ -20,11 +20,10 @@ from memqos_cli.options.common import (
     cgroup_root_option,
     duration_option,
     live_root_option,
-    require_one_stdin,
-    require_rereadable,
     verbosity_options,
 )
 from memqos_cli.options.comparison import ComparisonOptions, comparison_options
+from memqos_cli.options.file_checks import require_one_stdin, require_rereadable
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.wrong_files import refuse_wrong_files
 from memqos_cli.output.advice import HINTS

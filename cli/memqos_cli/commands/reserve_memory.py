@@ -10,7 +10,8 @@ import click
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint.reservation import plan_node_reservation
 from memqos.memory_manager.policy.numa_admission import parse_requests
-from memqos_cli.options.common import kubelet_version_option, parsed_with, require_one_stdin
+from memqos_cli.options.common import kubelet_version_option, parsed_with
+from memqos_cli.options.file_checks import require_one_stdin
 from memqos_cli.options.kubelet import open_source, reservation_options
 from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.memory_manager.reservation import RESERVATION_HINTS, reservation_screen

@@ -13,12 +13,8 @@ from memqos.adapters.node.checkpoint.access import read_pod_names
 from memqos.adapters.node.kubelet.service.node_name import read_node_name
 from memqos.adapters.oom.reader import select_host_victim
 from memqos.oom.candidates import Guards
-from memqos_cli.options.common import (
-    cgroup_root_option,
-    require_one_stdin,
-    snapshot_options,
-    verbosity_options,
-)
+from memqos_cli.options.common import cgroup_root_option, snapshot_options, verbosity_options
+from memqos_cli.options.file_checks import require_one_stdin
 from memqos_cli.options.oom import (
     Policy,
     guard_options,

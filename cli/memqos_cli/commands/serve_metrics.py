@@ -13,7 +13,8 @@ import click
 from memqos.adapters.metrics_server import MetricsServer
 from memqos.adapters.process import SignalClock
 from memqos_cli.collectors import MetricsCache, NodeCollectors
-from memqos_cli.options.common import duration_option, require_rereadable, verbosity_options
+from memqos_cli.options.common import duration_option, verbosity_options
+from memqos_cli.options.file_checks import require_rereadable
 from memqos_cli.options.kubelet import CheckpointOptions, checkpoint_options
 from memqos_cli.options.listen import listen_option
 from memqos_cli.options.wrong_files import FileCommand

@@ -16,12 +16,8 @@ from memqos.adapters.node.snapshot.save import save_snapshot, write_archive
 from memqos.adapters.process import exit_on_signals
 from memqos.base.wording import counted
 from memqos.errors import HostIOError, InputError
-from memqos_cli.options.common import (
-    file_option,
-    require_one_stdin,
-    root_option,
-    verbosity_options,
-)
+from memqos_cli.options.common import file_option, root_option, verbosity_options
+from memqos_cli.options.file_checks import require_one_stdin
 from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.report import finish

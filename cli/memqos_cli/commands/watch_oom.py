@@ -19,12 +19,8 @@ from memqos.base.versions import DEFAULT_TALOS
 from memqos.oom.candidates import Guards
 from memqos.oom.handler import trigger_status
 from memqos_cli.exit_codes import BY_STATUS
-from memqos_cli.options.common import (
-    cgroup_root_option,
-    live_root_option,
-    require_distinct_files,
-    verbosity_options,
-)
+from memqos_cli.options.common import cgroup_root_option, live_root_option, verbosity_options
+from memqos_cli.options.file_checks import require_distinct_files
 from memqos_cli.options.oom import Policy, layout_options, policy_options, timed_guard_options
 from memqos_cli.options.watch import Destinations, destination_options
 from memqos_cli.options.wrong_files import FileCommand

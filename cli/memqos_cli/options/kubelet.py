@@ -26,10 +26,10 @@ from memqos_cli.options.common import (
     kubelet_config_option,
     kubelet_version_option,
     option_group,
-    require_one_stdin,
     root_option,
     verbosity_options,
 )
+from memqos_cli.options.file_checks import require_one_stdin
 from memqos_cli.output.terminal import note
 
 

@@ -17,7 +17,8 @@ from memqos.adapters.fs.inputs import read_input
 from memqos.adapters.node.cgroup.readings import is_snapshot
 from memqos.adapters.process import exit_on_signals
 from memqos_cli.main import COMMANDS, cli
-from memqos_cli.options.common import passed_parameters, require_one_stdin
+from memqos_cli.options.common import passed_parameters
+from memqos_cli.options.file_checks import require_one_stdin
 from memqos_cli.options.named_files import passed_paths
 from memqos_cli.options.plugin import (
     COMMAND_INPUTS,
