@@ -136,7 +136,7 @@ TRIGGER_FUNCTIONS: Final = {
 }
 
 
-def _environment(names: Mapping[str, Variable], *, legacy_cel: bool) -> Environment:
+def expression_environment(names: Mapping[str, Variable], *, legacy_cel: bool) -> Environment:
     """Declare what an expression may use. `names` is `TRIGGER_NAMES` or `RANKING_NAMES`."""
     is_trigger = names is TRIGGER_NAMES
     other_names = RANKING_NAMES if is_trigger else TRIGGER_NAMES
@@ -155,10 +155,6 @@ def _environment(names: Mapping[str, Variable], *, legacy_cel: bool) -> Environm
         },
         legacy_cel=legacy_cel,
     )
-
-
-#: The environment of a trigger on the newest Talos.
-TRIGGER: Final = _environment(TRIGGER_NAMES, legacy_cel=False)
 
 
 @frozen(kw_only=True)
@@ -194,13 +190,13 @@ def compile_trigger(text: str, *, legacy_cel: bool = False) -> CompiledExpressio
         text: An expression of type bool.
         legacy_cel: Match the behavior of cel-go versions older than 0.30.
     """
-    environment = _environment(TRIGGER_NAMES, legacy_cel=legacy_cel)
+    environment = expression_environment(TRIGGER_NAMES, legacy_cel=legacy_cel)
     return compile_expression(text, environment, BOOL)
 
 
 def compile_ranking(text: str, *, legacy_cel: bool = False) -> CompiledExpression:
     """Compile a ``cgroupRankingExpression``, of type double. See `compile_trigger`."""
-    environment = _environment(RANKING_NAMES, legacy_cel=legacy_cel)
+    environment = expression_environment(RANKING_NAMES, legacy_cel=legacy_cel)
     return compile_expression(text, environment, DOUBLE)
 
 

@@ -5,10 +5,11 @@ import re
 import pytest
 
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
-from memqos.core.expression import TRIGGER, compile_expression
+from memqos.core.expression import compile_expression
 from memqos.oom.config import parse_oom_config
 from memqos.oom.config_check import expression_names
 from memqos.oom.lint_variables import lint_variables
+from tests.support.cel_vectors import TRIGGER
 from tests.support.screens import PAGES, code_blocks
 
 

@@ -7,12 +7,20 @@ from typing import Any
 
 from memqos.cel.errors import CompileError, EvaluationError, UnsupportedError
 from memqos.cel.types import DOUBLE, DURATION
-from memqos.core.expression import CLASSES, TRIGGER, compile_ranking, compile_trigger
+from memqos.core.expression import (
+    CLASSES,
+    TRIGGER_NAMES,
+    compile_ranking,
+    compile_trigger,
+    expression_environment,
+)
 
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
 UNSUPPORTED = {"outcome": "unsupported"}
 NEVER_NS = 2**63 - 1
+#: The environment of a trigger on the newest Talos.
+TRIGGER = expression_environment(TRIGGER_NAMES, legacy_cel=False)
 
 
 def cases(name: str) -> list[dict[str, Any]]:

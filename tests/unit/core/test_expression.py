@@ -11,7 +11,6 @@ from memqos.core.expression import (
     NEVER_NS,
     RANKING_NAMES,
     SIZE_FILES,
-    TRIGGER,
     TRIGGER_NAMES,
     _trigger_names,
     compile_expression,
@@ -20,6 +19,7 @@ from memqos.core.expression import (
     multiply_qos_vectors,
 )
 from memqos.core.policy import DEFAULT_TRIGGER
+from tests.support.cel_vectors import TRIGGER
 
 
 def test_default_trigger_splits_into_three_clauses() -> None:
