@@ -12,8 +12,7 @@ from typing import Any
 
 from attrs import frozen
 
-from memqos.reporting.findings import Rule
-from memqos.reporting.rules import RuleGroup
+from memqos.reporting.rules import Rule, RuleGroup
 from memqos.reporting.rules.catalog import RULE_GROUPS, RULES
 
 

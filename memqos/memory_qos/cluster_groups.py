@@ -14,7 +14,8 @@ from memqos.manifests.workload import Workload
 from memqos.memory_qos.cluster_results import FindingGroup, NodeStatus
 from memqos.memory_qos.plan.usage_checks import raise_factor
 from memqos.reporting.advice import edited_fields
-from memqos.reporting.findings import Finding, Note, Severity, group_notes
+from memqos.reporting.findings import Finding, Note, group_notes
+from memqos.reporting.rules import Severity
 
 
 _FACTOR: Final = "memoryThrottlingFactor"

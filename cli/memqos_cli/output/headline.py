@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
+from memqos.base.wording import sentence
 from memqos.manifests.owners import workload_name
-from memqos.reporting.findings import Finding, Report, Severity, Status, object_path, without_kind
+from memqos.reporting.findings import Finding, Report, Status, object_path, without_kind
+from memqos.reporting.rules import Severity
 from memqos_cli.output.model import Screen
-from memqos_cli.output.screen import sentence
 from memqos_cli.output.shown_advice import main_problem
 from memqos_cli.output.terminal import WIDTH, printable
 

@@ -9,8 +9,9 @@ from time import time as now
 from attrs import Factory, evolve, frozen
 
 from memqos.errors import HostIOError
-from memqos.reporting.findings import Finding, Note, Report, Severity
+from memqos.reporting.findings import Finding, Note, Report
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.rules import Severity
 
 
 CI_FORMATS = ("junit", "sarif", "github")

@@ -6,9 +6,10 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import TypeVar
 
-from memqos.base.wording import counted
-from memqos.reporting.findings import Finding, Severity, without_kind
-from memqos_cli.output.screen import paragraph, sections, sentence
+from memqos.base.wording import counted, sentence
+from memqos.reporting.findings import Finding, without_kind
+from memqos.reporting.rules import Severity
+from memqos_cli.output.screen import paragraph, sections
 
 
 #: The most rows that a table of pods or nodes has without -v.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from memqos.base.wording import sentence as sentence  # noqa: PLC0414 - part of the layout
 from memqos_cli.output.terminal import color, fill, printable
 
 

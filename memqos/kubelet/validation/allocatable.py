@@ -15,7 +15,8 @@ from memqos.kubelet.reservation_entries import (
 )
 from memqos.kubelet.validation.choices import ENFORCE_KEYS
 from memqos.kubelet.validation.rejections import confirm_rejections, describe_entries, reject
-from memqos.reporting.findings import Finding, Rule
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Rule
 from memqos.reporting.rules import kubelet as rules
 
 

@@ -10,7 +10,8 @@ from memqos.cgroup.paths import parent_of
 from memqos.memory_qos.audit.result import Audit, AuditedContainer
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.updates import When
-from memqos.reporting.findings import Finding, Severity, expand_findings
+from memqos.reporting.findings import Finding, expand_findings
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 
 

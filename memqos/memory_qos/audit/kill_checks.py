@@ -17,7 +17,8 @@ from memqos.cgroup.values import parse_flat
 from memqos.memory_qos.audit.event_advice import kernel_log_advice
 from memqos.memory_qos.hierarchy import Identity, identify
 from memqos.memory_qos.model import KUBEPODS
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.postmortem import OUTSIDE_POD
 

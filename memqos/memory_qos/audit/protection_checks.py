@@ -20,8 +20,9 @@ from memqos.memory_qos.plan.pod_edits import resize, rollout_past
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.memory_qos.rollout import unless_request_is_lowered
 from memqos.reporting.advice import Advice, fix, no_action, with_changes
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
 from memqos.reporting.resize import LOWER_REQUEST, UnitChange
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 
 

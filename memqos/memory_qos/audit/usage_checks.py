@@ -29,7 +29,8 @@ from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.reached_limit import ReachedLimit
 from memqos.memory_qos.sizing import double_limit
 from memqos.reporting.advice import Advice, only_if
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Severity
 
 
 # A cgroup thrashes if it has read back this multiple of its limit. Streaming reads nothing twice.

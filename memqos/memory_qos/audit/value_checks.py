@@ -33,7 +33,8 @@ from memqos.memory_qos.plan.usage import cgroup_usage
 from memqos.memory_qos.plan.values import page_floor
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.reporting.advice import Advice, Command, Step, fix, workaround
-from memqos.reporting.findings import Evidence, Finding, Rule, Severity
+from memqos.reporting.findings import Evidence, Finding
+from memqos.reporting.rules import Rule, Severity
 from memqos.reporting.rules import memory_qos as rules
 
 

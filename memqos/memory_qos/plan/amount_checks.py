@@ -21,7 +21,8 @@ from memqos.manifests.workload import Workload
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.block_checks import check_blocks, without_rejected_edit
 from memqos.memory_qos.plan.block_merger import FindingMerger
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules.manifests import UNKNOWN_RESOURCES_FIELD
 
 

@@ -21,7 +21,8 @@ from memqos.memory_qos.plan.checks import checked_plan
 from memqos.memory_qos.plan.side_effects import new_findings_caution
 from memqos.memory_qos.plan.what_if import keep_new_setting
 from memqos.reporting.advice import KUBELET_CONFIGURATION, NODE, Edit
-from memqos.reporting.findings import Finding, Rule
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Rule
 from memqos.reporting.rules import kubelet as kubelet_rules
 from memqos.reporting.rules import memory_qos as rules
 

@@ -17,7 +17,8 @@ from memqos.manifests.pod import (
 )
 from memqos.memory_qos.advice import pod_command
 from memqos.reporting.advice import Advice, Step, fix, no_action
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 
 

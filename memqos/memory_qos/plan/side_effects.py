@@ -17,7 +17,8 @@ from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.pod_edits import apply_edit, intended_edit
 from memqos.memory_qos.plan.values import plan_files
 from memqos.reporting.advice import Advice
-from memqos.reporting.findings import Report, Rule
+from memqos.reporting.findings import Report
+from memqos.reporting.rules import Rule
 
 
 #: Side effects under one plan, by the pod before and after an edit.

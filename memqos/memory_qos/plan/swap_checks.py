@@ -15,7 +15,8 @@ from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.values import plan_files
 from memqos.memory_qos.swap import explicit_swap_limit
 from memqos.reporting.advice import no_action
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 
 

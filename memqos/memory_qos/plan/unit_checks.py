@@ -25,8 +25,9 @@ from memqos.manifests.pod import Container, Pod, to_bytes
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pod_edits import container_ref, resize
 from memqos.reporting.advice import Advice, fix
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
 from memqos.reporting.resize import Move, ResizeChange
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 
 

@@ -17,8 +17,9 @@ from memqos.manifests.owners import workload_name
 from memqos.manifests.replicas import Workloads
 from memqos.memory_qos.plan.pod_edits import intended_edit
 from memqos.reporting.advice import Advice, fix
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
 from memqos.reporting.resize import MemoryField, new_sizes
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.triage.doctor.urgency import SHORTAGE_RULES, urgency
 

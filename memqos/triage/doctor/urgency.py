@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from enum import IntEnum
 
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.memory_manager import STAYS_DOWN
 

@@ -15,7 +15,7 @@ from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.remediation.remedy import Action
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.handler import CycleOutcome
-from memqos.reporting.findings import Rule
+from memqos.reporting.rules import Rule
 from memqos.reporting.rules.catalog import RULE_GROUPS, RULES
 from memqos.reporting.rules.kubelet import REJECTED
 from memqos.reporting.rules.memory_qos import PLAN

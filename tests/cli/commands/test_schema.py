@@ -18,7 +18,7 @@ from memqos.memory_manager.policy.config import ToleranceSource
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_qos.audit.events import CgroupState
 from memqos.memory_qos.updates import When
-from memqos.reporting.findings import Severity
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules.catalog import RULES
 from tests.support.program import memqos
 

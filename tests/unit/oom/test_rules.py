@@ -14,7 +14,8 @@ from memqos.oom.config_check import check_config
 from memqos.oom.killable import check_killable
 from memqos.oom.recording import replay
 from memqos.oom.talos_versions import FIXED_1_12, FIXED_1_13
-from memqos.reporting.findings import Finding, Rule, Severity
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Rule, Severity
 from memqos.reporting.rules import oom as rules
 
 

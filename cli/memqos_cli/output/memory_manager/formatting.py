@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from memqos.base.wording import sentence
 from memqos.memory_manager.policy.config import DriftAssumption
 from memqos.reporting.findings import Finding
-from memqos_cli.output.screen import sentence
 
 
 def assumption_text(assumption: DriftAssumption | None) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from memqos.adapters.node.checkpoint.reader import NodeInputs
-from memqos.base.wording import counted
+from memqos.base.wording import counted, sentence
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.reports.rebaseline import CheckpointRebaseline, WriteResult
 from memqos.memory_manager.startup.drift_cause import explain_drift
@@ -13,7 +13,7 @@ from memqos_cli.output.memory_manager.checkpoint import drift_table, first_start
 from memqos_cli.output.memory_manager.formatting import describe_finding
 from memqos_cli.output.memory_manager.tolerance import tolerance_text
 from memqos_cli.output.model import Screen
-from memqos_cli.output.screen import labeled, paragraph, sections, sentence
+from memqos_cli.output.screen import labeled, paragraph, sections
 from memqos_cli.output.terminal import table
 
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from attrs import evolve
 
 from memqos.base.quantity import format_bytes, format_size
-from memqos.base.wording import counted
+from memqos.base.wording import counted, sentence
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
 from memqos.memory_manager.remediation.reserved_memory import Reservation
@@ -20,7 +20,7 @@ from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
 from memqos_cli.output.advice import HINTS, advice_text, explanation_text, steps_text
 from memqos_cli.output.memory_manager.allocation import admission_text
 from memqos_cli.output.model import Screen
-from memqos_cli.output.screen import paragraph, sections, sentence
+from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import escape, table
 
 

@@ -16,8 +16,9 @@ from memqos.base._util import parse_int
 from memqos.base.qos import QOSClass
 from memqos.memory_qos.model import Plan, PlanChange, PlannedCgroup
 from memqos.memory_qos.updates import When, describe_event
-from memqos.reporting.findings import Severity, without_kind
+from memqos.reporting.findings import without_kind
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.rules import Severity
 from memqos_cli.output.memory_qos.labels import value_cell
 from memqos_cli.output.replicas import MAX_ROWS, group_by, group_name, omitted_rows_text
 from memqos_cli.output.screen import paragraph, sections

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from memqos.base.wording import sentence
 from memqos.oom.config import single_expression_note
 from memqos.oom.config_check import ConfigCheck
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.oom import KILLS_LIMITED, TRIGGER_CONSTANT
 from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import assumed_talos
-from memqos_cli.output.screen import sentence
 
 
 _ABSENT = "There is no OOMConfig, so Talos' defaults apply."

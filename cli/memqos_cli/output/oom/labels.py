@@ -6,12 +6,13 @@ from collections.abc import Iterable, Mapping
 
 from memqos.base.quantity import format_bytes
 from memqos.base.versions import assumed_talos_version
+from memqos.base.wording import sentence
 from memqos.cgroup.paths import MOUNT, pod_uid
 from memqos.core import OOMClass
 from memqos.manifests.owners import workload_name
 from memqos.reporting.findings import Note
 from memqos_cli.output.advice import note_text
-from memqos_cli.output.screen import paragraph, sentence
+from memqos_cli.output.screen import paragraph
 
 
 _SHORT_UID_LENGTH = 13

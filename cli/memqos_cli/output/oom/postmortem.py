@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from memqos.base._util import parse_int
 from memqos.base.quantity import format_bytes
-from memqos.base.wording import counted, join_words
+from memqos.base.wording import counted, join_words, sentence
 from memqos.reporting.findings import Finding
 from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.rules import postmortem as rules
@@ -29,7 +29,7 @@ from memqos.triage.postmortem.summaries import describe_outcome, victim_name
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.oom.postmortem_causes import cause_texts, event_text, further_causes
 from memqos_cli.output.oom.postmortem_talos import bursts_text, victim_label
-from memqos_cli.output.screen import sections, sentence
+from memqos_cli.output.screen import sections
 from memqos_cli.output.terminal import table
 
 

@@ -10,7 +10,8 @@ from __future__ import annotations
 
 from memqos.base.quantity import format_bytes
 from memqos.reporting.advice import Advice
-from memqos.reporting.findings import Finding, Rule
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Rule
 from memqos.reporting.rules import postmortem as rules
 from memqos.triage.postmortem.causes.accounting import Consumer
 from memqos.triage.postmortem.causes.estimates import (

@@ -10,7 +10,8 @@ from attrs import evolve
 
 from memqos.base.quantity import format_bytes
 from memqos.reporting.advice import Advice
-from memqos.reporting.findings import Evidence, Finding, Rule
+from memqos.reporting.findings import Evidence, Finding
+from memqos.reporting.rules import Rule
 from memqos.triage.postmortem.causes.incident import Incident, diagnosis
 from memqos.triage.postmortem.events import KillCause
 

@@ -9,7 +9,8 @@ import pytest
 
 from memqos.memory_qos.advice import pod_command
 from memqos.reporting.advice import no_action
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 from tests.support.audit_command import pod_list
 from tests.support.examples import EXAMPLES

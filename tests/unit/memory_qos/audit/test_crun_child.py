@@ -5,7 +5,8 @@ import pytest
 from memqos.cgroup.paths import MOUNT, container_scope
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import CgroupState, EventDelta, Window, join_crun_deltas
-from memqos.reporting.findings import Finding, Severity
+from memqos.reporting.findings import Finding
+from memqos.reporting.rules import Severity
 from tests.support.audit_trees import (
     BURSTABLE,
     BURSTABLE_POD,

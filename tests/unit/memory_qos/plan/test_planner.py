@@ -13,7 +13,7 @@ from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos.plan.comparison import compare_plans
 from memqos.memory_qos.plan.pipeline import plan_cgroups
 from memqos.memory_qos.plan.planner import draft_plan
-from memqos.reporting.findings import Severity
+from memqos.reporting.rules import Severity
 from memqos.reporting.rules.memory_qos import PLAN
 from tests.support.plans import (
     CASES,

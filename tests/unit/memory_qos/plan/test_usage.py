@@ -18,7 +18,7 @@ from memqos.memory_qos.plan.comparison import compare_plans
 from memqos.memory_qos.plan.usage import NodeUsage, Usage, parse_summary, usage_from_cgroups
 from memqos.memory_qos.plan.usage_checks import preview_usage
 from memqos.reporting.advice import edited_fields
-from memqos.reporting.findings import Severity
+from memqos.reporting.rules import Severity
 from tests.support.cluster import node_object, pod_object
 from tests.support.plans import (
     FACTOR,

@@ -11,7 +11,7 @@ from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.comparison import compare_plans
 from memqos.memory_qos.plan.pipeline import plan_cgroups
-from memqos.reporting.findings import Severity
+from memqos.reporting.rules import Severity
 
 
 FACTOR = {"memoryThrottlingFactor": 0.9}
