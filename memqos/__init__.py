@@ -78,8 +78,9 @@ if TYPE_CHECKING:
         Edit,
         Step,
     )
-    from memqos.reporting.findings import Evidence, Finding, Location, Note, Report, Status
+    from memqos.reporting.findings import Evidence, Finding, Location, Note
     from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+    from memqos.reporting.report import Report, Status
     from memqos.reporting.rules import Severity
     from memqos.triage.doctor.diagnosis import NodeDiagnosis
     from memqos.triage.explain import explain_oom
@@ -218,8 +219,9 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "oom.selection": "VictimSelection",
             "reporting.advice": "Advice AdviceType Command Edit KERNEL_COMMAND_LINE "
             "KUBELET_CONFIGURATION NODE Step",
-            "reporting.findings": "Evidence Finding Location Note Report Status",
+            "reporting.findings": "Evidence Finding Location Note",
             "reporting.missing_inputs": "MissingInput SkippedCheck",
+            "reporting.report": "Report Status",
             "reporting.rules": "Severity",
             "triage.doctor.diagnosis": "NodeDiagnosis",
             "triage.explain": "explain_oom",

@@ -33,7 +33,7 @@ from memqos.manifests.stated_facts import check_kernel, parse_capacity, parse_pa
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.what_if import WhatIf
-from memqos.reporting.findings import Report, Status
+from memqos.reporting.report import Report, Status
 from memqos.reporting.suppressions import Suppressions
 
 

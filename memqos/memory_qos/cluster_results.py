@@ -11,7 +11,8 @@ from attrs import field, frozen
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.model import BehaviorChange, UsagePreview
 from memqos.memory_qos.updates import When
-from memqos.reporting.findings import Finding, Report
+from memqos.reporting.findings import Finding
+from memqos.reporting.report import Report
 from memqos.reporting.serialize import document, pick
 
 

@@ -21,7 +21,8 @@ from memqos.core.expression import (
 from memqos.errors import InputError
 from memqos.oom.config import ConfigError, OOMConfig, UnsupportedExpressionError, parse_oom_config
 from memqos.oom.lint import lint_config
-from memqos.reporting.findings import Finding, Location, Report
+from memqos.reporting.findings import Finding, Location
+from memqos.reporting.report import Report
 from memqos.reporting.serialize import document
 
 

@@ -20,7 +20,8 @@ from memqos.oom.config import OOMConfig
 from memqos.oom.layout import Layout, Members, children, detect_layout, expand_selectors
 from memqos.oom.talos_versions import is_default_without_root_pressure
 from memqos.oom.variables import CollectError, Variables, derivative_baseline, is_psi_missing
-from memqos.reporting.findings import Note, Status
+from memqos.reporting.findings import Note
+from memqos.reporting.report import Status
 
 
 class CycleOutcome(StrEnum):

@@ -18,8 +18,9 @@ from memqos.oom.handler import Cycle, CycleOutcome, explain_trigger
 from memqos.oom.lint_variables import lint_variables
 from memqos.oom.recording import ReplayedSample
 from memqos.oom.replay_summary import ReplaySummary, summarize
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Report
 from memqos.reporting.serialize import document, pick
 
 

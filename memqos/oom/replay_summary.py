@@ -13,8 +13,9 @@ from memqos.errors import InputError
 from memqos.oom.handler import CycleOutcome
 from memqos.oom.recording import ReplayedSample
 from memqos.oom.variables import needs_psi
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Report
 
 
 #: The warning for a kernel that has PSI disabled.

@@ -11,7 +11,8 @@ from memqos.core.victim import ScoredCandidate, Selection
 from memqos.oom.config import OOMConfig, ranking_notes
 from memqos.oom.config_fields import RANKING_FIELD
 from memqos.oom.lint_variables import lint_variables
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
+from memqos.reporting.report import Report
 from memqos.reporting.serialize import document, pick
 
 

@@ -14,8 +14,9 @@ from attrs import evolve
 from memqos.base.wording import format_names, join_words
 from memqos.manifests.gitops import DEPLOYERS, DeployedSource
 from memqos.oom.killable import KillablePod, KillablePods
-from memqos.reporting.findings import Note, Report, object_path
+from memqos.reporting.findings import Note, object_path
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Report
 
 
 # The pods of shop/db have names such as db-0, so its exact name matches nothing in a pod list.

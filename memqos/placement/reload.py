@@ -13,7 +13,7 @@ from memqos.placement.places import PlacedEdit
 from memqos.placement.repeated_flags import files_of_repeated_flags
 from memqos.placement.site import Site
 from memqos.reporting.advice import Command, Step
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 
 
 _ON_THE_NODE = Step("Once the node has this change, run 'systemctl daemon-reload' there.")

@@ -14,7 +14,8 @@ from memqos.placement.settings import place_alternative, place_mistake, place_se
 from memqos.placement.site import Site
 from memqos.placement.undo import place_undo
 from memqos.reporting.advice import Advice, ReservationChange, edited_fields
-from memqos.reporting.findings import Finding, Report
+from memqos.reporting.findings import Finding
+from memqos.reporting.report import Report
 from memqos.reporting.rules.kubelet import GATE_INVALID
 
 

@@ -1,1 +1,1 @@
-"""What a check returns. Start with `findings` and `advice`. `rules` declares every code."""
+"""What a check returns. Start with `report`, `findings` and `advice`. `rules` has every code."""

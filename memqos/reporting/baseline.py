@@ -8,7 +8,8 @@ from typing import Any, NamedTuple
 
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.reporting.findings import Finding, Report, expand_findings, object_path
+from memqos.reporting.findings import Finding, expand_findings, object_path
+from memqos.reporting.report import Report
 from memqos.reporting.rules import LEVELS, Severity
 from memqos.reporting.rules.manifests import (
     INVALID_WORKLOAD,

@@ -17,8 +17,9 @@ from memqos.memory_qos.audit.result import Audit
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.placement.site import Site
 from memqos.placement.steps import place
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput, MissingInputError
+from memqos.reporting.report import Report
 from memqos.reporting.rules.memory_qos import CODES
 from memqos.reporting.suppressions import Suppressions, suppress_for_pods
 

@@ -12,7 +12,7 @@ from memqos.adapters.node.kernel_log import KMSG, read_kernel_log
 from memqos.errors import FileKind, InputError
 from memqos.formats.long_logs import ShortLog, shorten_log
 from memqos.placement.site import site_of
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 from memqos.reporting.rules.postmortem import CAUSES
 from memqos.triage.postmortem.causes.incident import UNKNOWN_NODE, KnownNode
 from memqos.triage.postmortem.parsing.long_pod_lists import without_quiet_pods

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from memqos.adapters.errors import describe_error
 from memqos.errors import MemqosError
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 from memqos.reporting.rules import RuleGroup, Severity
 from memqos.reporting.serialize import document
 from memqos_cli.options.common import VERBOSE, Command, option_group, output_option

@@ -17,7 +17,7 @@ from memqos.adapters.suppressions import read_suppressions
 from memqos.base.wording import counted
 from memqos.errors import InputError
 from memqos.reporting.baseline import baseline_document, parse_baseline
-from memqos.reporting.findings import Report, Result, Status
+from memqos.reporting.report import Report, Result, Status
 from memqos.reporting.serialize import API_VERSION
 from memqos.reporting.suppressions import Suppressions
 from memqos_cli.options.common import option_group

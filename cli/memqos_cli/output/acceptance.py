@@ -10,7 +10,7 @@ import shlex
 from typing import NamedTuple
 
 from memqos.reporting.advice import Advice, AdviceType, Command, Step
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 from memqos_cli.output.advice import steps_text
 from memqos_cli.output.screen import paragraph
 

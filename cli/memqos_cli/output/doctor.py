@@ -11,8 +11,9 @@ from attrs import evolve
 from memqos.cgroup.paths import parent_of
 from memqos.manifests.pod import Pod, workloads_by_pod
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.reporting.findings import Finding, Status
+from memqos.reporting.findings import Finding
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Status
 from memqos.triage.doctor.areas import Area
 from memqos.triage.doctor.diagnosis import NodeDiagnosis
 from memqos_cli.output.advice import HINTS

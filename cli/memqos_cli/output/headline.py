@@ -6,7 +6,8 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from memqos.base.wording import sentence
 from memqos.manifests.owners import workload_name
-from memqos.reporting.findings import Finding, Report, Status, object_path, without_kind
+from memqos.reporting.findings import Finding, object_path, without_kind
+from memqos.reporting.report import Report, Status
 from memqos.reporting.rules import Severity
 from memqos_cli.output.model import Screen
 from memqos_cli.output.shown_advice import main_problem

@@ -9,8 +9,9 @@ from time import time as now
 from attrs import Factory, evolve, frozen
 
 from memqos.errors import HostIOError
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 
 

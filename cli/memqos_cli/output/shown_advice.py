@@ -13,7 +13,8 @@ from collections.abc import Collection
 from attrs import evolve
 
 from memqos.reporting.advice import Advice
-from memqos.reporting.findings import Finding, Report
+from memqos.reporting.findings import Finding
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules.manifests import NOT_CHECKED, NOT_RENDERED
 from memqos_cli.output.advice import without_repeats

@@ -21,7 +21,8 @@ from memqos.manifests.node import NodeFacts, parse_node
 from memqos.memory_qos.cluster import cluster_status
 from memqos.memory_qos.cluster_results import Proposal
 from memqos.memory_qos.plan.usage import NodeUsage, parse_summary
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
+from memqos.reporting.report import Report
 from memqos.reporting.rules.kubelet import REJECTED
 from memqos.reporting.rules.memory_qos import PLAN
 from memqos_cli.options.common import (

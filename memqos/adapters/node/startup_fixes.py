@@ -11,7 +11,8 @@ from memqos.errors import MemqosError
 from memqos.kubelet.validation.next_start import explain_failures
 from memqos.kubelet.validation.rejections import needs_startup_fix
 from memqos.reporting.advice import Advice
-from memqos.reporting.findings import Finding, Report, expand_findings
+from memqos.reporting.findings import Finding, expand_findings
+from memqos.reporting.report import Report
 
 
 def complete_fixes(

@@ -25,7 +25,8 @@ from memqos.oom.config import OOMConfig
 from memqos.oom.config_check import ConfigCheck
 from memqos.oom.killable import KillablePods, check_killable
 from memqos.oom.unseen_pods import with_doubts
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
+from memqos.reporting.report import Report
 
 
 def check_scan(scan: Scan, config: OOMConfig, *, protected: Collection[str]) -> KillablePods:

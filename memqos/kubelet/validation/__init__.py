@@ -32,8 +32,9 @@ from memqos.kubelet.validation.memory_manager import reserved_memory_errors
 from memqos.kubelet.validation.rejections import confirm_rejections
 from memqos.kubelet.validation.talos import talos_warnings
 from memqos.kubelet.validation.topology import topology_errors
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules.kubelet import CONFIG_DIR_MISSING, UNKNOWN_KUBELET_FIELD
 

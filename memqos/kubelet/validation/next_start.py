@@ -29,8 +29,9 @@ from memqos.kubelet.validation.rejections import CPU_CHECKPOINT
 from memqos.kubelet.validation.reload import RELOAD, RELOAD_CAUTION
 from memqos.kubelet.validation.unit_mistakes import after_unit_fix, mistakes_in, unit_mistakes
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Location, Note, Report
+from memqos.reporting.findings import Finding, Location, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.rules.memory_manager import FLAG_EDITED
 
 

@@ -24,7 +24,8 @@ from memqos.kubelet.validation.rejections import confirm_rejections, placeholder
 from memqos.kubelet.validation.topology import numa_limit_error
 from memqos.kubelet.validation.totals import total_errors
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Edit, Step, edited_fields, fix
-from memqos.reporting.findings import Finding, Report
+from memqos.reporting.findings import Finding
+from memqos.reporting.report import Report
 
 
 #: How often to check a configuration again, because correcting one error can reveal another.

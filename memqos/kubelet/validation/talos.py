@@ -21,7 +21,8 @@ from memqos.kubelet.sources.settings.field_types import LIST, struct_fields
 from memqos.kubelet.sources.settings.fragment import CONFIGZ_COMMAND, KIND
 from memqos.kubelet.validation.policy_options import OPTIONS_FIELD
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules.kubelet import CONFIG_UNDECODABLE, UNKNOWN_KUBELET_FIELD
 

@@ -12,8 +12,9 @@ from memqos.errors import MemqosError, redact_urls
 from memqos.manifests.releases.model import Declaration, RemoteChart
 from memqos.manifests.rendering import DOWNLOAD_CHARTS, Cause, RenderError, ToolError
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Location, Note, Report
+from memqos.reporting.findings import Finding, Location, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.rules.manifests import NOT_RENDERED
 
 

@@ -32,8 +32,9 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailur
 from memqos.memory_manager.policy.machine import Hugepages, Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import MEMORY, MachineState, memory_map
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput, MissingInputError
+from memqos.reporting.report import Report
 
 
 class DriftAssumption(StrEnum):

@@ -44,8 +44,8 @@ from memqos.memory_manager.remediation.undo import with_undo_first
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.reading import has_numa_sizes
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Edit, Step, fix
-from memqos.reporting.findings import Report
 from memqos.reporting.missing_inputs import MissingInput, MissingInputError, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.serialize import document, pick
 
 

@@ -38,8 +38,9 @@ from memqos.memory_manager.startup.inputs import (
 from memqos.memory_manager.startup.reading import has_numa_sizes
 from memqos.memory_manager.startup.validate import evaluate
 from memqos.reporting.advice import Advice, fix
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.rules import memory_manager as rules
 from memqos.reporting.rules.kubelet import GATE_INVALID
 

@@ -11,7 +11,8 @@ from memqos.base.wording import sentence
 from memqos.memory_manager.remediation.rebaseline import RebaselineResult
 from memqos.memory_manager.reports.results import CheckpointValidation, validation_fields
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_manager as rules
 from memqos.reporting.serialize import document, pick

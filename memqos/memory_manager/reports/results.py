@@ -20,7 +20,8 @@ from memqos.memory_manager.remediation.remedy import Remedy
 from memqos.memory_manager.startup.assumed_version import proposed_gate_uncertainty
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import OtherMachineError
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
+from memqos.reporting.report import Report
 from memqos.reporting.serialize import document, pick
 
 

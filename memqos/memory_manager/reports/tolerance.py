@@ -8,7 +8,8 @@ from typing import Any
 from attrs import frozen
 
 from memqos.core.iomem import KernelImage, why_size_is_unknown
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
+from memqos.reporting.report import Report
 from memqos.reporting.rules import memory_manager as rules
 from memqos.reporting.serialize import document, pick
 

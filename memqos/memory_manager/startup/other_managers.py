@@ -43,8 +43,9 @@ from memqos.kubelet.validation.review import cpu_errors
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
 from memqos.memory_manager.checkpoint.cpu import CPUState, is_first_format, parse_cpu_state
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.rules.kubelet import CGROUP_V1_REFUSED, NUMA_NODE_LIMIT, SWAP_REFUSED
 from memqos.reporting.rules.memory_manager import CPU_MANAGER_STATE
 

@@ -41,8 +41,9 @@ from memqos.memory_qos.inputs import PodsInput, pods_to_audit
 from memqos.memory_qos.protection import effective_protection
 from memqos.placement.site import site_of, with_distribution
 from memqos.placement.steps import place
-from memqos.reporting.findings import Report, expand_findings
+from memqos.reporting.findings import expand_findings
 from memqos.reporting.missing_inputs import MissingInput, MissingInputError
+from memqos.reporting.report import Report
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.suppressions import suppress_for_pods
 

@@ -48,8 +48,9 @@ from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.assumed_version import soften_uncertain_refusal
 from memqos.memory_qos.plan.checks import skipped_for_allocatable
 from memqos.memory_qos.plan.resize_checks import resize_findings
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 

@@ -14,8 +14,9 @@ from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.memory_qos.audit.audited import AuditedCgroup, AuditedNode
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Report
+from memqos.reporting.findings import Finding
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 

@@ -20,7 +20,7 @@ from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.protection import EffectiveProtection
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 from memqos.reporting.serialize import document, pick
 
 

@@ -24,7 +24,8 @@ from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.model import Plan
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Note, Report, expand_findings
+from memqos.reporting.findings import Finding, Note, expand_findings
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 

@@ -28,8 +28,9 @@ from memqos.memory_qos.hierarchy import (
 )
 from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.plan.checks import validate_and_calculate
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 
 
 OTHER_PODS = Note("none of the listed pods has a cgroup here, so pass the pods of this node")

@@ -24,7 +24,8 @@ from memqos.memory_qos.canary.measurement import Measurement, measure_workloads
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 from memqos.placement.site import site_of
 from memqos.placement.steps import place
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
+from memqos.reporting.report import Report
 from memqos.reporting.serialize import document, pick
 
 

@@ -18,8 +18,8 @@ from memqos.kubelet.validation import assume_version, uncertain_refusal, validat
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.checks import validate_and_calculate
-from memqos.reporting.findings import Report
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 
 
 def resolve_settings(config: KubeletConfig, minor_version: int | None) -> MemoryQOSConfig:

@@ -17,7 +17,8 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.diff import stale_findings
 from memqos.memory_qos.plan.swap_checks import stall_findings
-from memqos.reporting.findings import Evidence, Finding, Report
+from memqos.reporting.findings import Evidence, Finding
+from memqos.reporting.report import Report
 from memqos.reporting.rules.memory_qos import STALE_PROTECTION
 
 

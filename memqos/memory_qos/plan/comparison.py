@@ -27,8 +27,9 @@ from memqos.memory_qos.plan.diff import (
 from memqos.memory_qos.plan.node_checks import swap_rejection
 from memqos.memory_qos.plan.planner import HIGH_ESTIMATED
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import kubelet as kubelet_rules
 from memqos.reporting.rules.manifests import NOT_CHECKED

@@ -20,7 +20,8 @@ from memqos.manifests.node import NodeFacts
 from memqos.manifests.unknown_input import KubeletObject
 from memqos.memory_qos.plan.planner import draft_plan
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Location, Report
+from memqos.reporting.findings import Finding, Location
+from memqos.reporting.report import Report
 from memqos.reporting.rules.manifests import NOT_CHECKED
 from memqos.reporting.rules.memory_qos import INVALID_KUBELET_CONFIG
 

@@ -18,7 +18,8 @@ from memqos.manifests.node import NodeFacts, largest_first
 from memqos.manifests.pod import Pod, node_terms
 from memqos.manifests.workload import Workload
 from memqos.memory_qos.model import Plan
-from memqos.reporting.findings import Finding, Note, Report, expand_findings
+from memqos.reporting.findings import Finding, Note, expand_findings
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 

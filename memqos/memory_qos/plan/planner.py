@@ -28,8 +28,9 @@ from memqos.memory_qos.plan.assumed_version import resolve_settings
 from memqos.memory_qos.plan.checks import checked_plan
 from memqos.memory_qos.plan.config_findings import complete_config_finding
 from memqos.placement.site import assume_driver, with_distribution
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 
 

@@ -17,7 +17,7 @@ from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.pod_edits import apply_edit, intended_edit
 from memqos.memory_qos.plan.values import plan_files
 from memqos.reporting.advice import Advice
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Rule
 
 

@@ -20,8 +20,9 @@ from memqos.manifests.rendering import PIPE_TO_PLAN
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted
 from memqos.manifests.workload import Workload
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Location, Note, Report, object_path
+from memqos.reporting.findings import Finding, Location, Note, object_path
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.rules.manifests import NOT_CHECKED
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 

@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING
 from attrs import evolve, field, frozen
 
 from memqos.base._util import StrEnum
-from memqos.reporting.findings import Finding, Note, Report, expand_findings
+from memqos.reporting.findings import Finding, Note, expand_findings
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Rule, Severity
 
 

@@ -19,7 +19,8 @@ from memqos.cgroup.paths import find_pod, parent_of
 from memqos.memory_qos.audit.event_advice import asks_for_kernel_log
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.reporting.advice import Advice
-from memqos.reporting.findings import Finding, Report, Status, expand_findings
+from memqos.reporting.findings import Finding, expand_findings
+from memqos.reporting.report import Report, Status
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos.triage.doctor.areas import INCOMPLETE, Area, AreaName, as_warning, findings_of

@@ -14,7 +14,8 @@ from memqos.manifests.pod import Pod
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.memory_qos.audit.result import Audit
 from memqos.reporting.advice import Advice, fix
-from memqos.reporting.findings import Finding, Report, expand_findings
+from memqos.reporting.findings import Finding, expand_findings
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX
 from memqos.reporting.serialize import document, pick

@@ -18,8 +18,8 @@ from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
 from memqos.memory_qos.audit.kill_checks import pods_killed_from_outside
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
 from memqos.placement.site import Site, site_of
-from memqos.reporting.findings import Report
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.triage.doctor.memory_min import classes_with_memory_min, min_equals_max_fixes
 
 

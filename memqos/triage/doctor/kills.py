@@ -14,8 +14,9 @@ from attrs import evolve
 from memqos.base.wording import counted, sentence
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.reporting.advice import FixState
-from memqos.reporting.findings import Report, expand_findings
+from memqos.reporting.findings import expand_findings
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Report
 from memqos.reporting.rules import memory_qos as rules
 from memqos.reporting.rules.postmortem import EVICTION
 from memqos.reporting.suppressions import ANNOTATIONS, Suppressions, suppress

@@ -18,7 +18,8 @@ from memqos.memory_manager.remediation.tolerances import repair_tolerance
 from memqos.placement.site import Site
 from memqos.placement.steps import place
 from memqos.reporting.advice import Command, Step
-from memqos.reporting.findings import Finding, Report, Status
+from memqos.reporting.findings import Finding
+from memqos.reporting.report import Report, Status
 from memqos.reporting.rules.kubelet import NOT_RUNNING
 from memqos.triage.doctor.areas import INCOMPLETE, Area, AreaName, Omission
 

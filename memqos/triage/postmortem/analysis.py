@@ -12,7 +12,8 @@ from typing import Any
 from attrs import frozen
 
 from memqos.base.wording import counted, join_words
-from memqos.reporting.findings import Finding, Report
+from memqos.reporting.findings import Finding
+from memqos.reporting.report import Report
 from memqos.reporting.serialize import document, pick
 from memqos.triage.postmortem.causes.incident import is_certain
 from memqos.triage.postmortem.counts import tally

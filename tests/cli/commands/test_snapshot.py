@@ -16,7 +16,7 @@ from unittest.mock import patch
 
 import pytest
 
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 from tests.support.cgroups import MOUNTS, make_cgroup_host, write_tree
 from tests.support.permissions import unreadable
 from tests.support.program import PROGRAM, CommandResult, memqos, run_program

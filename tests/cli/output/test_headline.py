@@ -2,7 +2,8 @@
 
 import pytest
 
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules.catalog import RULES
 from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX

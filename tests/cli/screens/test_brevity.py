@@ -9,8 +9,9 @@ from attrs import evolve
 
 from memqos.reporting.advice import Edit, Step, fix
 from memqos.reporting.cautions import CommonCaution
-from memqos.reporting.findings import Finding, Note, Report
+from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.rules import Rule, Severity
 from memqos.reporting.rules.memory_qos import MIN_EQUALS_MAX, PRESSURE
 from memqos_cli.output.model import Output, Screen

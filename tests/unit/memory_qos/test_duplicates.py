@@ -12,7 +12,7 @@ from memqos.memory_qos.audit.events import event_deltas
 from memqos.memory_qos.cluster import cluster_status
 from memqos.memory_qos.cluster_results import Proposal
 from memqos.memory_qos.plan.pipeline import plan_cgroups
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 from memqos.reporting.suppressions import IgnoreRule, Suppressions, suppress
 from tests.support.audit_trees import ID, MIB, tree
 

@@ -8,10 +8,7 @@ import pytest
 
 from memqos.cgroup.paths import MOUNT
 from memqos.core.expression import OOMClass
-from memqos.core.victim import (
-    Candidate,
-    Selection,
-)
+from memqos.core.victim import Candidate, Selection
 from memqos.oom.candidates import (
     Guards,
     find_candidates,
@@ -20,7 +17,7 @@ from memqos.oom.candidates import (
 )
 from memqos.oom.config import parse_oom_config
 from memqos.oom.layout import detect_layout
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 
 
 A = "5f0c9a1e-0000-4000-8000-00000000000a"

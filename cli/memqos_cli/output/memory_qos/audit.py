@@ -19,7 +19,8 @@ from memqos.memory_qos.audit.result import Audit
 from memqos.memory_qos.audit.rollback import PREVIEW
 from memqos.memory_qos.hierarchy import CgroupNames
 from memqos.memory_qos.updates import When
-from memqos.reporting.findings import Finding, Status, expand_findings
+from memqos.reporting.findings import Finding, expand_findings
+from memqos.reporting.report import Status
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, describe_finding

@@ -8,8 +8,8 @@ from functools import partial
 from memqos.base.wording import counted
 from memqos.memory_qos.audit.events import CgroupState, EventDelta, join_crun_deltas
 from memqos.memory_qos.canary.report import MeasuredEvents
-from memqos.reporting.findings import Status
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Status
 from memqos_cli.output.advice import HINTS
 from memqos_cli.output.memory_qos.comparison import comparison_summary, comparison_text
 from memqos_cli.output.memory_qos.findings import describe_finding

@@ -17,8 +17,9 @@ from memqos.manifests.resolve import NODES_COMBINED
 from memqos.memory_qos.model import UNKNOWN, Plan
 from memqos.memory_qos.plan.planner import HIGH_ESTIMATED
 from memqos.memory_qos.plan.what_if import what_if_note
-from memqos.reporting.findings import Note, Status
+from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Status
 from memqos.reporting.rules import Severity
 from memqos_cli.output.memory_qos.change import (
     affected_text,

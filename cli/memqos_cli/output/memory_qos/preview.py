@@ -19,8 +19,9 @@ from memqos.memory_qos.model import (
 from memqos.memory_qos.plan.comparison import SKIPPED_CHECKPOINTS
 from memqos.memory_qos.plan.usage_checks import HEADROOM
 from memqos.memory_qos.updates import describe_event
-from memqos.reporting.findings import Report, without_kind
+from memqos.reporting.findings import without_kind
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Report
 from memqos_cli.output.memory_qos.labels import size_cell
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import table

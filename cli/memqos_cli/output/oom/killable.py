@@ -8,7 +8,8 @@ from operator import attrgetter
 from memqos.base.quantity import format_size
 from memqos.base.wording import counted
 from memqos.oom.killable import KillablePod, KillablePods, kill_order
-from memqos.reporting.findings import Finding, Status, without_kind
+from memqos.reporting.findings import Finding, without_kind
+from memqos.reporting.report import Status
 from memqos.reporting.rules.oom import PROTECTED_POD_KILLABLE
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.oom.labels import class_label

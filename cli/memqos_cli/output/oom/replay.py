@@ -16,7 +16,8 @@ from memqos.oom.config import OOMConfig
 from memqos.oom.handler import Cycle, CycleOutcome
 from memqos.oom.recording import ReplayedSample
 from memqos.oom.replay_results import ActionsResult, RecordingResult, Replay
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
+from memqos.reporting.report import Report
 from memqos_cli.output.model import Screen
 from memqos_cli.output.oom.labels import (
     SCORE_LEGEND,

@@ -19,7 +19,8 @@ from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionOutcome, ActionRecord
 from memqos.oom.candidates import SkipReason
 from memqos.oom.handler import CycleOutcome
-from memqos.reporting.findings import Note, Status
+from memqos.reporting.findings import Note
+from memqos.reporting.report import Status
 from memqos_cli.output.advice import note_text
 from memqos_cli.output.oom.labels import cgroup_label, score_label
 from memqos_cli.output.prometheus import counter, render

@@ -12,7 +12,8 @@ from typing import Any
 from attrs import define, field, frozen
 
 from memqos.errors import MemqosError
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
+from memqos.reporting.report import Report
 from memqos.reporting.serialize import document
 
 

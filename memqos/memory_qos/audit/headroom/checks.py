@@ -17,8 +17,9 @@ from memqos.memory_qos.audit.headroom.kernel import check_kernel_memory
 from memqos.memory_qos.audit.headroom.node_memory import MeasuredNode, NodeMemory
 from memqos.memory_qos.audit.headroom.remedies import advise_on_daemons_excess
 from memqos.reporting.advice import ReservationChange
-from memqos.reporting.findings import Finding, Report
+from memqos.reporting.findings import Finding
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Report
 from memqos.reporting.rules import memory_qos as rules
 
 

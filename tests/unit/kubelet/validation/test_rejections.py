@@ -12,7 +12,7 @@ from memqos.kubelet.validation.rejections import (
     state_caution,
 )
 from memqos.kubelet.validation.review import combine_stages
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 from memqos.reporting.rules.kubelet import RESERVATION_INVALID
 from tests.support.plans import STATIC
 from tests.support.rejections import config_of

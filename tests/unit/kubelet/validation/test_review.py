@@ -9,7 +9,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.rejections import placeholder_fields
 from memqos.manifests.node import resolve_node
 from memqos.reporting.advice import edited_fields
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 from tests.support.rejections import config_of, reserved_memory
 from tests.support.static_node import GIB, static_node
 

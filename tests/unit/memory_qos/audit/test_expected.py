@@ -7,8 +7,8 @@ import pytest
 from memqos import audit_cgroups, plan_cgroups
 from memqos.cgroup.tree import CgroupFiles, CgroupTree
 from memqos.manifests.node import NodeFacts
-from memqos.reporting.findings import Status
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+from memqos.reporting.report import Status
 
 
 GIB = 1 << 30

@@ -10,7 +10,7 @@ from memqos.memory_qos.canary.comparison import compare_measurements
 from memqos.memory_qos.canary.measurement import ContainerSample, Measurement
 from memqos.memory_qos.canary.report import MeasuredEvents
 from memqos.memory_qos.hierarchy import CgroupNames
-from memqos.reporting.findings import Report
+from memqos.reporting.report import Report
 
 
 BASE = ContainerSample(

@@ -8,7 +8,7 @@ from memqos import parse_manifests, plan_cgroups
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.hierarchy import pods_of_node
 from memqos.memory_qos.inputs import pods_to_audit
-from memqos.reporting.findings import Status
+from memqos.reporting.report import Status
 from tests.support.plans import TIERED, pod, resources
 
 
