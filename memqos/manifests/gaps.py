@@ -9,7 +9,10 @@ from __future__ import annotations
 import json
 import posixpath
 
-from memqos.errors import MemqosError, redact_urls
+from attrs import evolve
+
+from memqos.base.wording import sentence
+from memqos.errors import InputError, MemqosError, redact_urls
 from memqos.manifests.gitops import HELM_RELEASE, DeployedSource
 from memqos.manifests.rendering import exclude_hint
 from memqos.reporting.advice import Command, Step, fix
@@ -17,17 +20,26 @@ from memqos.reporting.findings import Finding, Location
 from memqos.reporting.rules.manifests import NOT_CHECKED
 
 
-def unparsed_file(file: str) -> Finding:
-    """Return the gap for a file that seems to state an amount of memory, but is not YAML."""
-    return _file_gap(
+def unparsed_file(file: str, error: MemqosError | None) -> Finding:
+    """Return the gap for a file that seems to state an amount of memory, but is not YAML.
+
+    There is no `error` if the file has template syntax.
+    """
+    message = "This file cannot be parsed, so its memory requests and limits were not checked."
+    line = None
+    if isinstance(error, InputError):
+        message += f" {sentence(redact_urls(error.message))}"
+        line = error.line
+    gap = _file_gap(
         file,
         "unparsed-file",
         summary="a file with requests or limits cannot be parsed",
         predicate="cannot be parsed",
-        message="This file cannot be parsed, so its memory requests and limits were not checked.",
+        message=message,
         step="Correct the file's syntax. If it is a template, save its output in the repository, "
         f"and {exclude_hint(file)}.",
     )
+    return evolve(gap, location=Location(file, line))
 
 
 def unusable_hidden_file(file: str, error: MemqosError) -> Finding:

@@ -201,7 +201,8 @@ class OutputReader:
         # If one source is a template of another tool, `output_failure` makes that file the
         # failure's target, and no attempt was recorded for it.
         is_about_whole_target = failure.target in self._record.targets.values()
-        if is_about_whole_target and failure.warning():
+        is_listed = isinstance(target, Chart) and self._inventory.is_listed(target)
+        if is_about_whole_target and (failure.warning() or is_listed):
             failure = failure._replace(error=self._find_syntax_error(target) or failure.error)
         self._record.failures.append(failure)
 
@@ -209,6 +210,8 @@ class OutputReader:
         """Return the first error among the sources that must be valid YAML without rendering."""
         if isinstance(target, Chart):
             files = [os.path.normpath(os.path.join(target.directory, "values.yaml"))]
+            if self._inventory.is_listed(target):
+                files += target.values
             allow_repeated_keys = True  # Helm accepts them.
         else:
             files = sorted(target.shown(path) for path in target.inputs.manifests)

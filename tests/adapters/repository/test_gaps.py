@@ -148,3 +148,22 @@ def test_values_of_another_chart_are_not_taken_for_those_of_a_rendered_one(owner
     write_files({**chart("", SIZES), "db/templates/a.yaml": '{{ fail "no" }}'})
 
     assert gaps(plan()) == {}
+
+
+def test_syntax_error_in_values_is_reported_with_its_line():
+    write_files({**chart("", SIZES), "a/values.yaml": "resources:\n\tlimits: {memory: 1Gi}\n"})
+
+    (finding,) = (item for item in plan().json["findings"] if item["leavesOpen"])
+
+    assert finding["location"] == {"file": "a/values.yaml", "line": 2}
+    assert "tabs" in finding["message"]
+
+
+def test_syntax_error_in_listed_values_is_the_cause_of_the_failure():
+    write_files({**chart("", SIZES), "prod.yaml": "a:\n\tb: 1\n"})
+    write_files({".memqos.yaml": "charts: [{path: shop, values: [prod.yaml]}]"})
+
+    result = plan()
+
+    assert result.code == 3
+    assert "prod.yaml: line 2" in result.out.replace("document 1: ", "")
