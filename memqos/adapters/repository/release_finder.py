@@ -38,11 +38,8 @@ from memqos.manifests.releases.model import (
     OutOfScopeError,
     Release,
     RemoteChart,
-    ValuesFile,
-    ValuesText,
 )
 from memqos.manifests.releases.record import MissingChartError, ReleaseRecord
-from memqos.manifests.releases.values import Parameter, merge, parse_values, with_parameter
 
 
 # A chart can generate Applications, even one for itself with other values each time.
@@ -188,7 +185,7 @@ class ReleaseFinder:
             self.record.assumed_local.add(directory)
 
         release.require_valid_names()
-        values = _merged_values(release, files, _Files(root, [directory]))
+        values = release.merge_values(files, _Files(root, [directory]))
         self._subjects[declaration.subject] += 1
         sources = [self._provenances[item.source] for item in release.config_maps]
         yield ReleaseChart(
@@ -223,26 +220,3 @@ class ReleaseFinder:
 def _has_values(config_map: Mapping[str, Any]) -> bool:
     data = config_map.get("data")
     return isinstance(data, dict) and any("values" in str(key) for key in data)
-
-
-def _merged_values(release: Release, repository: _Files, chart: _Files) -> Mapping[str, Any]:
-    """Merge the layers of a release.
-
-    Raises:
-        MemqosError: A values file is missing or invalid.
-    """
-    values: Mapping[str, Any] = {}
-    for layer in release.layers:
-        if isinstance(layer, Parameter):
-            values = with_parameter(values, layer)
-        elif isinstance(layer, ValuesText):
-            values = merge(values, layer.parse())
-        elif not isinstance(layer, ValuesFile):
-            values = merge(values, layer)
-        else:
-            files = chart if layer.is_in_remote_chart else repository
-            if files.exists(layer.path):
-                values = merge(values, parse_values(files.read(layer.path), layer.path))
-            elif not layer.is_optional:
-                raise InputError(f"its values file {layer.path} does not exist")
-    return values

@@ -11,7 +11,7 @@ from attrs import field, frozen
 from memqos.errors import InputError
 from memqos.formats.fields import lookup
 from memqos.manifests.names import is_object_name
-from memqos.manifests.releases.values import Parameter, parse_values
+from memqos.manifests.releases.values import Parameter, merge, parse_values, with_parameter
 
 
 class Declaration(NamedTuple):
@@ -127,6 +127,30 @@ class Release:
         """Raise InputError unless the name and the namespace are safe arguments for Helm."""
         if not (is_object_name(self.name) and is_object_name(self.namespace)):
             raise InputError("its name or namespace is not a valid name in Kubernetes")
+
+    def merge_values(
+        self, repository: RepositoryFiles, remote_chart: RepositoryFiles
+    ) -> Mapping[str, Any]:
+        """Merge the layers, given the files of the repository and those of a downloaded chart.
+
+        Raises:
+            MemqosError: A values file is missing or invalid.
+        """
+        values: Mapping[str, Any] = {}
+        for layer in self.layers:
+            if isinstance(layer, Parameter):
+                values = with_parameter(values, layer)
+            elif isinstance(layer, ValuesText):
+                values = merge(values, layer.parse())
+            elif not isinstance(layer, ValuesFile):
+                values = merge(values, layer)
+            else:
+                files = remote_chart if layer.is_in_remote_chart else repository
+                if files.exists(layer.path):
+                    values = merge(values, parse_values(files.read(layer.path), layer.path))
+                elif not layer.is_optional:
+                    raise InputError(f"its values file {layer.path} does not exist")
+        return values
 
     @property
     def repository_files(self) -> list[str]:
