@@ -80,7 +80,7 @@ class ChartKeys:
         parents = (".".join(["Values", *keys[:end]]) for end in range(1, len(keys)))
         return self._used.reaches(keys[-1]) and any(map(self._used.includes, parents))
 
-    def may_change_pods(self, values: Mapping[object, object]) -> bool:
+    def may_change_pods(self, values: Mapping[str, object]) -> bool:
         """Return whether values without sizes are worth rendering, unlike a new image tag."""
         for keys, value in _leaves(values):
             default = lookup(self._defaults, *keys)
@@ -113,7 +113,7 @@ def _deciding_code(template: str) -> Iterator[str]:
                 yield from (branch[2] for branch in branches)
 
 
-def _leaves(values: Mapping[object, object]) -> Iterator[tuple[tuple[str, ...], object]]:
+def _leaves(values: Mapping[str, object]) -> Iterator[tuple[tuple[str, ...], object]]:
     """Yield each value that is not a mapping, after its keys."""
     pending: list[tuple[tuple[str, ...], object]] = [
         ((str(key),), value) for key, value in values.items()

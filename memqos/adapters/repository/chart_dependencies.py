@@ -79,7 +79,7 @@ def needed_dependencies(directory: str, root: str) -> Iterator[Needed]:
                 pending.append(_Parent(subchart, place, ancestors, is_committed_subchart=True))
 
         # A chart can depend on another several times, under aliases.
-        declared = read_dependencies(_metadata_files(parent.directory, root))
+        declared = declared_dependencies(parent.directory, root)
         distinct = {(item.name, item.repository, item.version): item for item in declared}
         for number, dependency in enumerate(distinct.values()):
             if dependency.name in names or any(map(dependency.is_archive, entries)):
@@ -95,6 +95,11 @@ def needed_dependencies(directory: str, root: str) -> Iterator[Needed]:
             if local:
                 pending.append(_Parent(local, place, ancestors))
     raise InputError(f"it has more than {_MAX_CHARTS} subcharts")
+
+
+def declared_dependencies(directory: str, root: str) -> list[Dependency]:
+    """Return the dependencies that the chart in a directory lists."""
+    return read_dependencies(_metadata_files(directory, root))
 
 
 def _entries_of(directory: str, root: str) -> dict[str, str]:
