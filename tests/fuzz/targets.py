@@ -8,7 +8,7 @@ import re
 import shutil
 import tempfile
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import chdir
+from contextlib import chdir, suppress
 from functools import cache, partial
 from pathlib import Path
 from random import Random
@@ -45,6 +45,9 @@ from memqos.manifests.chart_values import find_references
 from memqos.manifests.clients import as_documents, as_node
 from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
 from memqos.manifests.node import parse_node
+from memqos.manifests.releases.chart_contents import ChartContents
+from memqos.manifests.releases.markers import unread_blocks, unread_defaults
+from memqos.manifests.releases.model import OutOfScopeError
 from memqos.manifests.values_files import ChartKeys
 from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_manager.checkpoint.loader import load
@@ -62,6 +65,7 @@ from memqos.oom.recording import replay
 from memqos.triage.postmortem.report import explain_text
 from tests.support.cel_vectors import outcome
 from tests.support.expressions import INPUTS, random_case
+from tests.support.gitops import SHOP, Files, chart_at, releases_in
 from tests.support.program import memqos
 
 
@@ -173,6 +177,26 @@ def load_kustomization(data: bytes) -> None:
     (directory / "kustomization.yaml").write_bytes(data)
     item = KustomizationLoader(str(directory)).load(str(directory)).inputs
     assert all(Path(path).is_relative_to(directory) for path in item.paths), item.paths
+
+
+def check_releases(data: bytes) -> None:
+    """Read the releases in a YAML stream, and check their values as if Helm ignored them."""
+    objects = [each.data for each in documents.parse_documents(data, "-")]
+    repository = Files(chart_at("charts/shop"))
+    chart = ChartContents({name: source.encode() for name, source in SHOP.items()})
+    with suppress(OutOfScopeError):
+        for release in releases_in(
+            (each for each in objects if isinstance(each, dict)), repository
+        ):
+            values = release.merge_values(repository, repository)
+            unread_blocks(values, chart, lambda _: b"")
+
+
+def check_chart_file(name: str, data: bytes) -> None:
+    """Look for unread blocks in a chart of which one file is replaced."""
+    chart = ChartContents({key: source.encode() for key, source in SHOP.items()} | {name: data})
+    unread_blocks({"db": {"resources": {"limits": {"memory": "1Gi"}}}}, chart, lambda _: b"")
+    unread_defaults(chart)
 
 
 def evaluate(source: str) -> None:
@@ -487,6 +511,21 @@ TARGETS = (
         "chart-keys",
         text(lambda source: ChartKeys([(source, False)], {}, ()).may_change_pods({"a": True})),
         words("{{ if .Values.a }}containers:{{ else with $b := .c }}memory: 1{{ end }}"),
+    ),
+    Target("releases", check_releases, files("tests/data/inputs/releases/*")),
+    Target(
+        "chart-dependencies",
+        partial(check_chart_file, "Chart.yaml"),
+        words("dependencies: [{name: a, alias: db, condition: 'a.b,c', tags: [d], version: 1}]"),
+    ),
+    Target("chart-defaults", partial(check_chart_file, "values.yaml"), words(SHOP["values.yaml"])),
+    Target(
+        "chart-schema",
+        partial(check_chart_file, "values.schema.json"),
+        words(
+            '{"patternProperties": {".": {"$ref": "#/$defs/a"}}, "$defs": {"a": '
+            '{"anyOf": [{"properties": {"resources": {}}}, {"items": {"$ref": "#/$defs/a"}}]}}}'
+        ),
     ),
     Target("oom-config", parse_oom_config, files("tests/data/inputs/oom/config*")),
     Target("actions", parse_actions, files("tests/data/inputs/oom/oomactions.yaml")),

@@ -2,6 +2,10 @@
 
 import yaml
 
+from memqos.manifests.releases.declarations import RELEASE_KINDS, read_releases
+from memqos.manifests.releases.flux import References
+from memqos.manifests.releases.model import Declaration
+
 
 SHOP = {
     "Chart.yaml": "{apiVersion: v2, name: shop, version: 1.0.0}",
@@ -70,3 +74,25 @@ def application_set(template):
 def _object(version, kind, name, **fields):
     metadata = {"name": name, "namespace": "shop"}
     return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
+
+
+class Files(dict):
+    """The text of each file of a repository, as `RepositoryFiles`."""
+
+    def exists(self, path):
+        """Return whether there is a file."""
+        return path in self
+
+    def read(self, path):
+        """Return the content of a file."""
+        return self[path].encode()
+
+
+def releases_in(objects, files):
+    """Read the releases among some objects, without a file system."""
+    declarations = [Declaration(body, "all.yaml", "all.yaml") for body in objects]
+    references = References()
+    for item in declarations:
+        references.add(item)
+    deployers = (item for item in declarations if item.qualified_kind in RELEASE_KINDS)
+    return [read() for item in deployers for read in read_releases(item, references, files)]
