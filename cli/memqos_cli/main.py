@@ -21,6 +21,7 @@ COMMAND_GROUPS = {
     },
     "Memory QoS (KEP-2570)": {
         "plan-cgroups": "Preview the cgroup memory values for manifests.",
+        "download-charts": "Download the Helm charts that plan-cgroups needs.",
         "audit-cgroups": "Find wrong or ineffective cgroup values on a node.",
         "measure-events": "Measure throttling, stalls and OOM kills over time.",
     },

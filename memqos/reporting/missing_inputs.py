@@ -69,6 +69,8 @@ class MissingInput(StrEnum):
     KERNEL_VERSION = "kernel-version"
     GENERATED_PODS = "generated-pods"
     DOWNLOADED_CHARTS = "downloaded-charts"
+    ALLOWED_HOST = "allowed-host"
+    CHART_LOGINS = "chart-logins"
     RENDERED_RELEASES = "rendered-releases"
     RENDERED_MANIFESTS = "rendered-manifests"
     RESERVATIONS = "reservations"

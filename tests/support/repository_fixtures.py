@@ -9,6 +9,7 @@ from threading import Thread
 
 import pytest
 
+from tests.support.chart_servers import ChartSite, make_certificate, serve_charts
 from tests.support.repositories import deployment, write_files
 from tests.support.snippets import run_shell
 from tests.support.tools import HELM, KUSTOMIZE, conda_program
@@ -58,3 +59,18 @@ def chart_repository(
         Thread(target=server.serve_forever, daemon=True).start()
         yield f"http://127.0.0.1:{server.server_port}"
         server.shutdown()
+
+
+@pytest.fixture
+def certificate(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return a certificate for loopback, which Helm trusts."""
+    file = make_certificate(tmp_path_factory.mktemp("tls"))
+    monkeypatch.setenv("SSL_CERT_FILE", str(file))
+    return file
+
+
+@pytest.fixture
+def site(certificate: Path) -> Iterator[ChartSite]:
+    """Yield an empty chart repository on loopback, with HTTPS."""
+    with serve_charts(certificate) as running:
+        yield running

@@ -26,6 +26,7 @@ PIP_INSTALL = f"-m pip install -q --constraint '{Path(__file__).parents[2]}/hack
 PACKAGES = {
     "busybox": ("busybox-static",),
     "containerd": ("containerd", "runc", "libseccomp2"),
+    "docker-registry": ("docker-registry",),
     "jsonnet": ("jsonnet", "libjsonnet0"),
     "prometheus": ("prometheus",),
     "shellcheck": ("shellcheck", "libffi8", "libgmp10", "libnuma1"),

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import closing
+from functools import partial
 
 import click
 from attrs import frozen
@@ -39,6 +40,13 @@ class ManifestOptions:
 
     def read(self, *, lines: bool, output: Output) -> Scan:
         """Read and render the manifests for a check in which every target must render."""
+        scan = self.start_scan(self.names, output, lines=lines)
+        require_used(scan.paths, scan.plain, config_files())
+        scan.render()
+        return scan
+
+    def start_scan(self, paths: Sequence[str], output: Output, *, lines: bool = False) -> Scan:
+        """Return a scan that has searched the paths, but has rendered nothing yet."""
         settings = read_settings()
         scan = Scan(
             ReadOptions(lines=lines),
@@ -50,9 +58,7 @@ class ManifestOptions:
             progress=ProgressBar(),
             chart_directory=self.chart_dir,
         )
-        scan.read(self.names)
-        require_used(scan.paths, scan.plain, config_files())
-        scan.render()
+        scan.read(paths)
         return scan
 
 
@@ -65,12 +71,28 @@ class ProgressBar(Progress):
 
     def render(self, steps: Generator[None, None, None], count: int) -> None:
         """Count the targets."""
-        with exit_on_signals(), closing(steps):
-            for _ in progress(steps, "Rendering", count, immediately=True):
-                pass
+        _run_with_bar(steps, "Rendering", count)
         start_stage("Planning")
 
+    def download(self, steps: Generator[None, None, None], count: int) -> None:
+        """Count the charts."""
+        _run_with_bar(steps, "Downloading", count)
 
+
+def _run_with_bar(steps: Generator[None, None, None], label: str, count: int) -> None:
+    with exit_on_signals(), closing(steps):
+        for _ in progress(steps, label, count, immediately=True):
+            pass
+
+
+_chart_dir_option = partial(
+    click.option,
+    "--chart-dir",
+    type=click.Path(file_okay=False, readable=False),
+    metavar="DIR",
+    envvar="MEMQOS_CHART_DIR",
+    show_envvar=True,
+)
 _PATH_OPTIONS = {
     "paths": click.argument(
         "paths",
@@ -89,12 +111,7 @@ _PATH_OPTIONS = {
         help="Skip these files and directories when searching a directory, in addition to "
         f"those in {SETTINGS_FILE}. Repeatable.",
     ),
-    "chart_dir": click.option(
-        "--chart-dir",
-        type=click.Path(file_okay=False, readable=False),
-        metavar="DIR",
-        envvar="MEMQOS_CHART_DIR",
-        show_envvar=True,
+    "chart_dir": _chart_dir_option(
         help="Render remote charts from this directory, which download-charts has filled. A chart "
         "that is missing from it then makes the result UNKNOWN.",
     ),
@@ -115,6 +132,21 @@ manifest_options = option_group(
             "strict",
             is_flag=True,
             help="Reject objects of unknown kinds instead of skipping them.",
+        ),
+    },
+)
+#: The same, for the command that fills the directory of charts.
+download_options = option_group(
+    "manifests",
+    ManifestOptions,
+    {
+        **_PATH_OPTIONS,
+        "filenames": filenames_option(
+            metavar="FILE|DIR", help="Manifests, as an alternative to PATH. Repeatable."
+        ),
+        "chart_dir": _chart_dir_option(
+            required=True,
+            help="Download to this directory, which must be outside the repository.",
         ),
     },
 )

@@ -39,16 +39,18 @@ def render_in_rounds(
     settings: HelmSettings,
     *,
     falls_back: bool,
+    is_wanted: Callable[[Target], bool] | None = None,
 ) -> Generator[None, None, None]:
     """Pass the output of each chart, kustomization and release to `reader`, in a repeatable order.
 
     This yields after each, so that the caller can show progress. Closing the generator stops the
     tools. `record` gets the bases and subcharts that needed no rendering of their own. With
-    `falls_back`, those of a target that does not render take its place.
+    `falls_back`, those of a target that does not render take its place. With `is_wanted`, the
+    targets that it rejects are left out.
     """
     queue = _RenderQueue(inventory, record, reader.releases)
     while targets := queue.take_round():
-        with render_all(targets, settings) as outputs:
+        with render_all(list(filter(is_wanted, targets)), settings) as outputs:
             for target, get_output in outputs:
                 has_rendered = reader.read(target, get_output)
                 if has_rendered and isinstance(target, Kustomization):

@@ -8,10 +8,10 @@ import resource
 import selectors
 import shutil
 import subprocess
-import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from threading import Event
+from time import monotonic
 
 from memqos.errors import InputError, MissingDependencyError
 from memqos.manifests.rendering import ToolError, classify_rejection
@@ -33,6 +33,14 @@ _REJECTION = rb"(?m)^(?:[Ee]rror|panic): (?!unknown flag)"
 _NEEDS_PATH = rb"#! *(?:/usr)?/bin/env\s"
 # A shell exits with one of these if it cannot find or run a command.
 _COMMAND_NOT_RUN = (126, 127)
+
+
+class ToolTimeoutError(InputError):
+    """A tool did not finish in time."""
+
+
+class ToolSizeError(InputError):
+    """A tool printed or read too much."""
 
 
 def find_tool(*names: str) -> str:
@@ -72,7 +80,15 @@ def _describe_wrapper(program: str) -> str:
     )
 
 
-def run_tool(argv: Sequence[str], scratch: str, stop: Event, *, noise: str = "") -> bytes:
+def run_tool(
+    argv: Sequence[str],
+    scratch: str,
+    stop: Event,
+    *,
+    noise: str = "",
+    environment: Mapping[str, str] | None = None,
+    max_read_bytes: int | None = None,
+) -> bytes:
     """Run a program, and return its standard output.
 
     Args:
@@ -80,13 +96,15 @@ def run_tool(argv: Sequence[str], scratch: str, stop: Event, *, noise: str = "")
         scratch: A temporary directory, which becomes its home and working directory.
         stop: Set to kill the program.
         noise: A regular expression for text to remove from its error message.
+        environment: Variables that override the defaults, such as the unreachable proxy.
+        max_read_bytes: How much it may read from files and the network, on Linux.
 
     Raises:
         RenderError: The program rejected its input.
         InputError: The program failed otherwise, exceeded a limit, or was stopped.
     """
     name = os.path.basename(argv[0])
-    environment = {
+    defaults = {
         "GOMAXPROCS": "1",  # Targets already run in parallel, and each thread takes address space.
         "GOGC": "200",  # Fewer collections at startup, which is most of a typical run.
         "HOME": scratch,
@@ -99,7 +117,7 @@ def run_tool(argv: Sequence[str], scratch: str, stop: Event, *, noise: str = "")
         process = subprocess.Popen(  # noqa: S603 - no shell, and the paths are absolute
             argv,
             cwd=scratch,
-            env=environment,
+            env={**defaults, **(environment or {})},
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -109,7 +127,7 @@ def run_tool(argv: Sequence[str], scratch: str, stop: Event, *, noise: str = "")
     with process:
         try:
             _limit_memory(process.pid)
-            output, errors = _communicate(process, name, stop)
+            output, errors = _communicate(process, name, stop, max_read_bytes)
         finally:
             process.kill()
     if process.returncode in _COMMAND_NOT_RUN and _starts_with(argv[0], b"#!"):
@@ -129,9 +147,18 @@ def _limit_memory(pid: int) -> None:
             resource.prlimit(pid, resource.RLIMIT_AS, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
 
 
-def _communicate(process: subprocess.Popen[bytes], name: str, stop: Event) -> tuple[bytes, bytes]:
+def _bytes_read(pid: int) -> int:
+    """Return how much a process has read. Helm keeps a download in memory, so no file shows it."""
+    with suppress(OSError, IndexError), open(f"/proc/{pid}/io", "rb") as file:
+        return int(file.readline().split()[1])  # rchar: 6976
+    return 0
+
+
+def _communicate(
+    process: subprocess.Popen[bytes], name: str, stop: Event, max_read_bytes: int | None
+) -> tuple[bytes, bytes]:
     """Wait for a process like `Popen.communicate`, but also limit the size of its output."""
-    deadline = time.monotonic() + MAX_SECONDS
+    deadline = monotonic() + MAX_SECONDS
     output, errors = bytearray(), bytearray()
     with selectors.DefaultSelector() as selector:
         for pipe, buffer in ((process.stdout, output), (process.stderr, errors)):
@@ -139,8 +166,10 @@ def _communicate(process: subprocess.Popen[bytes], name: str, stop: Event) -> tu
         while selector.get_map() or process.poll() is None:
             if stop.is_set():
                 raise InputError(f"{name} was stopped")
-            if time.monotonic() >= deadline:
-                raise InputError(f"{name} did not finish within {MAX_SECONDS} seconds")
+            if monotonic() >= deadline:
+                raise ToolTimeoutError(f"{name} did not finish within {MAX_SECONDS} seconds")
+            if max_read_bytes and _bytes_read(process.pid) > max_read_bytes:
+                raise ToolSizeError(f"{name} read more than {max_read_bytes} bytes")
             if not selector.get_map():
                 with suppress(subprocess.TimeoutExpired):
                     process.wait(POLL_SECONDS)
@@ -151,7 +180,7 @@ def _communicate(process: subprocess.Popen[bytes], name: str, stop: Event) -> tu
                 else:
                     selector.unregister(key.fd)
             if len(output) + len(errors) > MAX_OUTPUT_BYTES:
-                raise InputError(f"{name} printed more than {MAX_OUTPUT_BYTES} bytes")
+                raise ToolSizeError(f"{name} printed more than {MAX_OUTPUT_BYTES} bytes")
     return bytes(output), bytes(errors)
 
 

@@ -23,6 +23,8 @@ REFERENCED_KINDS = (
 )
 _NAMES = {kind.partition(".")[0] for kind in (*RELEASE_KINDS, *REFERENCED_KINDS)}
 _RELEASE_KIND = r"""(?m)^ *kind: *["']?(?:HelmRelease|Application|ApplicationSet)\b"""
+# The apiVersion of a release or of a source of Flux: helm.toolkit.fluxcd.io/v2
+_API_VERSION = r"argoproj\.io/v|\.toolkit\.fluxcd\.io/v"
 
 
 def may_concern_releases(document: Document) -> bool:
@@ -47,3 +49,8 @@ def read_releases(
 def may_declare_release(template: str) -> bool:
     """Return whether a chart's template has a line such as ``kind: Application``."""
     return re.search(_RELEASE_KIND, template) is not None
+
+
+def names_release_api(text: str) -> bool:
+    """Return whether text has an API version without which nothing can declare a release."""
+    return re.search(_API_VERSION, text) is not None
