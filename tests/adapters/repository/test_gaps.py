@@ -151,7 +151,7 @@ def test_values_of_another_chart_are_not_taken_for_those_of_a_rendered_one(owner
 
 
 def test_syntax_error_in_values_is_reported_with_its_line():
-    write_files({**chart("", SIZES), "a/values.yaml": "resources:\n\tlimits: {memory: 1Gi}\n"})
+    write_files({**chart(""), "a/values.yaml": "resources:\n\tlimits: {memory: 1Gi}\n"})
 
     (finding,) = (item for item in plan().json["findings"] if item["leavesOpen"])
 
