@@ -12,8 +12,9 @@ from memqos.base._util import StrEnum
 from memqos.base.wording import format_names
 from memqos.errors import MemqosError, redact_urls
 from memqos.manifests.releases.model import RemoteChart
-from memqos.reporting.findings import Note, Report
+from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
+from memqos.reporting.report import Report
 from memqos.reporting.serialize import document
 
 
