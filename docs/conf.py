@@ -11,6 +11,7 @@ import click
 
 from hack.public_api import CORE_FUNCTIONS, PUBLIC_MODULES, public_constructor, public_members
 from memqos import __version__
+from memqos.adapters.package_data import outcome_pages
 from memqos.reporting.rules.catalog import RULE_GROUPS
 from memqos_cli.main import COMMANDS, cli
 
@@ -65,15 +66,18 @@ def write_commands(directory: Path) -> None:
 
 
 def write_rules(directory: Path) -> None:
-    """Write a page for each group of rules."""
+    """Write a page for each group of rules, and for each family of other codes."""
+    directory.mkdir(parents=True)
+    for page, markdown in outcome_pages().items():
+        (directory / f"{page}.md").write_text(markdown, encoding="utf-8")
     for group in RULE_GROUPS:
         sections = [f"# {group.title}\n\n{group.introduction}\n"]
         for rule in group:
             source = f"<{rule.source}>" if rule.source.startswith("https://") else rule.source
             sections.append(
                 f"## {rule.code}\n\n{rule.summary}\n\n- Severity: {rule.severity}\n"
-                f"- Cause: {rule.cause}\n- Fix: {rule.fix}\n- Example: {rule.example}\n"
-                f"- Correction: {rule.correction}\n- Source: {source}\n"
+                f"- Cause: {rule.cause}\n- Fix: {rule.fix_with_cautions}\n"
+                f"- Example: {rule.example}\n- Correction: {rule.correction}\n- Source: {source}\n"
             )
         (directory / f"{group.page}.md").write_text("\n".join(sections))
 
@@ -195,7 +199,6 @@ def setup(app: Any) -> None:
 
 
 shutil.rmtree(GENERATED, ignore_errors=True)
-shutil.copytree(HERE.parent / "memqos" / "reporting" / "rules" / "pages", GENERATED / "codes")
 write_rules(GENERATED / "codes")
 write_commands(GENERATED / "commands")
 write_api(GENERATED / "api")

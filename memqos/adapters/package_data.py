@@ -12,12 +12,15 @@ from typing import Any
 
 from attrs import frozen
 
+from memqos.reporting import resize
 from memqos.reporting.rules import Rule, RuleGroup
 from memqos.reporting.rules.catalog import RULE_GROUPS, RULES
 
 
 # A Markdown autolink, such as <https://kubernetes.io/docs>.
 _LINK = re.compile(r"<(https?://[^>]+)>")
+# The line that can follow a fix, such as "- Changes: ADD_LIMIT". It names constants in `resize`.
+_CHANGES = re.compile(r"\n- Changes: (.+)")
 
 
 @frozen(kw_only=True)
@@ -53,15 +56,24 @@ def code_texts() -> tuple[CodeText, ...]:
     A family is a group of rules, or the outcomes in one file of ``reporting/rules/pages``. A
     code can be in several families.
     """
-    pages = sorted(
-        files("memqos.reporting.rules").joinpath("pages").iterdir(), key=lambda page: page.name
-    )
     outcomes = (
-        text
-        for page in pages
-        for text in _parse_page(page.name.removesuffix(".md"), page.read_text("utf-8"))
+        text for page, markdown in outcome_pages().items() for text in _parse_page(page, markdown)
     )
     return (*(_describe(rule, group) for group in RULE_GROUPS for rule in group), *outcomes)
+
+
+def outcome_pages() -> dict[str, str]:
+    """Return the Markdown in ``reporting/rules/pages`` by name, with the cautions of each fix."""
+    pages = files("memqos.reporting.rules").joinpath("pages").iterdir()
+    return {
+        page.name.removesuffix(".md"): _CHANGES.sub(_as_cautions, page.read_text("utf-8"))
+        for page in sorted(pages, key=lambda page: page.name)
+    }
+
+
+def _as_cautions(line: re.Match[str]) -> str:
+    changes = [getattr(resize, name) for name in line[1].split(", ")]
+    return "".join(f" {caution}" for caution in resize.all_cautions(changes))
 
 
 def check_names() -> set[str]:
@@ -76,7 +88,7 @@ def _describe(rule: Rule, group: RuleGroup) -> CodeText:
         page=group.page,
         meaning=rule.summary,
         cause=rule.cause,
-        remedy=rule.fix,
+        remedy=rule.fix_with_cautions,
         example=rule.example,
         correction=rule.correction,
         source=rule.source,

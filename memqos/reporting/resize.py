@@ -116,16 +116,17 @@ class StatefulSetRollout:
 
 @frozen
 class UnitChange:
-    """A change of a systemd unit's memory `setting`, such as ``MemoryMin``."""
+    """A change of a systemd unit's memory `settings`, such as ``MemoryMin``."""
 
-    setting: str
+    settings: tuple[str, ...]
     is_removal: bool = False
 
     def cautions(self) -> Iterator[str]:
         """Yield what the change can cause."""
-        if self.setting == "MemoryMax" and not self.is_removal:
+        if "MemoryMax" in self.settings and not self.is_removal:
             yield cautions.MEMORY_MAX_KILLS
-        assignment = f"{self.setting}={'infinity' if self.is_removal else 'SIZE'}"
+        value = "infinity" if self.is_removal else "SIZE"
+        assignment = " ".join(f"{setting}={value}" for setting in self.settings)
         yield cautions.CommonCaution(cautions.AVOID_RELOAD.format(assignment=assignment))
 
 
@@ -134,13 +135,19 @@ Change = Union[ResizeChange, StatefulSetRollout, UnitChange]
 RAISE_REQUEST: Final = ResizeChange(request=Move.RAISE, limit=Move.KEEP)
 LOWER_REQUEST: Final = ResizeChange(request=Move.LOWER, limit=Move.KEEP)
 ADD_LIMIT: Final = ResizeChange(request=Move.KEEP, limit=Move.ADD)
+ADD_REQUEST_AND_LIMIT: Final = ResizeChange(request=Move.ADD, limit=Move.ADD)
 RAISE_LIMIT: Final = ResizeChange(request=Move.KEEP, limit=Move.RAISE)
 #: For a request that differs from the limit, and so is no copy of it. That holds for every
 #: throttled container, because kubelet sets no memory.high if the two are equal.
 RAISE_LIMIT_ALONE: Final = ResizeChange(
     request=Move.KEEP, limit=Move.RAISE, request_may_be_copy=False
 )
-SET_MEMORY_MAX: Final = UnitChange("MemoryMax")
+CORRECT_SIZES: Final = ResizeChange(request=Move.CORRECT, limit=Move.CORRECT)
+SET_MEMORY_MIN: Final = UnitChange(("MemoryMin",))
+SET_MEMORY_LOW: Final = UnitChange(("MemoryLow",))
+SET_MEMORY_HIGH: Final = UnitChange(("MemoryHigh",))
+SET_MEMORY_MAX: Final = UnitChange(("MemoryMax",))
+REMOVE_MEMORY_MAX: Final = UnitChange(("MemoryMax",), is_removal=True)
 
 
 def all_cautions(changes: Iterable[Change], others: Iterable[str] = ()) -> tuple[str, ...]:

@@ -25,7 +25,12 @@ from memqos.reporting.advice import (
     with_changes,
     workaround,
 )
-from memqos.reporting.resize import RAISE_LIMIT_ALONE, RAISE_REQUEST, SET_MEMORY_MAX, UnitChange
+from memqos.reporting.resize import (
+    RAISE_LIMIT_ALONE,
+    RAISE_REQUEST,
+    SET_MEMORY_HIGH,
+    SET_MEMORY_MAX,
+)
 
 
 _EXPLAIN_OOM = ("memqos", "explain-oom", "-")
@@ -57,7 +62,7 @@ def stop_throttling(
     # kubelet sets no memory.high there or outside the pods, so its settings would not help.
     if (pod and pod.is_nested) or not (pod or in_kubepods):
         unit = " (MemoryHigh= for a systemd unit)" if is_systemd_cgroup(path) else ""
-        changes = unit_changes(path, UnitChange("MemoryHigh"))
+        changes = unit_changes(path, SET_MEMORY_HIGH)
         return fix(f"Reduce memory usage, or raise memory.high{unit}.", changes=changes)
     effect = "Without throttling, the container will be able to grow until it is OOM-killed."
     if is_leftover:

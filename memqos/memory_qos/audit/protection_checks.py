@@ -21,7 +21,7 @@ from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_eff
 from memqos.memory_qos.rollout import unless_request_is_lowered
 from memqos.reporting.advice import Advice, fix, no_action, with_changes
 from memqos.reporting.findings import Finding
-from memqos.reporting.resize import LOWER_REQUEST, UnitChange
+from memqos.reporting.resize import LOWER_REQUEST, SET_MEMORY_LOW, SET_MEMORY_MIN
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 
@@ -117,7 +117,7 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
         "If it contains kubepods, you can also remove cgroupRoot.",
         setting="cgroupRoot",
     )
-    change = UnitChange("MemoryMin" if file == "memory.min" else "MemoryLow")
+    change = SET_MEMORY_MIN if file == "memory.min" else SET_MEMORY_LOW
     return with_changes(advice, *unit_changes(path, change))
 
 
@@ -274,7 +274,7 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
         f"remove it from enforceNodeAllocatable. Otherwise, lower {setting}.",
         setting="enforceNodeAllocatable",
     )
-    return with_changes(advice, *unit_changes(cgroup.path, UnitChange("MemoryMin")))
+    return with_changes(advice, *unit_changes(cgroup.path, SET_MEMORY_MIN))
 
 
 def _burstable_effects(node: AuditedNode) -> Iterator[str]:

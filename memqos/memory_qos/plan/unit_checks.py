@@ -26,7 +26,7 @@ from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pod_edits import container_ref, resize
 from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding
-from memqos.reporting.resize import Move, ResizeChange
+from memqos.reporting.resize import CORRECT_SIZES
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 
@@ -211,9 +211,7 @@ def _use_mebibytes(pod: Pod, container: Container) -> Advice:
     if "limits" in texts and nanos["requests"] == nanos["limits"]:
         texts = {"requests": texts["limits"], **texts}  # An omitted request equals the limit.
     corrected = in_mebibytes(texts, nanos)
-    change = ResizeChange(
-        request=Move.CORRECT, limit=Move.CORRECT, container=container_ref(container)
-    )
+    change = evolve(CORRECT_SIZES, container=container_ref(container))
     # Each size is a change of its own, so that the request is listed before the limit.
     changes = (
         evolve(change, new_request=corrected.get("requests")),

@@ -16,6 +16,9 @@ from memqos.reporting.resize import (
     RAISE_LIMIT,
     RAISE_LIMIT_ALONE,
     RAISE_REQUEST,
+    REMOVE_MEMORY_MAX,
+    SET_MEMORY_MAX,
+    SET_MEMORY_MIN,
     ContainerRef,
     Move,
     ResizeChange,
@@ -70,9 +73,9 @@ def test_caution_that_cannot_apply_is_omitted(change: ResizeChange, cautions: li
 @pytest.mark.parametrize(
     ("change", "assignment", "can_kill"),
     [
-        (UnitChange("MemoryMax"), "MemoryMax=SIZE", True),
-        (UnitChange("MemoryMax", is_removal=True), "MemoryMax=infinity", False),
-        (UnitChange("MemoryMin"), "MemoryMin=SIZE", False),
+        (SET_MEMORY_MAX, "MemoryMax=SIZE", True),
+        (REMOVE_MEMORY_MAX, "MemoryMax=infinity", False),
+        (SET_MEMORY_MIN, "MemoryMin=SIZE", False),
     ],
 )
 def test_change_of_a_unit_names_the_command_that_avoids_a_reload(
@@ -101,7 +104,7 @@ def test_joined_advice_has_the_changes_of_both_parts() -> None:
 def test_pinned_request_is_listed_after_the_sizes_that_change() -> None:
     pinned = evolve(RAISE_LIMIT, container=APP, new_request="100M", new_limit=(512 << 20) + 1)
 
-    sizes = new_sizes([pinned, UnitChange("MemoryMin"), evolve(RAISE_LIMIT, new_limit=1 << 30)])
+    sizes = new_sizes([pinned, SET_MEMORY_MIN, evolve(RAISE_LIMIT, new_limit=1 << 30)])
 
     assert [(field.path, size) for field, size in sizes.items()] == [
         ("containers[app].resources.limits.memory", "512Mi"),

@@ -16,7 +16,7 @@ from memqos.memory_qos.advice import unit_changes
 from memqos.memory_qos.reached_limit import ReachedLimit
 from memqos.memory_qos.sizing import NODE_SERVICE, double_limit
 from memqos.reporting.advice import Advice, ReservationChange, fix, only_if, with_changes
-from memqos.reporting.resize import SET_MEMORY_MAX, UnitChange
+from memqos.reporting.resize import REMOVE_MEMORY_MAX, SET_MEMORY_MAX
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.events import CONTAINER_ID, OOMEvent
 
@@ -71,7 +71,7 @@ def raise_service_limit(incident: Incident) -> Advice:
             f"Remove the limit of {name}, because every pod on the node depends on this service. "
             "Reserve its memory with kubeReserved instead.",
             setting=ReservationChange("kubeReserved"),
-            changes=unit_changes(cgroup, UnitChange("MemoryMax", is_removal=True)),
+            changes=unit_changes(cgroup, REMOVE_MEMORY_MAX),
         )
     if incident.is_blamed:
         look_for_leak = _leak_sentence(incident.subject, _usage_before_limit(incident.event))
