@@ -186,6 +186,8 @@ class ReleaseFinder:
 
         release.require_valid_names()
         values = release.merge_values(files, _Files(root, [directory]))
+        if release.lacks_values:
+            self.record.incomplete.append(declaration)
         self._subjects[declaration.subject] += 1
         sources = [self._provenances[item.source] for item in release.config_maps]
         yield ReleaseChart(

@@ -113,6 +113,7 @@ def read_helm_release(
         layers=(*values_files, *_value_layers(spec, config_maps)),
         replaces_defaults=bool(values_files),
         config_maps=tuple(filter(None, config_maps)),
+        lacks_values=None in config_maps,
     )
 
 

@@ -112,6 +112,7 @@ class Release:
         layers: The sources of its values. Each overrides those before it.
         replaces_defaults: Whether the chart's ``values.yaml`` applies only if it is a layer.
         config_maps: The ConfigMaps that have supplied layers.
+        lacks_values: Whether it also takes values from an object that only the cluster has.
         override_files: The files of the repository that have changed the declaration.
     """
 
@@ -121,6 +122,7 @@ class Release:
     layers: tuple[Layer, ...]
     replaces_defaults: bool = False
     config_maps: tuple[Declaration, ...] = field(default=(), repr=False)
+    lacks_values: bool = False
     override_files: tuple[str, ...] = ()
 
     def require_valid_names(self) -> None:

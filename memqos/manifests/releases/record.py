@@ -36,6 +36,7 @@ class ReleaseRecord:
         out_of_scope: The others that the repository does not describe in full, by the reason.
         failures: The first error of each that did not render, by its subject.
         assumed_local: The charts that Git sources were taken to mean.
+        incomplete: Those that were rendered without the values that only the cluster has.
         unknown_sizes: Those with a workload that was left out, because a placeholder is in a size.
     """
 
@@ -43,6 +44,7 @@ class ReleaseRecord:
     out_of_scope: dict[str, list[Declaration]] = Factory(lambda: defaultdict(list))
     failures: dict[str, tuple[Declaration, MemqosError]] = Factory(dict)
     assumed_local: set[str] = Factory(set)
+    incomplete: list[Declaration] = Factory(list)
     unknown_sizes: list[Declaration] = Factory(list)
 
     def fail(self, release: Declaration, error: MemqosError) -> None:
@@ -65,6 +67,12 @@ class ReleaseRecord:
         if self.assumed_local:
             charts = format_names(self.assumed_local)
             message = f"assumed that the Git source for {charts} is this repository"
+            notes.append(Note(message, is_essential=True))
+        if self.incomplete:
+            message = (
+                f"rendered {_names(self.incomplete)} without the values in Secrets, or in "
+                "ConfigMaps that the repository lacks"
+            )
             notes.append(Note(message, is_essential=True))
         return Report(findings=findings, skipped=skipped, notes=notes)
 

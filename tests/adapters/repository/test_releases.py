@@ -102,7 +102,10 @@ def test_flux_merges_references_in_order(references, inline, expected):
     release = helm_release(valuesFrom=[entries[name] for name in references], values=inline)
     deploy(release, config_map("values", **data))
 
-    assert limits(plan()) == {"web": expected}
+    result = plan()
+
+    assert limits(result) == {"web": expected}
+    assert ("Secrets" in result.err) == ("secret" in references)
 
 
 @pytest.mark.parametrize(("files", "expected"), [(["values", "prod"], 100), (["prod"], None)])
