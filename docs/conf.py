@@ -23,7 +23,6 @@ REFERENCE_BY_GUIDE = {
     "ci": "ci-reference",
     "explain-oom": "explain-oom-reference",
     "kubelet-does-not-start": "checkpoint-reference",
-    "library": "library-reference",
 }
 
 project = "memqos"

@@ -98,8 +98,8 @@ def api() -> str:
     introduction = (
         "This page lists the whole public interface. A member that it does not list can change "
         "without notice.\nEach name links to its docstring, which describes the arguments, units "
-        "and errors. For examples, see\n[Use the library](library.md). For the conventions that "
-        "the functions share, see the\n[library reference](library-reference.md)."
+        "and errors. For examples, and the conventions that\nthe functions share, see "
+        "[Use the library](library.md)."
     )
     return _page("Python API", introduction, [*sections, f"## Constants\n\n{constants}"])
 
