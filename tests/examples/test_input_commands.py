@@ -178,7 +178,8 @@ def test_configuration_from_k0sctl_is_extracted_and_checked(
     spec = {"hosts": [{"role": "worker"}], "k0s": k0s}
     cluster = resource("k0sctl.k0sproject.io/v1beta1", "Cluster", spec=spec)
     (tmp_path / "k0sctl.yaml").write_text(cluster)
+    script = snippet("docs/distributions.md", "k0sctl.yaml")
 
-    screen = run_shell(snippet("docs/inputs.md", "k0sctl.yaml"), tmp_path, environment, exit_code)
+    screen = run_shell(script, tmp_path, environment, exit_code)
 
     assert (FAULT in screen) == (exit_code == 1)
