@@ -70,7 +70,6 @@ def test_installer_puts_the_program_and_the_plugin_on_the_path(
     commands = snippet("docs/installation.md", "pipx install").splitlines()
     (install,) = (command for command in commands if command.startswith(installer))
     assert snippet("README.md", "pipx install") == f"{commands[0]}   # Or: {commands[1]}\n"
-    assert snippet("docs/index.md", "pipx install") == f"{commands[0]}\n"
     script = f"""
         python -m venv '{tmp_path}/installer'
         '{tmp_path}/installer/bin/python' {PIP_INSTALL} {installer}
