@@ -13,7 +13,7 @@ import yaml
 
 from tests.support.examples import EXAMPLES, documents
 from tests.support.program import PROGRAM, memqos
-from tests.support.repositories import wrapper_chart, write_files
+from tests.support.repositories import CHART, deployment, wrapper_chart, write_files
 from tests.support.snippets import run_shell, snippet, verdicts
 from tests.support.tools import run_tool
 from tests.support.zipapp import build_here
@@ -367,6 +367,36 @@ def test_documented_settings_supply_options_and_ignore_a_finding(repository: Pat
     assert "TieredReservation" in output
     assert "55.8Gi" in output  # 0.9 * (64Gi - 2Gi)
     assert "min-equals-max" not in output
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize("step", ["baseline: ", "- {"])
+def test_action_and_hook_pass_after_either_step_of_the_first_run(step: str, work_tree: Path):
+    write_files(
+        {
+            "shop/Chart.yaml": CHART,
+            "shop/templates/web.yaml": deployment(),
+            "shop/values-prod.yaml": "resources: {limits: {memory: 1Gi}}",
+            "shop/templates/worker.yaml": deployment(
+                "{{ $.Values.resources.limits.memory }}", "a"
+            ),
+            "shop/values.yaml": "resources: {limits: {memory: 512Mi}}",
+        }
+    )
+    (hook,) = yaml.safe_load(HOOKS.read_text(encoding="utf-8"))
+    commands = (SCRIPTS["check"], shlex.join([*shlex.split(hook["entry"]), *hook["args"]]))
+    screen = run_shell(SCRIPTS["check"], work_tree, {}, 3)
+    lines = [line.strip() for line in screen.splitlines()]
+    (setting,) = (line for line in lines if line.startswith(step))
+
+    if step == "baseline: ":
+        run_shell(next(line for line in lines if "--write-baseline" in line), work_tree)
+        write_files({".memqos.yaml": setting})
+    else:
+        write_files({".memqos.yaml": f"charts:\n{setting}"})
+
+    assert [verdicts(run_shell(command, work_tree)) for command in commands] == [["OK"], ["OK"]]
 
 
 def test_pre_commit_hook_plans_the_working_directory(

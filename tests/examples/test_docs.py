@@ -32,6 +32,7 @@ from tests.support.snippets import snippet, verdicts
 #: Options that the pages mention, but that belong to other programs or to the plugin.
 OTHER_OPTIONS = {
     *("--root-dir", "--config-dir", "--no-pager", "--no-reload", "--collector", "--version"),
+    "--no-hostname",
     *("--as", "--context", "--field-selector", "--image", "--concurrency", "--timeout"),
     *("--container-runtime", "--fail-swap-on", "--pod-infra-container-image"),
     *("--reserved-cpus", "--cpu-manager-policy-options", "--kubelet-extra-args"),
@@ -48,6 +49,7 @@ UNTESTED_BLOCKS = {("docs/concepts.md", "text"): "formulas and a diagram, not co
 DEVELOPER_PAGES = {"CONTRIBUTING.md", "benchmarks.md", "verification.md"}
 #: Values for the placeholders of the commands in prose.
 PLACEHOLDERS = {
+    ".": str(EXAMPLES / "ci/pods.yaml"),  # The reader's repository, and not the node's files.
     "CAUSE": "bystander",
     "CODE": "min-equals-max",
     "COMMAND": "plan-cgroups",
@@ -59,6 +61,7 @@ PROSE_INPUTS = {
     "audit-cgroups": ["--root=before.tar.gz"],
     "derive-tolerance": ["--root=before.tar.gz"],
     "doctor": ["--root=before.tar.gz"],
+    "download-charts": ["pods.json", "--chart-dir=../charts"],
     "explain-oom": ["../quiet.log"],
     "plan-cgroups": ["pods.json"],
     "rebaseline-checkpoint": ["--root=rebooted"],
