@@ -13,6 +13,7 @@ from functools import cache, partial
 from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
+from urllib.parse import urlsplit
 
 from memqos import parse_iomem, parse_manifests, parse_oom_config
 from memqos.adapters.fs.archive import Archive, Listing
@@ -43,6 +44,8 @@ from memqos.kubelet.sources.node.snapshot_records import (
 from memqos.kubelet.sources.settings.effective import effective_config
 from memqos.manifests.chart_values import find_references
 from memqos.manifests.clients import as_documents, as_node
+from memqos.manifests.downloads.addresses import require_public_name, server_of
+from memqos.manifests.downloads.index import ONLY_CHART, index_with, read_links
 from memqos.manifests.kustomization import is_leftover_patch, iterate_containers
 from memqos.manifests.node import parse_node
 from memqos.manifests.releases.chart_contents import ChartContents
@@ -199,6 +202,21 @@ def check_chart_file(name: str, data: bytes) -> None:
     unread_defaults(chart)
 
 
+def read_chart_index(data: bytes) -> None:
+    """Find the links of a chart, which must survive the index that Helm gets, and check them."""
+    links = read_links(data, "web")
+    assert read_links(index_with(links).encode(), ONLY_CHART).keys() <= links.keys()
+    for link in links.values():
+        check_chart_url(link)
+
+
+def check_chart_url(url: str) -> None:
+    """Check a URL. If it is accepted, another parser must find the same host in it."""
+    server = server_of(url)
+    require_public_name(server)
+    assert urlsplit(url).hostname == server.host
+
+
 def evaluate(source: str) -> None:
     """Compile and evaluate text as a trigger and as a ranking."""
     for inputs in INPUTS:
@@ -319,6 +337,21 @@ TARGETS = (
         ),
     ),
     Target("summary", plain(parse_summary), files("tests/data/usage/summary.json")),
+    Target(
+        "chart-index",
+        read_chart_index,
+        words(
+            "apiVersion: v1\nentries:\n  db:\n  - &db {version: 1.0.0, urls: [db.tgz]}\n  web:\n"
+            "  - version: 1.10\n    urls:\n    - https://a.example/web.tgz\ngenerated: now\n",
+            "entries:\n  db: [&a {version: 1.0.0, urls: [oci://a.example/b:1]}]\n  web: [*a]\n",
+            '{"entries": {"web": [{"version": "1.0.0", "urls": ["https://a.example/a"]}]}}',
+        ),
+    ),
+    Target(
+        "chart-url",
+        text(check_chart_url),
+        words("https://a:b@charts.example.com:8443/stable?c=1", "oci://[2600::1]:5000/charts"),
+    ),
     Target("iomem", text(parse_iomem), files(f"{NODES}proc/iomem")),
     Target("meminfo", text(parse_mem_total), files(f"{NODES}proc/meminfo")),
     Target(

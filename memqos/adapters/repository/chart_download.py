@@ -37,6 +37,7 @@ from memqos.manifests.downloads.versions import (
     is_pinned,
     is_version,
     oci_arguments,
+    oci_link_arguments,
     version_option,
 )
 from memqos.manifests.releases.model import RemoteChart, text_at
@@ -107,7 +108,7 @@ class Downloader:
         link = links[version]
         server = server_of_link(link, server)
         if server.scheme == "oci":
-            _pull_from_registry([link], server, helm)
+            _pull_from_registry(oci_link_arguments(link), server, helm)
         else:
             _write_index({version: link}, helm)
             _pull([version_option(version), f"{_SOURCE}/{ONLY_CHART}"], server, helm)

@@ -18,7 +18,7 @@ from memqos.manifests.downloads.results import DownloadError, Problem
 # https://user:password@charts.example.com:8443/stable?token=1, or oci://[2001:db8::1]/charts
 _URL = re.compile(
     r"(?P<scheme>https?|oci)://(?:[\w.~%!$&'()*+,;=:-]*@)?"
-    r"(?P<authority>(?P<host>[\w.-]{1,253}|\[[0-9a-f:.]{2,45}\])(?::[0-9]{1,5})?)"
+    r"(?P<authority>(?P<host>[\w.-]{1,253}|\[[0-9a-f]{0,4}:[0-9a-f:.]{1,40}\])(?::[0-9]{1,5})?)"
     r"(?:[/?][!-~]{0,4096})?",
     re.ASCII | re.IGNORECASE,
 )

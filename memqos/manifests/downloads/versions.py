@@ -68,3 +68,13 @@ def oci_arguments(chart: RemoteChart) -> list[str]:
     if re.fullmatch(_DIGEST, chart.version):
         return [f"{reference}@{chart.version}"]
     return [version_option(chart.version), reference]
+
+
+def oci_link_arguments(link: str) -> list[str]:
+    """Do the same for a link in an index. Helm 3.16 accepts a tag only as an option.
+
+    >>> oci_link_arguments("oci://registry.example.com:5000/charts/web:1.2.3")
+    ['--version=1.2.3', 'oci://registry.example.com:5000/charts/web']
+    """
+    reference, _, tag = link.rpartition(":")
+    return [version_option(tag), reference] if is_version(tag) else [link]
