@@ -18,4 +18,4 @@ jobs:
     - uses: OWNER/memqos/.github/actions/plan-cgroups@COMMIT  # Your copy of the memqos repository.
       # with:
       #   kubelet-config: node/kubelet.yaml  # This replaces the file or list in .memqos.yaml.
-      #   download-dependencies: true  # Helm will contact URLs that a pull request chooses.
+      #   download-dependencies: true  # For remote charts. A pull request chooses their URLs.

@@ -5,12 +5,12 @@ import os
 import re
 import shlex
 import shutil
-import sys
 from pathlib import Path
 
 import pytest
 import yaml
 
+from tests.support.chart_servers import ALLOW_LOOPBACK, ChartSite, application, helm_release
 from tests.support.examples import EXAMPLES, documents
 from tests.support.program import PROGRAM, memqos
 from tests.support.repositories import CHART, deployment, wrapper_chart, write_files
@@ -28,6 +28,10 @@ THROTTLING = PLAIN + "memoryThrottlingFactor: 0.9\n"
 MEMORY_QOS = THROTTLING + "memoryReservationPolicy: TieredReservation\n"
 TYPO = PLAIN + "memoryThrotlingFactor: 0.9\n"
 INVALID = PLAIN + "memoryThrottlingFactor: 90\n"
+
+
+def with_loopback(script: str) -> str:
+    return script.replace("download-charts .", f"download-charts . {ALLOW_LOOPBACK}")
 
 
 @pytest.fixture
@@ -48,13 +52,25 @@ def repository(tmp_path: Path) -> Path:
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
-def test_first_step_needs_no_configuration(repository: Path) -> None:
-    shutil.rmtree(repository / "node")
+def test_first_step_checks_flux_and_argo_cd_without_configuration(
+    work_tree: Path, site: ChartSite, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.add("web", "1.0.0")
+    site.add("db", "1.0.0")
+    write_files(
+        {
+            "flux.yaml": helm_release("web", site.url),
+            "argo.json": application("db", site.url),
+            "plain.yaml": deployment(name="plain"),
+        }
+    )
+    monkeypatch.setenv("HOME", str(work_tree.parent))
+    script = snippet("docs/ci.md", "memqos plan-cgroups .")
 
-    output = run_shell(snippet("docs/ci.md", "memqos plan-cgroups ."), repository)
+    output = run_shell(with_loopback(script), work_tree)
 
-    assert verdicts(output) == ["OK"]
-    assert "6 pods" in output
+    assert verdicts(output) == ["OK", "OK"]
+    assert "3 pods" in output
 
 
 @pytest.mark.tools
@@ -218,33 +234,23 @@ def test_action_refuses_a_configuration_that_is_not_a_file(config: str, work_tre
 
 
 @pytest.mark.tools
-@pytest.mark.parametrize(
-    ("directories", "code"), [(".helm\n\n-a $(exit) *\n", 0), (".", 1), ("", 1), ("link", 1)]
-)
-def test_action_builds_the_listed_directories_or_names_that_input(
-    directories: str, code: int, work_tree: Path, chart_repository: str
+@pytest.mark.usefixtures("renderers")
+def test_action_leaves_a_failed_download_to_the_check_and_its_baseline(
+    work_tree: Path, site: ChartSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name, dependency in {".helm": "cache", "-a $(exit) *": "cache", "bad": "gone"}.items():
-        write_files(
-            {f"{name}/Chart.yaml": wrapper_chart("shop", **{dependency: chart_repository})}
-        )
-    Path("../outside").mkdir()
-    Path("link").symlink_to("../outside")
-    Path("../memqos").symlink_to(sys.prefix)
-    environment = os.environ | {
-        "DIRECTORIES": directories,
-        "RUNNER_TEMP": str(work_tree.parent),
-        "GITHUB_ACTION_PATH": str(EXAMPLES.parent / ".github/actions/plan-cgroups"),
-    }
+    site.add("web", "1.0.0")
+    write_files({f"{name}.json": application(name, site.url) for name in ("web", "private")})
+    monkeypatch.setenv("OPTIONS", f"--allow-host *.corp\n--exclude $(exit)\n{ALLOW_LOOPBACK}\n")
+    monkeypatch.setenv("RUNNER_TEMP", str(work_tree.parent))
+    monkeypatch.setenv("GITHUB_ENV", "../environment")
 
-    log = run_shell(SCRIPTS["download"], work_tree, environment, code)
+    assert verdicts(run_shell(SCRIPTS["download"], work_tree)) == ["UNKNOWN"]
+    monkeypatch.setenv(*Path("../environment").read_text().strip().split("=", 1))
+    assert "warning[not-rendered]" in run_shell(SCRIPTS["check"], work_tree, exit_code=3)
 
-    if code:  # GitHub ignores an error until the token has turned commands on again.
-        assert re.match(
-            r"(?s)::stop-commands::(\S+)\n.*\n::\1::\n::error::.*chart-directories", log
-        )
-    else:
-        assert len(list(work_tree.glob("*/charts/cache-1.1.0.tgz"))) == 2
+    memqos("plan-cgroups", ".", "--write-baseline", "memqos-baseline.json")
+    write_files({".memqos.yaml": "baseline: memqos-baseline.json"})
+    assert "in 1 pod" in run_shell(SCRIPTS["check"], work_tree)
 
 
 @pytest.mark.tools
@@ -305,29 +311,26 @@ def test_gitlab_job_reports_a_mistake_and_adds_nothing_to_the_package(
     Path("Chart.yaml").write_text(wrapper_chart("shop", cache=chart_repository))
     Path(".helmignore").write_text(".memqos/")
     Path(".memqos").mkdir()
-    for file in (build_here(tmp_path), CI / "build_chart_dependencies.py"):
-        shutil.copy(file, ".memqos")
+    shutil.copy(build_here(tmp_path), ".memqos")
     Path(".memqos/victim").touch()
     Path(".memqos/report.xml").symlink_to("victim")
     monkeypatch.setenv("DOWNLOAD_DEPENDENCIES", "true")
+    script = "\n".join(job["script"])
 
-    run_shell("\n".join(job["script"]), work_tree)
+    refused = run_shell(script, work_tree, exit_code=3)
+    run_shell(with_loopback(script), work_tree)
     Path("values.yaml").write_text("cache: {limit: 512m}")
-    log = run_shell("\n".join(job["script"]), work_tree, exit_code=1)
+    log = run_shell(with_loopback(script), work_tree, exit_code=1)
 
+    assert verdicts(refused) == ["UNKNOWN", "UNKNOWN"]
     assert job["variables"] == {"DOWNLOAD_DEPENDENCIES": "false"}
     assert "error[limit-below-page]" in log
     assert not Path(".memqos/victim").read_text()
     report = Path(job["artifacts"]["reports"]["junit"]).read_text()
     assert re.search(r"<failure [^>]*limit-below-page", report)
+    write_files({"charts/cache/Chart.yaml": CHART.replace("shop", "cache")})
     packed = run_shell("helm package . >&2; tar tf shop-1.0.0.tgz | cut -d/ -f2", work_tree)
-    assert {*packed.split()} == {
-        ".helmignore",
-        "Chart.lock",
-        "Chart.yaml",
-        "charts",
-        "values.yaml",
-    }
+    assert {*packed.split()} == {".helmignore", "Chart.yaml", "charts", "values.yaml"}
 
 
 @pytest.mark.slow

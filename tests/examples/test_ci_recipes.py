@@ -1,4 +1,4 @@
-"""Pipe the output of flux-local, helmfile, Jsonnet and Kustomize to memqos, as in docs/ci.md."""
+"""Pipe the output of Helm, helmfile, Jsonnet and Kustomize to memqos, as in docs/ci.md."""
 
 import os
 import shlex
@@ -6,44 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.repositories import deployment, write_files
+from tests.support.repositories import CHART, deployment, write_files
 from tests.support.snippets import run_shell, snippet, verdicts
-from tests.support.tools import PIP_INSTALL, conda_program, tool_environment
+from tests.support.tools import conda_program, tool_environment
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree")]
 
 RECIPES = {
-    "flux-local": snippet("docs/ci.md", "flux-local build"),
+    "helm": snippet("docs/ci.md", "helm template cache"),
     "helmfile": snippet("docs/ci.md", "helmfile template"),
     "jsonnet": snippet("docs/ci.md", "jsonnet main.jsonnet"),
     "kustomize": snippet("docs/ci.md", "kustomize build"),
 }
-FLUX_KUSTOMIZATION = """\
-apiVersion: kustomize.toolkit.fluxcd.io/v1
-kind: Kustomization
-metadata: {name: apps, namespace: flux-system}
-spec:
-  interval: 1h
-  path: ./apps
-  prune: true
-  sourceRef: {kind: GitRepository, name: flux-system}
-"""
-FLUX_RELEASE = """\
-apiVersion: source.toolkit.fluxcd.io/v1
-kind: HelmRepository
-metadata: {name: charts, namespace: shop}
-spec: {interval: 1h, url: "URL"}
----
-apiVersion: helm.toolkit.fluxcd.io/v2
-kind: HelmRelease
-metadata: {name: cache, namespace: shop}
-spec:
-  interval: 1h
-  chart:
-    spec: {chart: cache, version: 1.0.0, sourceRef: {kind: HelmRepository, name: charts}}
-  values: {limit: LIMIT}
-"""
 HELMFILE = """\
 repositories: [{name: charts, url: "URL"}]
 releases: [{name: cache, chart: charts/cache, version: 1.0.0, values: [{limit: LIMIT}]}]
@@ -73,17 +48,14 @@ def check_recipe(tool: str, file: str, template: str) -> None:
     assert "error[limit-below-page]" in run_step(RECIPES[tool], 1)
 
 
-def test_flux_recipe_checks_the_pod_of_a_release(
-    chart_repository: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    python = conda_program("python", "python=3.13")
-    run_shell(f"'{python}' -m venv venv; venv/bin/python {PIP_INSTALL} flux-local", tmp_path)
-    for directory in (tmp_path / "venv/bin", conda_program("flux", "flux=2.8.8").parent):
-        monkeypatch.setenv("PATH", str(directory), prepend=os.pathsep)
-    write_files({"clusters/production/apps.yaml": FLUX_KUSTOMIZATION})
-    run_shell("git init", Path())
+@pytest.mark.usefixtures("renderers")
+def test_helm_recipe_checks_the_pod_of_a_chart_in_another_repository() -> None:
+    template = deployment("{{ .Values.limit }} ")
+    write_files(
+        {"../charts/cache/Chart.yaml": CHART, "../charts/cache/templates/a.yaml": template}
+    )
 
-    check_recipe("flux-local", "apps/cache.yaml", FLUX_RELEASE.replace("URL", chart_repository))
+    check_recipe("helm", "values.yaml", "limit: LIMIT")
 
 
 def test_helmfile_recipe_checks_the_pod_of_a_release(

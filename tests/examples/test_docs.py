@@ -39,7 +39,6 @@ OTHER_OPTIONS = {
     *("--enforce-node-allocatable", "--kube-reserved-cgroup", "--system-reserved-cgroup"),
     *("--kubelet-cgroups", "--runtime-cgroups"),
     *("--maxPods", "--containerd"),  # Examples of flags that kubelet rejects.
-    "--skip-invalid-kustomization-paths",
 }
 #: Blocks that this module, test_library.py and test_expressions.py find by their language.
 TESTED_LANGUAGES = ("console", "python", "cel", "trigger", "ranking")

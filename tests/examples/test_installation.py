@@ -153,7 +153,7 @@ def test_action_finds_a_mistake_in_a_dependency_and_runs_no_code_of_the_checkout
     write_files({str(rustc): f"#!/bin/sh\n[ -e rust-toolchain.toml ] && touch '{obeyed}'"})
     rustc.chmod(0o755)
 
-    inputs = {"download-dependencies": True, "chart-directories": "shop"}
+    inputs = {"download-dependencies": True, "download-options": "--allow-host 127.0.0.1"}
     log = run_workflow(clone, inputs, exit_code=1)
 
     assert not obeyed.exists()

@@ -43,21 +43,30 @@ def application(name: str, url: str, version: str = "1.0.0", **helm: object) -> 
     return json.dumps({**header, "metadata": {"name": name}, "spec": {"source": source}})
 
 
-def oci_release(name: str, registry: str, **reference: str) -> str:
+def helm_release(name: str, url: str) -> str:
+    """Return a Flux HelmRelease for version 1.0.0 of its namesake, and a HelmRepository."""
+    reference = {"kind": "HelmRepository", "name": name}
+    chart = {"chart": name, "version": "1.0.0", "sourceRef": reference}
+    return _flux_objects(reference, {"url": url}, {"chart": {"spec": chart}})
+
+
+def oci_release(name: str, registry: str, **version: str) -> str:
     """Return a Flux HelmRelease, and the OCIRepository for the chart of the same name."""
-    source = {
-        "apiVersion": "source.toolkit.fluxcd.io/v1",
-        "kind": "OCIRepository",
-        "metadata": {"name": name},
-        "spec": {"url": f"oci://{registry}/charts/{name}", "ref": reference},
-    }
-    release = {
-        "apiVersion": "helm.toolkit.fluxcd.io/v2",
-        "kind": "HelmRelease",
-        "metadata": {"name": name},
-        "spec": {"chartRef": {"kind": "OCIRepository", "name": name}},
-    }
-    return yaml.safe_dump_all([source, release])
+    reference = {"kind": "OCIRepository", "name": name}
+    source = {"url": f"oci://{registry}/charts/{name}", "ref": version}
+    return _flux_objects(reference, source, {"chartRef": reference})
+
+
+def _flux_objects(reference: Mapping[str, str], source: object, release: object) -> str:
+    metadata = {"name": reference["name"]}
+    objects = (
+        ("source.toolkit.fluxcd.io/v1", reference["kind"], source),
+        ("helm.toolkit.fluxcd.io/v2", "HelmRelease", release),
+    )
+    return yaml.safe_dump_all(
+        {"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec}
+        for version, kind, spec in objects
+    )
 
 
 def archive(files: Mapping[str, str | bytes]) -> bytes:

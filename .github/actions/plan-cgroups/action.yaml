@@ -7,11 +7,11 @@ inputs:
     description: The path of the kubelet configuration. The action previews changes to this file.
     default: ""
   download-dependencies:
-    description: Set to true to download chart dependencies, from URLs that a pull request can choose.
+    description: Set to true to download remote charts and dependencies, from URLs that a pull request can choose.
     default: "false"
-  chart-directories:
-    description: The directories in which download-dependencies looks for charts, one on each line.
-    default: "."
+  download-options:
+    description: Options for memqos download-charts, such as --allow-host HOST, separated by white space.
+    default: ""
   allow-empty:
     description: Set to true to pass if there is nothing to check until a later step renders it.
     default: "false"
@@ -46,26 +46,17 @@ runs:
       ln -s ../bin/memqos "$venv/path"
       echo "$venv/path" >> "$GITHUB_PATH"
   - id: download
-    name: Download chart dependencies
+    name: Download charts
     if: inputs.download-dependencies == 'true'
     shell: bash
     env:
-      DIRECTORIES: ${{ inputs.chart-directories }}
+      OPTIONS: ${{ inputs.download-options }}
     run: |
-      mapfile -t paths < <(grep . <<< "$DIRECTORIES")
-      # Helm prints text from the pull request, which must not become a workflow command.
-      token=$(cat /proc/sys/kernel/random/uuid)
-      echo "::stop-commands::$token"
-      script="$GITHUB_ACTION_PATH/../../../examples/ci/build_chart_dependencies.py"
-      status=0
-      "$RUNNER_TEMP/memqos/bin/python" -I "$script" "${paths[@]}" 2>&1 || status=$?
-      printf '\n::%s::\n' "$token"
-      # The job must stop, because Helm silently omits a nested chart that was not built.
-      if ((status)); then
-        echo "::error::The dependencies of a chart could not be built. Correct the error in the" \
-          "log, or list only the other charts in the input chart-directories, one on each line."
-        exit 1
-      fi
+      export MEMQOS_CHART_DIR="$RUNNER_TEMP/memqos-charts"
+      echo "MEMQOS_CHART_DIR=$MEMQOS_CHART_DIR" >> "$GITHUB_ENV"
+      read -r -a arguments <<< "${OPTIONS//$'\n'/ }"
+      # The check decides: a missing chart makes it UNKNOWN, unless a baseline accepts that.
+      memqos download-charts . "${arguments[@]}" -o text || true
   # This step never fails, so that a pull request can add or repair the configuration.
   - id: preview
     name: Preview the change and annotate the pull request

@@ -17,6 +17,7 @@ from tests.support.chart_servers import (
     application,
     archive,
     download,
+    helm_release,
     outcomes,
     packed_chart,
     serve_charts,
@@ -28,24 +29,13 @@ from tests.support.snippets import run_shell
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
 
-FLUX_RELEASE = """
-apiVersion: source.toolkit.fluxcd.io/v1
-kind: HelmRepository
-metadata: {name: charts}
-spec: {url: URL}
----
-apiVersion: helm.toolkit.fluxcd.io/v2
-kind: HelmRelease
-metadata: {name: web}
-spec:
-  chart: {spec: {chart: web, version: 1.0.0, sourceRef: {kind: HelmRepository, name: charts}}}
-  values: {limit: 300Mi}
-"""
 OVERLAY = """
 resources: [../base]
 patches:
 - target: {kind: HelmRelease}
-  patch: '- {op: replace, path: /spec/chart/spec/version, value: 2.0.0}'
+  patch: |
+    - {op: replace, path: /spec/chart/spec/version, value: 2.0.0}
+    - {op: add, path: /spec/values, value: {limit: 300Mi}}
 """
 
 
@@ -65,7 +55,7 @@ def test_two_commands_check_the_version_that_an_overlay_selects(site: ChartSite)
     write_files(
         {
             "base/kustomization.yaml": "resources: [web.yaml]",
-            "base/web.yaml": FLUX_RELEASE.replace("URL", f'"{site.url}"'),
+            "base/web.yaml": helm_release("web", site.url),
             "production/kustomization.yaml": OVERLAY,
         }
     )
