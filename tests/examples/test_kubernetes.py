@@ -136,15 +136,17 @@ print(*sorted(seen), sep="\\n", file=sys.stderr)
 """
 
 
-# Optional inputs: kubelet flags (see the comment in the manifest), pod names (unused in
-# metrics), the page size, the capture time, and files that exist only in snapshots. The signs
-# of a distribution affect only advice, unless they are in the kubelet configuration itself.
+# Optional inputs: kubelet flags and the drop-ins that only they name (see the comment in the
+# manifest), pod names (unused in metrics), the page size, the capture time, and files that exist
+# only in snapshots. The signs of a distribution affect only advice, unless they are in the kubelet
+# configuration itself.
 NOT_MOUNTED = re.compile(
     r"/host/(proc(/1/\w+)?|proc/(self/smaps|stat|swaps|uptime)|memqos/(captured-at|node-name)"
     r"|(etc|run|lib|usr/(local/)?lib)/systemd/system/.*|etc/default/kubelet"
     r"|etc/sysconfig/kubelet|var/log/(pods|containers)|memqos/kubelet-(release|root-dir|running)"
     r"|memqos/kubelet-arg-source"
     r"|etc/os-release|etc/kubernetes/kubelet.conf|memqos/distribution"
+    r"|etc(/kubelet|/kubernetes(/kubelet)?|/openshift/kubelet.conf.d)?"
     r"|etc/rancher/.*|var/snap/microk8s/.*)"
 )
 

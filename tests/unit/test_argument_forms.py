@@ -75,6 +75,7 @@ def stateful_set(template: dict[str, Any]) -> dict[str, Any]:
 
 PODS = [pod("db-0", "worker-1", "100Mi"), pod("db-1", "worker-2", "200Mi")]
 CONTROLLER = stateful_set(spec(requests={"memory": "50Mi"}))
+CONTROLLER["metadata"]["uid"] = "db"  # It is from the cluster, like its pods.
 CUSTOM = {"apiVersion": "example.com/v1", "kind": "Cache", "metadata": {"name": "c"}}
 MANIFESTS: dict[str, list[dict[str, Any]]] = {
     "running-pods": [RUNNING],
@@ -100,9 +101,11 @@ def argument_forms(objects: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
     """Yield the same arguments, each time with one of them in another form."""
     text = "\n---\n".join(map(json.dumps, objects))
     parsed = parse_manifests(text)
+    # A Node object replaces the one in the manifests, while its facts only override that one's.
+    own_node = next((item for item in objects if item["kind"] == "Node"), node("worker-1"))
     forms = {
         "config": config_forms(CONFIG, parse_kubelet),
-        "node": [node("worker-1"), *parse_manifests(node("worker-1")).nodes],
+        "node": [own_node, *parse_manifests(own_node).nodes],
         "pods": [text, objects, parsed, deepcopy(parsed)],
     }
     first = {name: values[0] for name, values in forms.items()}

@@ -131,8 +131,8 @@ def test_standard_input_of_the_wrong_kind_is_refused(command: str, kind: str, pl
     [
         "plan-cgroups ci/pods.yaml {kubelet} --kubelet-config {kubelet}",
         "plan-cgroups ci/pods.yaml {tmp}/service.yaml",
-        "plan-cgroups {tmp}/mixed.yaml",
-        "plan-cgroups {tmp}",
+        "plan-cgroups {tmp}/mixed.yaml --kubelet-config {kubelet}",
+        "plan-cgroups {tmp} --kubelet-config {kubelet}",
         "list-killable ci/pods.yaml {policy} --config {policy}",
         "replay-oom {recording} -f {policy} --config {policy}",
         "replay-oom {recording} -f {tmp}/empty.json",

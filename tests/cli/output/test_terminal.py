@@ -207,6 +207,7 @@ def test_watcher_dry_run_uses_pod_names_and_fits_80_columns(
     config = tmp_path / "oom.yaml"
     config.write_text(f"apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: '{trigger}'\n")
     arguments = ["watch-oom", f"--root={tmp_path}", f"--config={config}", "--once"]
+    arguments.append("--no-skip-static-pods")  # The example has no others.
     with on_terminal("-m", "memqos_cli", *arguments) as (_, screen):
         text = read(screen)
 

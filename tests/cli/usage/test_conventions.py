@@ -168,8 +168,8 @@ def test_command_with_prometheus_output_accepts_textfile(name: str) -> None:
 
 
 def test_quiet_hides_notes_but_not_results_or_errors() -> None:
-    default_result = memqos("plan-cgroups", "examples/ci")
-    quiet = memqos("plan-cgroups", "examples/ci", "-q")
+    command = ("plan-cgroups", "examples/ci/pods.yaml", "--kubelet-version", "1.99")
+    default_result, quiet = memqos(*command), memqos(*command, "-q")
 
     assert default_result.err != ""
     assert (quiet.err, quiet.out, quiet.code) == ("", default_result.out, default_result.code)

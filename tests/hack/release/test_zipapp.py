@@ -67,7 +67,7 @@ def python(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
 
 def test_zipapp_validates_a_checkpoint_without_creating_files(archive: Path) -> None:
     result = python(archive, "validate-checkpoint", "--root", NODE)
-    assert (result.returncode, result.stderr) == (0, "")
+    assert result.returncode == 0, result.stderr
     assert result.stdout.startswith("OK: ")
     assert [path.name for path in archive.parent.iterdir()] == [archive.name]
 

@@ -84,8 +84,9 @@ def test_plan_counts_the_pods_on_the_node_instead_of_their_controller(tmp_path: 
         metadata = {"name": name, "uid": name, "ownerReferences": [owner]}
         return {"kind": "Pod", "metadata": metadata, "spec": {**spec, "nodeName": node}}
 
+    stored = {"name": "db", "uid": "db"}
     items = [
-        {"kind": "StatefulSet", "metadata": {"name": "db"}, "spec": {"template": {"spec": spec}}},
+        {"kind": "StatefulSet", "metadata": stored, "spec": {"template": {"spec": spec}}},
         pod("db-0", "a"),
         pod("db-1", "b"),
     ]

@@ -242,7 +242,7 @@ def test_advice_for_a_rotated_recording_finds_the_incident(tmp_path: Path) -> No
     replay = ("replay-oom", "--config", directory / "oom.yaml")
 
     note = memqos(*replay, directory / "storm.jsonl", "-q").err.splitlines()[-1]
-    subprocess.run(["sh", "-c", note[note.index("cat ") : note.rindex("'")]], check=True)
+    subprocess.run(["sh", "-c", note[note.index("cat ") : note.rindex('"')]], check=True)
     joined = memqos(*replay, directory / "storm.jsonl.all", "-o", "json")
 
     assert len(joined.json["summary"]["fires"]) == 1

@@ -207,8 +207,8 @@ def test_first_start_with_an_unread_config_file_exits_3(tmp_path: Path) -> None:
 
     result = memqos("validate-checkpoint", "--first-start", "--kubelet-config", flags, *options)
 
-    assert (result.code, result.out) == (3, "")
-    assert "does not specify memoryManagerPolicy" in result.err
+    assert result.code == 3
+    assert "/etc/k.yaml" in result.out
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

@@ -124,10 +124,10 @@ def test_repair_writes_nothing_while_a_named_directory_is_unread(node: Path) -> 
 
 
 @pytest.mark.usefixtures("node", "workstation")
-def test_configuration_without_a_node_passes_despite_an_unread_file() -> None:
+def test_configuration_without_a_node_is_unknown_because_of_an_unread_file() -> None:
     files = ["--kubelet-config=drop-ins.flags", "--kubelet-config=draft.yaml"]
 
-    assert memqos("validate-checkpoint", *files).code == 0
+    assert memqos("validate-checkpoint", *files).code == 3
 
 
 def example_nodes() -> list[Path]:

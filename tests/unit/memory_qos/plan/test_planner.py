@@ -268,7 +268,7 @@ def test_every_plan_code_has_a_test_case() -> None:
     measured = {"would-stall", "near-memory-high", "cache-above-high"}  # in test_usage.py
     workload_codes = {"invalid-workload", "unknown-resources-field"}  # See test_workloads.py.
     # See tests/adapters/repository.
-    workload_codes |= {"invalid-ignore", "not-checked", "not-rendered"}
+    workload_codes |= {"invalid-ignore", "not-checked", "not-rendered", "unread-value"}
     workload_codes.add("nothing-previewed")  # See test_change.py.
     workload_codes.add("empty-shared-pool")  # See test_shared_pool.py.
     workload_codes.add("invalid-kubelet-config")  # See test_found_configs.py.
