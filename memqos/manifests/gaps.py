@@ -11,6 +11,7 @@ import posixpath
 
 from attrs import evolve
 
+from memqos.base.subjects import Subject
 from memqos.base.wording import sentence
 from memqos.errors import InputError, MemqosError, redact_urls
 from memqos.manifests.gitops import HELM_RELEASE, DeployedSource
@@ -136,7 +137,7 @@ def _file_gap(
 
 def unapplied_patch(source: DeployedSource) -> Finding:
     """Return the gap for a deployer whose patches change the sizes in a folder or a release."""
-    if source.subject.startswith(HELM_RELEASE):
+    if Subject.parse(source.subject).kind == HELM_RELEASE:
         explanation = "Set the requests and limits in the release's values instead."
     else:
         explanation = "Move the patch or component to a kustomization.yaml, and deploy its folder."

@@ -11,10 +11,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from attrs import evolve
 
+from memqos.base.subjects import Subject
 from memqos.base.wording import format_names, join_words
 from memqos.manifests.gitops import DEPLOYERS, DeployedSource
 from memqos.oom.killable import KillablePod, KillablePods
-from memqos.reporting.findings import Note, object_path
+from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.report import Report
 
@@ -87,7 +88,7 @@ def _namespace_doubts(pods: Sequence[KillablePod], protected: Collection[str]) -
     for pod in pods:
         is_protected = any(map(pod.matches, protected))
         if pod.eligible and not is_protected and any(map(pod.matches, in_any_namespace)):
-            names.add(_object_name(pod))
+            names.add(Subject.parse(pod.pod).name)
     if names:
         yield (
             f"the manifests state no namespace for {format_names(names)}, which Talos can kill "
@@ -110,8 +111,3 @@ def _unknown_if_patched(
 
 def _wildcards(patterns: Collection[str]) -> list[str]:
     return [pattern for pattern in patterns if any(char in pattern for char in "*?[")]
-
-
-def _object_name(pod: KillablePod) -> str:
-    """Return ``db`` for ``StatefulSet/shop/db@eu/prod``."""
-    return object_path(pod.pod).rpartition("/")[2]

@@ -6,9 +6,10 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
+from memqos.base.subjects import Subject
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.reporting.findings import Finding, expand_findings, object_path
+from memqos.reporting.findings import Finding, expand_findings
 from memqos.reporting.report import Report
 from memqos.reporting.rules import LEVELS, Severity
 from memqos.reporting.rules.manifests import (
@@ -111,12 +112,12 @@ def _is_same_definition(entry: BaselineEntry, current: BaselineEntry) -> bool:
     """
     if entry.pod == current.pod:
         return True
-    lacks_suffix = object_path(entry.pod) in (entry.pod, current.pod)
+    lacks_suffix = Subject.parse(entry.pod).object_path in (entry.pod, current.pod)
     return lacks_suffix and bool(entry.file) and entry.file == current.file
 
 
 def _key(entry: BaselineEntry) -> tuple[str, ...]:
-    subject = (object_path(entry.pod), entry.container, entry.path)
+    subject = (Subject.parse(entry.pod).object_path, entry.container, entry.path)
     return (entry.code, *subject, entry.cgroup_file, entry.field)
 
 

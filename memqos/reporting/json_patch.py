@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from memqos.base.subjects import Subject
 from memqos.errors import InputError
 from memqos.formats.api_fields import POD_SPECS
 from memqos.formats.client_objects import ManifestInput, to_documents
@@ -46,11 +47,10 @@ def patch_operations(
 
 def _is_object(target: str) -> bool:
     """Return whether a target is an object, and not a file such as ``Apps/shop/values.yaml``."""
-    name = target.partition("@")[0]  # The file that defines an object can follow its name.
-    kind = name.partition("/")[0]
-    is_file = name.lower().endswith((".yaml", ".yml", ".json")) and kind not in POD_SPECS
-    # `Kind/namespace/name`, such as `Deployment/shop/web`.
-    return not is_file and re.fullmatch(r"[A-Z][\w.-]*/[^/]+/[^/]+", name) is not None
+    subject = Subject.parse(target)
+    has_extension = subject.name.lower().endswith((".yaml", ".yml", ".json"))
+    is_file = has_extension and subject.kind not in POD_SPECS
+    return subject.is_namespaced_object and not is_file
 
 
 def _find_in_pod(

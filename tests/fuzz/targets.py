@@ -21,6 +21,7 @@ from memqos.adapters.fs.inputs import decode_input
 from memqos.adapters.oom.reader import read_history
 from memqos.adapters.repository.kustomize_loader import KustomizationLoader
 from memqos.base import duration, quantity
+from memqos.base.subjects import Subject
 from memqos.cgroup.listing import table_to_listing
 from memqos.cgroup.pressure import parse_pressure
 from memqos.cgroup.values import parse_flat, parse_size
@@ -386,6 +387,7 @@ TARGETS = (
             "tests/data/inputs/memory-manager/*state.json",
         ),
     ),
+    Target("subject", text(Subject.parse), words("Deployment/shop/web#2@prod/web.yaml")),
     Target("cpu-list", text(parse_cpu_list), words("0-3,8", "0", "0-8191,1-2")),
     Target(
         "cpu-state",

@@ -90,7 +90,7 @@ def _describe(
     parent = parent_of(finding.path or "")
     has_ended = finding.pod and finding.path not in names and parent not in names
     if finding.path is None or (has_ended and not output.is_wide):
-        pod = finding.pod and finding.pod.removeprefix("Pod/")
+        pod = finding.about.label
         subject = DisplayName(pod, finding.container) if pod else finding.setting or NODE_SUBJECT
         return str(subject), finding.message
     if finding.evidence.get("change") == "recurring" and not (finding.pod or output.is_wide):

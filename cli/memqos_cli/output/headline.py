@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
+from memqos.base.subjects import Subject
 from memqos.base.wording import sentence
 from memqos.manifests.owners import workload_name
-from memqos.reporting.findings import Finding, object_path, without_kind
+from memqos.reporting.findings import Finding
 from memqos.reporting.report import Report, Status
 from memqos.reporting.rules import Severity
 from memqos_cli.output.model import Screen
@@ -47,9 +48,11 @@ def _names(finding: Finding, screen: Screen) -> Iterator[str]:
     """Yield the name of a finding's subject, and then shorter names for a pod."""
     if name := screen.name_subject(finding):
         yield name
-        if finding.pod and finding.pod.startswith("Pod/"):
-            workload = screen.workloads.get(finding.pod) or workload_name(finding.pod)
-            name = without_kind(object_path(workload))
+        if finding.about.is_pod:
+            if workload := screen.workloads.get(str(finding.pod)):
+                name = Subject.parse(workload).namespaced_name
+            else:
+                name = workload_name(finding.about.namespaced_name)
             if name not in finding.summary:  # The summary of a kill also counts its replicas.
                 yield from (f"A pod of {name}", name)
 

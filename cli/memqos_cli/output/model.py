@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from time import time as now
 
@@ -19,9 +18,6 @@ CI_FORMATS = ("junit", "sarif", "github")
 DOCUMENT_FORMATS = ("json", "yaml")
 #: The subject of a finding that is about the whole node.
 NODE_SUBJECT = "node"
-# Workloads with the same name are told apart by their file or target, which follows the @, as in
-# "Deployment/default/orders@repo/staging".
-_WORKLOAD = re.compile(r"(?P<kind>[A-Z]\w*)/(?P<name>[^/]+/[^/@]+)(@.*)?")
 
 
 @frozen(kw_only=True, eq=False, repr=False)  # fewer methods to compile at each start
@@ -84,8 +80,10 @@ def describe_workload(finding: Finding) -> str | None:
     """Return the name of a finding's workload for a sentence, such as ``StatefulSet shop/db``."""
     if finding.pod is None:
         return None
-    match = _WORKLOAD.fullmatch(finding.pod)
-    return f"{match['kind']} {match['name']}" if match else finding.pod
+    about = finding.about
+    if about.is_namespaced_object and not about.has_api_group:
+        return f"{about.kind} {about.namespaced_name}"
+    return finding.pod
 
 
 @frozen(kw_only=True, eq=False, repr=False)  # fewer methods to compile at each start

@@ -6,8 +6,9 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import TypeVar
 
+from memqos.base.subjects import Subject
 from memqos.base.wording import counted, sentence
-from memqos.reporting.findings import Finding, without_kind
+from memqos.reporting.findings import Finding
 from memqos.reporting.rules import Severity
 from memqos_cli.output.screen import paragraph, sections
 
@@ -28,7 +29,9 @@ def group_by(items: Iterable[_T], key: Callable[[_T], Hashable]) -> list[list[_T
 
 def group_name(pod: str, workload: str, count: int) -> str:
     """Name a row: `pod` if it has only one, and otherwise such as ``shop/web (3 pods)``."""
-    return pod if count == 1 else f"{workload.partition('/')[2]} ({counted(count, 'pod')})"
+    if count == 1:
+        return pod
+    return f"{Subject.parse(workload).without_kind} ({counted(count, 'pod')})"
 
 
 def omitted_rows_text(total: int, shown: Sequence[Sequence[object]]) -> str:
@@ -58,7 +61,8 @@ def risks_text(
             by_container[workload, finding.container] += count
         names: dict[str, str] = {}
         for (workload, _), count in by_container.most_common():
-            names.setdefault(workload, group_name(without_kind(workload), workload, count))
+            name = group_name(Subject.parse(workload).without_kind, workload, count)
+            names.setdefault(workload, name)
         shown = list(names.values())[: None if verbose else _WORKLOADS_PER_RISK]
         text = ", ".join(shown)
         if omitted := len(names) - len(shown):

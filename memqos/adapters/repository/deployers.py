@@ -17,6 +17,7 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.repository.boundary import is_file_inside, is_inside
 from memqos.adapters.repository.discovery import Inventory
 from memqos.adapters.repository.kustomize_loader import Kustomization
+from memqos.base.subjects import Subject
 from memqos.errors import MemqosError
 from memqos.formats.fields import lookup
 from memqos.manifests.definitions import without_distant_policies
@@ -24,7 +25,6 @@ from memqos.manifests.file_roles import parents_of
 from memqos.manifests.gaps import unapplied_patch
 from memqos.manifests.gitops import DeployedSource, DeployerPatch, read_patch, unknown_patch
 from memqos.manifests.manifest_set import ManifestSet
-from memqos.reporting.findings import object_path
 
 
 def with_deployers(
@@ -35,7 +35,9 @@ def with_deployers(
         return dict(targets)
     folders = _Folders(inventory)
     names = {item.pod.name for target in targets.values() for item in target.definitions.values()}
-    releases = {object_path(name) for name, target in targets.items() if target.release}
+    releases = {
+        Subject.parse(name).object_path for name, target in targets.items() if target.release
+    }
     results = {}
     for name, target in targets.items():
         sources = tuple(map(folders.locate, target.deployed_sources))
@@ -43,7 +45,7 @@ def with_deployers(
             unapplied_patch(item)
             for item in sources
             if item.may_resize_local_pods(names)
-            or (item.changes_sizes and object_path(item.subject) in releases)
+            or (item.changes_sizes and Subject.parse(item.subject).object_path in releases)
         )
         results[name] = evolve(
             target, deployed_sources=sources, findings=(*target.findings, *gaps)

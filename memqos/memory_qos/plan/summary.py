@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator
 
 from memqos.base._util import parse_int
+from memqos.base.subjects import Subject
 from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.wrong_keys import SIDES
@@ -26,7 +27,6 @@ from memqos.memory_qos.model import (
     pod_role,
 )
 from memqos.memory_qos.plan.usage_checks import throttling_targets
-from memqos.reporting.findings import object_path
 
 
 #: The length of each list of containers in a summary.
@@ -131,7 +131,7 @@ def _shared_name(pod: str) -> str:
 
     Equal copies of a workload then share one row, and do not crowd other workloads out of a list.
     """
-    return object_path(pod).partition("#")[0]
+    return Subject.parse(pod)._replace(replica=None).object_path
 
 
 def overlays_of(plan: Plan, row: ContainerRoom | ContainerMin) -> list[str]:
@@ -140,11 +140,11 @@ def overlays_of(plan: Plan, row: ContainerRoom | ContainerMin) -> list[str]:
     An *overlay* is one of several targets or files that define the workload, such as prod and dev.
     """
     file = "memory.high" if isinstance(row, ContainerRoom) else "memory.min"
-    workload = object_path(row.pod)
+    workload = Subject.parse(row.pod).object_path
     overlay_by_pod = {
         pod.path: pod.definition
         for pod in plan.pods
-        if pod.definition and object_path(pod.path) == workload
+        if pod.definition and Subject.parse(pod.path).object_path == workload
     }
     value_by_pod = {
         cgroup.pod: cgroup.files.get(file)

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import evolve
 
+from memqos.base.subjects import Subject
 from memqos.base.wording import counted, format_names
 from memqos.manifests.admission import QUOTA, limit_range_violation
 from memqos.manifests.manifest_set import ManifestSet
@@ -20,7 +21,7 @@ from memqos.manifests.rendering import PIPE_TO_PLAN
 from memqos.manifests.resolve import NO_WORKLOADS, Admitted
 from memqos.manifests.workload import Workload
 from memqos.reporting.advice import fix
-from memqos.reporting.findings import Finding, Location, Note, object_path
+from memqos.reporting.findings import Finding, Location, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.report import Report
 from memqos.reporting.rules.manifests import NOT_CHECKED
@@ -140,7 +141,10 @@ def possible_rejections(
                 by_namespace[policy.namespace].append((policy, target))
     if not by_namespace:
         return
-    defined = {id(item): set(map(object_path, item.definitions)) for item in targets.values()}
+    defined = {
+        id(item): {Subject.parse(path).object_path for path in item.definitions}
+        for item in targets.values()
+    }
 
     for name, target in targets.items():
         own = {(item.kind, item.namespace, item.name) for item in target.policies}
@@ -151,7 +155,7 @@ def possible_rejections(
             for policy, owner in by_namespace[workload.pod.namespace]:
                 # Overlays for different clusters each define the policy, or the workload.
                 has_own_copy = (policy.kind, policy.namespace, policy.name) in own
-                if has_own_copy or object_path(path) in defined[id(owner)]:
+                if has_own_copy or Subject.parse(path).object_path in defined[id(owner)]:
                     continue
                 if finding := _rejection(workload, policy):
                     yield finding

@@ -50,8 +50,9 @@ def resolve_conflicts(
     for position, finding, _ in sorted(candidates, key=_precedence, reverse=True):
         if finding.pod is None:
             continue
-        kept = kept_by_workload.setdefault(workloads.find(finding.pod.removeprefix("Pod/")), [])
-        reached_limit = workload_name(finding.pod), finding.evidence.get("limit_bytes")
+        pod_name = finding.about.label
+        kept = kept_by_workload.setdefault(workloads.find(pod_name), [])
+        reached_limit = workload_name(pod_name), finding.evidence.get("limit_bytes")
         if finding.rule in SHORTAGE_RULES and reached_limit in outgrown_limits:
             advice[position] = _SEE_OOM_KILL
         elif winner := next((other for other in kept if _contradicts(finding, other)), None):
@@ -87,9 +88,9 @@ def _outgrown_limits(kills: Iterable[Incident]) -> set[tuple[str, int | None]]:
     than twice the limit. The fix for a stall at that limit does not take this into account.
     """
     return {
-        (workload_name(f"Pod/{kill.pod_name}"), kill.event.limit_bytes)
+        (workload_name(kill.pod_name), kill.event.limit_bytes)
         for kill in kills
-        if kill.peak
+        if kill.pod_name and kill.peak
     }
 
 

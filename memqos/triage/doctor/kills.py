@@ -138,7 +138,7 @@ def _describe_raised_limits(report: Report) -> Iterator[str]:
     sentences = []
     for finding in report.findings:
         if finding.evidence.get("change") == "limit-raised":
-            victim = (finding.pod or finding.path or "").removeprefix("Pod/")
+            victim = finding.about.label or finding.path or ""
             sentences.append(f"{victim} {finding.predicate}.")
     distinct = list(dict.fromkeys(sentences))
     yield from distinct[:_LISTED_LIMITS]

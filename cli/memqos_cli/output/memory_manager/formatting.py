@@ -19,5 +19,5 @@ def assumption_text(assumption: DriftAssumption | None) -> str:
 
 def describe_finding(finding: Finding) -> tuple[str, str]:
     """Return the pod that a finding concerns, if any, and its message."""
-    pod = (finding.pod or "").removeprefix("Pod/")
+    pod = finding.about.label
     return f"{pod}, container {finding.container}" if finding.container else pod, finding.message

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
+from memqos.base.subjects import Subject
 from memqos.base.versions import Feature, kubelet_has
 from memqos.base.wording import counted, format_names
 from memqos.memory_qos.config import LEGACY_POLICY
@@ -19,7 +20,6 @@ from memqos.memory_qos.model import (
 )
 from memqos.memory_qos.plan.summary import SUMMARY_ROWS, by_largest_min, by_least_room, overlays_of
 from memqos.memory_qos.updates import When
-from memqos.reporting.findings import object_path, without_kind
 from memqos.reporting.rules.memory_qos import NOTHING_PREVIEWED
 from memqos_cli.output.memory_qos.labels import size_cell
 from memqos_cli.output.memory_qos.preview import threshold_texts
@@ -142,7 +142,7 @@ def _summary_rows(
 
 
 def _short_name(plan: Plan, row: ContainerRoom | ContainerMin) -> str:
-    name = without_kind(object_path(row.pod))
+    name = Subject.parse(row.pod).namespaced_name
     overlays = overlays_of(plan, row)
     return f"{name}@{format_names(overlays, _OVERLAYS_PER_ROW)}" if overlays else name
 

@@ -38,8 +38,9 @@ def describe_finding(
         return ("" if is_file else f"{finding.pod}, ") + f"field {finding.container}", message
     if finding.path is None:
         pod = finding.pod or NODE_SUBJECT
-        if finding.location:  # It already tells apart workloads that are named after their files.
-            pod = pod.removesuffix(f"@{finding.location.file}")
+        if finding.pod and finding.location:
+            # The location already tells apart workloads that are named after their files.
+            pod = finding.about.without_file(finding.location.file)
         return str(DisplayName(pod, finding.container)), message
     if wide:
         return finding.path, message

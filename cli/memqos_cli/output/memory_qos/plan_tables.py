@@ -14,9 +14,9 @@ from operator import attrgetter
 
 from memqos.base._util import parse_int
 from memqos.base.qos import QOSClass
+from memqos.base.subjects import Subject
 from memqos.memory_qos.model import Plan, PlanChange, PlannedCgroup
 from memqos.memory_qos.updates import When, describe_event
-from memqos.reporting.findings import without_kind
 from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.rules import Severity
 from memqos_cli.output.memory_qos.labels import value_cell
@@ -228,7 +228,7 @@ def _workload_names(plan: Plan) -> dict[str, str]:
     Workloads that would get the same short name keep their full names.
     """
     names = {
-        cgroup.pod: without_kind(cgroup.pod)
+        cgroup.pod: Subject.parse(cgroup.pod).without_kind
         for cgroup in plan.cgroups
         if cgroup.pod and not cgroup.container
     }

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from memqos.base.quantity import format_bytes
+from memqos.base.subjects import Subject
 from memqos.base.versions import Feature, kubelet_has
 from memqos.base.wording import counted
 from memqos.kubelet.sources.settings.fragment import CONFIGZ_COMMAND
@@ -19,7 +20,6 @@ from memqos.memory_qos.model import (
 from memqos.memory_qos.plan.comparison import SKIPPED_CHECKPOINTS
 from memqos.memory_qos.plan.usage_checks import HEADROOM
 from memqos.memory_qos.updates import describe_event
-from memqos.reporting.findings import without_kind
 from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.report import Report
 from memqos_cli.output.memory_qos.labels import size_cell
@@ -128,7 +128,7 @@ def upgrade_text(report: Report, new_version: int | None) -> str:
 
 def container_name(item: ContainerUsage) -> tuple[str, str]:
     """Return ``namespace/pod`` and the name of the container."""
-    return without_kind(item.pod), item.container or "(whole pod)"
+    return Subject.parse(item.pod).without_kind, item.container or "(whole pod)"
 
 
 def usage_table(usage: UsagePreview, *, wide: bool) -> str:

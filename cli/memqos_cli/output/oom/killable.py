@@ -6,9 +6,10 @@ from collections.abc import Sequence
 from operator import attrgetter
 
 from memqos.base.quantity import format_size
+from memqos.base.subjects import Subject
 from memqos.base.wording import counted
 from memqos.oom.killable import KillablePod, KillablePods, kill_order
-from memqos.reporting.findings import Finding, without_kind
+from memqos.reporting.findings import Finding
 from memqos.reporting.report import Status
 from memqos.reporting.rules.oom import PROTECTED_POD_KILLABLE
 from memqos_cli.output.model import Output, Screen
@@ -112,4 +113,4 @@ def _explain_ties(pods: Sequence[KillablePod]) -> str:
 
 
 def _describe(finding: Finding) -> tuple[str, str]:
-    return finding.setting or without_kind(finding.subject), finding.message
+    return finding.setting or Subject.parse(finding.subject).without_kind, finding.message

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from memqos.base._util import parse_int
 from memqos.base.quantity import format_bytes
+from memqos.base.subjects import Subject
 from memqos.base.wording import counted, join_words, sentence
 from memqos.reporting.findings import Finding
 from memqos.reporting.missing_inputs import MissingInput
@@ -135,7 +136,7 @@ def _screen_without_events(analysis: OOMAnalysis, subject: str) -> Screen:
 def _exit_table(exits: Sequence[Finding]) -> str:
     rows = [
         (
-            item.subject.removeprefix("Pod/"),
+            Subject.parse(item.subject).label,
             item.evidence["node"] or "unknown",
             item.evidence["time"] or "unknown",
         )
