@@ -143,6 +143,7 @@ def test_only_audited_modules_write_files() -> None:
         "save.py",  # fills a snapshot directory that only memqos can write to
         "kill.py",  # cgroup.kill
         "run.py",  # /dev/null in place of a closed output
+        "chart_download.py",  # a private temporary directory
         "inputs.py",  # a private temporary directory
         "kustomize.py",  # a private temporary directory
         "workspace.py",  # a private temporary directory

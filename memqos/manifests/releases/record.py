@@ -10,7 +10,13 @@ from attrs import Factory, define
 from memqos.base.wording import counted, format_names, join_words, sentence
 from memqos.errors import MemqosError, redact_urls
 from memqos.manifests.releases.model import Declaration, RemoteChart
-from memqos.manifests.rendering import DOWNLOAD_CHARTS, Cause, RenderError, ToolError
+from memqos.manifests.rendering import (
+    DOWNLOAD_AGAIN,
+    DOWNLOAD_CHARTS,
+    Cause,
+    RenderError,
+    ToolError,
+)
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
@@ -104,10 +110,7 @@ def _not_rendered(release: Declaration, error: MemqosError, *, verbose: bool) ->
     diagnosis = str(error)
     if isinstance(error, MissingChartError):
         reason, problem = "missing-chart", "its chart was not downloaded"
-        explanation = (
-            "Run 'memqos download-charts' with the same paths and --chart-dir, and correct what "
-            "it reports."
-        )
+        explanation = f"{DOWNLOAD_AGAIN}."
     elif isinstance(error, RenderError) and error.cause is Cause.DEPENDENCY:
         reason, problem = Cause.DEPENDENCY, "a dependency of its chart is missing"
         explanation = f"{DOWNLOAD_CHARTS}."

@@ -33,6 +33,7 @@ SCREENS = {
     "audit-cgroups worker-1/after.tar.gz": "FAIL",
     "doctor worker-1/before.tar.gz": "WARNING",
     "doctor worker-1/after.tar.gz --kernel-log dmesg.txt": "FAIL",
+    "download-charts ci --chart-dir ../charts": "OK",
     "explain-oom dmesg.txt": "FAIL",
     "list-killable -f worker-1/pods.json": "WARNING",
     "list-killable -f worker-1/pods.json --protect shop/*": "FAIL",

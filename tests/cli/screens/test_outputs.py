@@ -40,6 +40,7 @@ ARGUMENTS = {
     "reserve-memory": "--machine-info {machine} --kubelet-config {config}",
     "snapshot": "{new} --root {node}",
     "plan-cgroups": PLAN,
+    "download-charts": "{node} --chart-dir {new}",
     "audit-cgroups": "--cgroup-root {tree} -f {pods} --kubelet-config {config}",
     "measure-events": "--before {tree} --after {tree}",
     "check-oom-config": "{oom}",

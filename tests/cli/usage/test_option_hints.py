@@ -5,6 +5,7 @@ import re
 from pathlib import Path
 
 from memqos.kubelet.sources.flags.conversion import FLAGS
+from memqos.manifests.rendering import DOWNLOAD_AGAIN, DOWNLOAD_CHARTS
 from tests.support.program import memqos
 
 
@@ -54,6 +55,10 @@ def test_no_library_message_names_a_memqos_option() -> None:
     # Other strings are patterns, or single arguments of a command to run.
     messages = [text for text in string_literals("memqos") if " " in text and text[0] != "^"]
     with_options = [text for text in messages if own_options.intersection(option.findall(text))]
-    # CONTRIBUTING.md makes an exception for the refusal to check a file against a node.
+    # CONTRIBUTING.md makes exceptions for downloads, and for the refusal to check a node's file.
     assert with_options
-    assert set(with_options) <= set(string_literals("memqos/kubelet/sources/node"))
+    assert set(with_options) <= {
+        DOWNLOAD_AGAIN,
+        DOWNLOAD_CHARTS,
+        *string_literals("memqos/kubelet/sources/node"),
+    }
