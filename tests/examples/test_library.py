@@ -40,6 +40,7 @@ from memqos.memory_qos.canary.report import measure_events
 from memqos.oom.candidates import select_victim_in_tree
 from memqos.oom.killable import find_killable
 from memqos.oom.recording import replay
+from tests.support.cases import CASES
 from tests.support.cgroups import capture
 from tests.support.cluster import node_object, pod_object
 from tests.support.program import PROGRAM, CommandResult, memqos, run_program
@@ -166,6 +167,14 @@ def test_validation_of_plain_data_equals_the_command_except_for_the_paths(root: 
     ]
     for key in expected.keys() - {"findings", "notes", "allocation"}:
         assert document[key] == expected[key], key
+
+
+def test_start_is_not_confirmed_while_the_result_is_unknown() -> None:
+    root = CASES / "validate-checkpoint/required-environment-file-is-absent/node.tar.gz"
+
+    validation = adapters.validate_node(root)
+
+    assert (validation.starts, validation.report.status()) == (None, "UNKNOWN")
 
 
 def test_advice_equals_that_of_a_program_that_is_not_on_path(

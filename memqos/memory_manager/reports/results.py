@@ -53,8 +53,11 @@ class CheckpointValidation:
     reboot_risk: Finding | None = None
 
     @property
-    def starts(self) -> bool:
-        """Whether all startup checks that ran pass. `report` tells whether that is conclusive."""
+    def starts(self) -> bool | None:
+        """Whether kubelet passes its startup checks, or None if memqos cannot tell."""
+        # Checks that pass prove nothing if memqos could not read something that they depend on.
+        if self.result.starts and not self.report.is_conclusive:
+            return None
         return self.result.starts
 
     def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
@@ -146,11 +149,9 @@ def validation_fields(validation: CheckpointValidation) -> dict[str, Any]:
     if result.other_order is not None:
         verdict, reason = result.other_order
         other_order = {"verdict": verdict, "reason": reason}
-    # Checks that pass prove nothing if memqos could not read something that they depend on.
-    is_unknown = result.starts and not validation.report.is_conclusive
     return {
         **pick(result, "verdict reason message"),
-        "kubeletStarts": None if is_unknown else result.starts,
+        "kubeletStarts": validation.starts,
         "toleranceBytes": None if tolerance is None else tolerance.bytes,
         "toleranceSource": None if tolerance is None else tolerance.source,
         "kernelImageBytes": validation.image.size_bytes if validation.image else None,

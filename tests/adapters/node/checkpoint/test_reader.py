@@ -51,7 +51,7 @@ def test_saved_node_is_read_with_an_assumed_version() -> None:
     start = read_validation_input(str(GATE_WITHOUT_VERSION))
 
     assert (start.minor_version, start.version_assumed) == (37, True)
-    assert validate_checkpoint(start).starts
+    assert validate_checkpoint(start).result.starts
 
 
 @pytest.mark.parametrize(
