@@ -225,6 +225,7 @@ class NextStart:
         unread_file: A file that could not be read.
         rejected_file: A file with a second ``ExecStart``, for which systemd refuses the unit.
         masking_file: The file that masks the unit.
+        rival_file: The enabled unit of another installer, which may start kubelet instead.
         clearing_file: The file that leaves the unit without a command.
         malformed_file: A file with a syntax error.
         replacing_file: A drop-in that takes ``--config`` from a stopped kubelet, or the unit
@@ -240,6 +241,7 @@ class NextStart:
     unread_file: str = ""
     rejected_file: str = ""
     masking_file: str = ""
+    rival_file: str = ""
     clearing_file: str = ""
     malformed_file: str = ""
     replacing_file: str = ""
@@ -256,4 +258,4 @@ class NextStart:
         files = (*refused, self.missing_file, self.malformed_file, self.replacing_file)
         has_unchecked_edits = bool(self.edits) and not self.checks_file_flags
         in_text = any(item.stops_service or item.depends_on_version for item in self.text_faults)
-        return any(files) or has_unchecked_edits or in_text
+        return any(files) or bool(self.rival_file) or has_unchecked_edits or in_text

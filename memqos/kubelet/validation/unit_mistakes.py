@@ -29,6 +29,16 @@ _MASKED = Finding(
         side_effects=[RELOAD_CAUTION],
     ),
 )
+_RIVAL_UNIT = Finding(
+    rule=FLAG_EDITED,
+    message="This unit is enabled, and so is the unit of another installer. Either can start "
+    "kubelet, and memqos checked only the settings of the other one.",
+    summary="two installers have enabled units that start kubelet",
+    advice=fix(
+        "Disable the unit that you no longer use with 'systemctl disable --no-reload UNIT', and "
+        "run memqos again."
+    ),
+)
 _NO_COMMAND = Finding(
     rule=UNIT_INVALID,
     message="This file leaves kubelet's unit without an ExecStart command, so systemd will refuse "
@@ -83,6 +93,7 @@ def mistakes_in(start: NextStart) -> list[Finding]:
     """Return a finding for each file that keeps the unit from starting."""
     mistakes = (
         (_MASKED, start.masking_file),
+        (_RIVAL_UNIT, start.rival_file),
         (_NO_COMMAND, start.clearing_file),
         (_SECOND_COMMAND, start.rejected_file),
         (_MISSING_FILE, start.missing_file),

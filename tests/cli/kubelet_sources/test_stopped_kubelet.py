@@ -178,6 +178,26 @@ def test_enabled_leftover_does_not_displace_a_script(tmp_path: Path) -> None:
     assert is_repaired(root)
 
 
+def test_two_enabled_installers_leave_the_result_open_until_one_is_disabled(
+    tmp_path: Path,
+) -> None:
+    root = stopped_node(tmp_path / "node", KUBEADM | nodes.k3s(nodes.RAISED.flags, SETTINGS).files)
+    nodes.enable(root, "k3s.service")
+    memqos("snapshot", "--root", root, "--no-cgroups", tmp_path / "saved")
+
+    assert verdict(root) == verdict(tmp_path / "saved") == ("UNKNOWN", ["flag-edited"])
+    (root / nodes.WANTS / "kubelet.service").unlink()
+    assert verdict(root) == ("FAIL", ["reserved-memory-invalid"])
+
+
+def test_enabled_unit_of_a_reset_kubeadm_is_a_leftover(tmp_path: Path) -> None:
+    root = stopped_node(tmp_path, KUBEADM | nodes.k3s(FLAGS, SETTINGS).files)
+    nodes.enable(root, "k3s.service")
+    (root / CONFIG).unlink()
+
+    assert verdict(root) == ("OK", [])
+
+
 def test_masked_unit_is_not_enabled(tmp_path: Path) -> None:
     root = stopped_node(tmp_path, nodes.k3s_after_kubeadm(FLAGS, SETTINGS).files, "k3s")
     nodes.enable(root, "kubelet.service")

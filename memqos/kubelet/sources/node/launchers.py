@@ -49,6 +49,7 @@ class Service(NamedTuple):
         missing_file: A required environment file that was not found, or an empty string.
         replacing_file: The file that makes it lose kubeadm's ``--config``, or an empty string.
         masking_file: The file that masks it, or an empty string. `texts` has what that hides.
+        rival_file: The unit of another installer that is enabled too, or an empty string.
         text_faults: The lines that systemd does not read as they were meant.
     """
 
@@ -62,6 +63,7 @@ class Service(NamedTuple):
     missing_file: str = ""
     replacing_file: str = ""
     masking_file: str = ""
+    rival_file: str = ""
     text_faults: tuple[TextFault, ...] = ()
 
     @property

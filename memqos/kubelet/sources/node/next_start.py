@@ -93,6 +93,7 @@ def _find_unit_mistakes(service: Service) -> NextStart:
     start = NextStart(
         missing_file=service.missing_file,
         masking_file=service.masking_file,
+        rival_file=service.rival_file,
         text_faults=service.text_faults,
     )
     if unit and unit.repeats_command:

@@ -196,6 +196,7 @@ def decode_next_start(value: object) -> NextStart:
         unread_file=fields.string(item.get("unreadFile", ""), "$.unreadFile"),
         rejected_file=fields.string(item.get("rejectedFile", ""), "$.rejectedFile"),
         masking_file=fields.string(item.get("maskingFile", ""), "$.maskingFile"),
+        rival_file=fields.string(item.get("rivalFile", ""), "$.rivalFile"),
         clearing_file=fields.string(item.get("clearingFile", ""), "$.clearingFile"),
         computes_flags=fields.boolean(item.get("computesFlags", False), "$.computesFlags"),
         malformed_file=fields.string(item.get("malformedFile", ""), "$.malformedFile"),

@@ -9,7 +9,11 @@ from __future__ import annotations
 import posixpath
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet.service.discovery import find_process_service, find_service
+from memqos.adapters.node.kubelet.service.discovery import (
+    find_process_service,
+    find_rival_file,
+    find_service,
+)
 from memqos.adapters.node.kubelet.service.flag_files import (
     read_kubeadm_command,
     read_rancher_file_arguments,
@@ -79,7 +83,12 @@ def check_installation(
 
 
 def _read_installation(host: Host, process: Process | None, running: Flags) -> Installation:
-    launcher, service = find_process_service(host, process) if process else find_service(host)
+    if process:
+        launcher, service = find_process_service(host, process)
+    else:
+        chosen = find_service(host)
+        launcher = chosen.launcher
+        service = chosen.service._replace(rival_file=find_rival_file(host, chosen))
     program = process.argv[0] if process else ""
     unit, unit_flags = service.unit, service.flags  # This raises any error in the service's files.
     if launcher in RANCHER_LAUNCHERS:
