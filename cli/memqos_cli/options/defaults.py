@@ -30,6 +30,8 @@ from memqos_cli.output.terminal import note
 
 
 _PLUGIN_PRESETS = ("config", "output", "source-dir", "talos-version")
+# The settings file has no such keys, because a pull request can change it.
+_ENVIRONMENT_PRESETS = ("chart-dir",)
 
 # The keys in click's `Context.meta` that `apply_settings` sets.
 _ISOLATED = "memqos.isolated"
@@ -102,6 +104,7 @@ def _preset_options(ctx: click.Context) -> dict[str, click.Option]:
     """Return the command's options that accept a default, by the name of their setting."""
     # The plugin reads the real node, which settings meant for CI must not override.
     presets = set(PRESETS if find_source(ctx).has_files else _PLUGIN_PRESETS)
+    presets.update(_ENVIRONMENT_PRESETS)
     # The capacity in the settings describes a node to plan for. An audit reads a real node, and
     # would reject a capacity that disagrees with it.
     if ctx.info_name == "audit-cgroups":

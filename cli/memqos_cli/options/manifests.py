@@ -90,8 +90,6 @@ _chart_dir_option = partial(
     "--chart-dir",
     type=click.Path(file_okay=False, readable=False),
     metavar="DIR",
-    envvar="MEMQOS_CHART_DIR",
-    show_envvar=True,
 )
 _PATH_OPTIONS = {
     "paths": click.argument(
@@ -113,7 +111,7 @@ _PATH_OPTIONS = {
     ),
     "chart_dir": _chart_dir_option(
         help="Render remote charts from this directory, which download-charts has filled. A chart "
-        "that is missing from it then makes the result UNKNOWN.",
+        "that is missing from it then makes the result UNKNOWN. Default: $MEMQOS_CHART_DIR.",
     ),
 }
 #: Passes a `ManifestOptions` to the command as ``manifests``.
@@ -146,7 +144,8 @@ download_options = option_group(
         ),
         "chart_dir": _chart_dir_option(
             required=True,
-            help="Download to this directory, which must be outside the repository.",
+            help="Download to this directory, which must be outside the repository. "
+            "Default: $MEMQOS_CHART_DIR.",
         ),
     },
 )

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.chart_servers import application, download, oci_release, outcomes
-from tests.support.repositories import wrapper_chart, write_files
+from tests.support.chart_servers import STORE, application, download, oci_release, outcomes
+from tests.support.repositories import deployment, plan, unrendered, wrapper_chart, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree", "stand_in")
@@ -126,3 +126,14 @@ def test_error_of_helm_is_printed_only_on_request() -> None:
 
     assert "hunter2" not in download().out + download("-o", "text").out
     assert "hunter2" in download("-v").out
+
+
+def test_variable_names_the_store_unless_the_run_is_isolated(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    write_files({"web.json": application("web", PUBLIC), "a.yaml": deployment()})
+    monkeypatch.setenv("MEMQOS_CHART_DIR", STORE)
+
+    assert list(unrendered(plan()).values()) == ["missing-chart"]
+    assert plan("--isolated").code == 0
+    assert commands() == []
