@@ -137,6 +137,7 @@ LOWER_REQUEST: Final = ResizeChange(request=Move.LOWER, limit=Move.KEEP)
 ADD_LIMIT: Final = ResizeChange(request=Move.KEEP, limit=Move.ADD)
 ADD_REQUEST_AND_LIMIT: Final = ResizeChange(request=Move.ADD, limit=Move.ADD)
 RAISE_LIMIT: Final = ResizeChange(request=Move.KEEP, limit=Move.RAISE)
+RAISE_REQUEST_AND_LIMIT: Final = ResizeChange(request=Move.RAISE, limit=Move.RAISE)
 #: For a request that differs from the limit, and so is no copy of it. That holds for every
 #: throttled container, because kubelet sets no memory.high if the two are equal.
 RAISE_LIMIT_ALONE: Final = ResizeChange(
@@ -145,6 +146,7 @@ RAISE_LIMIT_ALONE: Final = ResizeChange(
 CORRECT_SIZES: Final = ResizeChange(request=Move.CORRECT, limit=Move.CORRECT)
 SET_MEMORY_MIN: Final = UnitChange(("MemoryMin",))
 SET_MEMORY_LOW: Final = UnitChange(("MemoryLow",))
+SET_MEMORY_MIN_AND_LOW: Final = UnitChange(("MemoryMin", "MemoryLow"))
 SET_MEMORY_HIGH: Final = UnitChange(("MemoryHigh",))
 SET_MEMORY_MAX: Final = UnitChange(("MemoryMax",))
 REMOVE_MEMORY_MAX: Final = UnitChange(("MemoryMax",), is_removal=True)
@@ -152,8 +154,13 @@ REMOVE_MEMORY_MAX: Final = UnitChange(("MemoryMax",), is_removal=True)
 
 def all_cautions(changes: Iterable[Change], others: Iterable[str] = ()) -> tuple[str, ...]:
     """Return `others` and then the cautions of `changes`, each once."""
-    derived = (caution for change in changes for caution in change.cautions())
-    return tuple(dict.fromkeys((*others, *derived)))
+    texts = [*others, *(caution for change in changes for caution in change.cautions())]
+    if cautions.FEWER_PODS_FIT in texts:  # It already says that the pod can stay Pending.
+        texts = [
+            cautions.REQUEST_MAY_RISE if text == cautions.REQUEST_FOLLOWS_LIMIT else text
+            for text in texts
+        ]
+    return tuple(dict.fromkeys(texts))
 
 
 def new_sizes(changes: Sequence[Change]) -> dict[MemoryField, str]:

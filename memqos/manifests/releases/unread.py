@@ -52,25 +52,35 @@ def unread_findings(
             settled.update((source, block.path) for source in sources)
             location = Location(sources[0].source, sources[0].line) if sources else use.fallback
             if location and not is_excluded(location.file):
-                yield _finding(block, use.release or location.file, location)
+                yield _finding(block, sources, use.release or location.file, location)
 
 
-def _finding(block: UnreadBlock, subject: str, location: Location) -> Finding:
+def _finding(
+    block: UnreadBlock, sources: Sequence[ResourcesBlock], subject: str, location: Location
+) -> Finding:
     field = spell(block.path)
     path = f".Values.{field}".removesuffix(".")
     explanation = UNREAD_VALUE.fix
     if block.read_paths:
         read_paths = join_words([f".Values.{item}" for item in block.read_paths])
         explanation += f" It reads {read_paths}."
-    change = ResizeChange(request=Move.KEEP, limit=Move.ADD, request_may_be_copy=False)
     return Finding(
         rule=UNREAD_VALUE,
         message=f"The chart does not read the memory request or limit in {path}, so no pod "
         "gets it.",
         summary=f"a chart ignores the memory in {path}",
         predicate=UNREAD_VALUE.predicate,
-        advice=fix(explanation, changes=[change]),
+        advice=fix(explanation, changes=[_change_if_read(sources)]),
         pod=subject,
         location=location,
         evidence={"field": field, "read_paths": list(block.read_paths)},
+    )
+
+
+def _change_if_read(sources: Sequence[ResourcesBlock]) -> ResizeChange:
+    """Return what the pod gets once the chart reads the block. Assume both sizes if unsure."""
+    sides = {side for source in sources for side, name in source.amounts if name == "memory"}
+    return ResizeChange(
+        request=Move.KEEP if sides == {"limits"} else Move.ADD,
+        limit=Move.KEEP if sides == {"requests"} else Move.ADD,
     )

@@ -21,7 +21,7 @@ from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_eff
 from memqos.memory_qos.rollout import unless_request_is_lowered
 from memqos.reporting.advice import Advice, fix, no_action, with_changes
 from memqos.reporting.findings import Finding
-from memqos.reporting.resize import LOWER_REQUEST, SET_MEMORY_LOW, SET_MEMORY_MIN
+from memqos.reporting.resize import LOWER_REQUEST, SET_MEMORY_HIGH, SET_MEMORY_LOW, SET_MEMORY_MIN
 from memqos.reporting.rules import Severity
 from memqos.reporting.rules import memory_qos as rules
 
@@ -167,6 +167,10 @@ def _check_high(cgroup: AuditedCgroup) -> Iterator[Finding]:
             evidence={"file": "memory.high", "actual": str(high)},
             message=f"memory.high ({format_bytes(high)}) throttles the cgroup before it can use "
             f"its protected memory ({format_bytes(protected)}).",
+            advice=fix(
+                rules.HIGH_BELOW_PROTECTION.advice.explanation,
+                changes=unit_changes(cgroup.path, SET_MEMORY_HIGH),
+            ),
         )
 
 

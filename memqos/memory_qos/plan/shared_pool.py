@@ -16,9 +16,7 @@ from memqos.base.quantity import format_bytes
 from memqos.kubelet.config import POD_LEVEL_GATE
 from memqos.manifests.pod import Container, ContainerRole, Pod, qos_class, to_bytes
 from memqos.memory_qos.config import MemoryQOSConfig
-from memqos.reporting.advice import with_changes
 from memqos.reporting.findings import Finding
-from memqos.reporting.resize import RAISE_REQUEST
 from memqos.reporting.rules.memory_qos import EMPTY_SHARED_POOL
 
 
@@ -33,7 +31,7 @@ def shared_pool_findings(config: MemoryQOSConfig, pod: Pod) -> Iterator[Finding]
             message="The containers whose requests equal their limits take all "
             f"{format_bytes(to_bytes(pod_memory))} of the pod-level memory, which leaves none for "
             f"{container.name}. kubelet will reject the pod.",
-            advice=with_changes(EMPTY_SHARED_POOL.advice, RAISE_REQUEST),
+            advice=EMPTY_SHARED_POOL.advice,
             pod=pod.path,
         )
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.repository import helm
+from memqos.reporting.cautions import FEWER_PODS_FIT, LIMIT_BECOMES_REQUEST, LIMIT_KILLS
 from tests.support.gitops import SHOP, application, chart_at, helm_release, limit, to_yaml
 from tests.support.repositories import plan, write_files
 
@@ -56,6 +57,20 @@ def test_block_at_another_path_is_open_and_names_the_path_that_is_read(values, f
     assert (result.code, finding["leavesOpen"]) == (3, True)
     assert finding["evidence"]["readPaths"] == ["web.resources"]
     assert line_of(finding).startswith("memory:")
+
+
+@pytest.mark.parametrize(
+    ("sides", "cautions"),
+    [
+        (["limits"], [LIMIT_KILLS, LIMIT_BECOMES_REQUEST]),
+        (["requests"], [FEWER_PODS_FIT]),
+        (["requests", "limits"], [LIMIT_KILLS, FEWER_PODS_FIT]),
+    ],
+)
+def test_cautions_follow_the_sizes_that_the_pod_would_get(sides, cautions):
+    result = check({"resources": {side: {"memory": "200Mi"} for side in sides}})
+
+    assert unread(result)["resources"]["advice"]["sideEffects"] == cautions
 
 
 GET = '(get .Values "extra").resources.limits.memory'

@@ -9,6 +9,8 @@ from memqos import plan_cgroups
 from memqos.base.qos import QOSClass
 from memqos.base.quantity import NANO
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
+from memqos.manifests.pod_spec import parse_pod
+from memqos.memory_qos.plan.pod_edits import raise_some_limit
 from memqos.memory_qos.reached_limit import ReachedLimit
 from memqos.memory_qos.sizing import double_limit
 from memqos.reporting.advice import Advice
@@ -141,3 +143,20 @@ def test_size_of_a_service_has_a_unit_that_systemd_accepts() -> None:
 
 def test_ephemeral_container_cannot_get_a_limit() -> None:
     assert advise(120, container="debug", is_pod_cgroup=True).edits == ()
+
+
+@pytest.mark.parametrize(
+    ("resources", "may_follow"),
+    [
+        ({"limits": {"memory": "1Gi"}}, True),
+        ({"requests": {"memory": "1Gi"}, "limits": {"memory": "1Gi"}}, True),
+        ({"requests": {"memory": "1Gi"}, "limits": {"memory": "2Gi"}}, False),
+    ],
+)
+def test_request_follows_an_unnamed_limit_only_if_it_may_be_a_copy(
+    resources: dict[str, object], may_follow: bool
+) -> None:
+    containers = [{"name": "app", "resources": resources}, {"name": "unlimited"}]
+    pod = parse_pod("Pod", {"name": "p"}, {"containers": containers})
+
+    assert (REQUEST_FOLLOWS_LIMIT in raise_some_limit(pod).cautions()) is may_follow

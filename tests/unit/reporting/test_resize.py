@@ -10,6 +10,7 @@ from memqos.reporting.cautions import (
     LIMIT_KILLS,
     MEMORY_MAX_KILLS,
     REQUEST_FOLLOWS_LIMIT,
+    REQUEST_MAY_RISE,
 )
 from memqos.reporting.resize import (
     ADD_LIMIT,
@@ -111,3 +112,9 @@ def test_pinned_request_is_listed_after_the_sizes_that_change() -> None:
         ("resources.limits.memory", "1Gi"),
         ("containers[app].resources.requests.memory", "100M"),
     ]
+
+
+def test_two_changes_warn_once_that_the_pod_can_stay_pending() -> None:
+    advice = with_changes(fix("", changes=[RAISE_LIMIT]), RAISE_REQUEST)
+
+    assert evolve(advice).side_effects == (REQUEST_MAY_RISE, FEWER_PODS_FIT)

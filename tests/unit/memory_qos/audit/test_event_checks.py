@@ -9,6 +9,7 @@ from memqos.cgroup.pressure import parse_pressure
 from memqos.memory_qos.audit.event_checks import event_findings
 from memqos.memory_qos.audit.events import CounterSample, EventDelta, Window, event_delta
 from memqos.reporting.advice import Advice
+from memqos.reporting.cautions import REQUEST_FOLLOWS_LIMIT
 from memqos.reporting.findings import expand_findings
 from tests.support.audit_trees import BURSTABLE, CONTAINER, MIB, POD
 
@@ -255,6 +256,12 @@ def test_advice_at_a_limit_changes_the_setting_that_decides_it(path: str, settin
 
     assert setting in advice.explanation
     assert advice.raises_request is (setting == "requests.memory")
+    assert (REQUEST_FOLLOWS_LIMIT in advice.side_effects) is (setting == "limits.memory")
+
+
+@pytest.mark.parametrize("path", [CONTAINER, "/app.service"])
+def test_more_protection_raises_a_request_only_in_a_pod(path: str) -> None:
+    assert advice_for(path, change(low=1)).raises_request is (path == CONTAINER)
 
 
 @pytest.mark.parametrize(

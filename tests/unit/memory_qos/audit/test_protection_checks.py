@@ -46,6 +46,14 @@ def test_memory_high_must_lie_between_the_protection_and_the_limit(
     assert [item.severity for item in found(audit({CONTAINER: files}), code)] == severities
 
 
+@pytest.mark.parametrize("path", [CONTAINER, "/app.service"])
+def test_low_memory_high_gets_the_caution_about_systemd_only_for_a_unit(path: str) -> None:
+    result = audit({path: {"memory.high": MIB, "memory.min": 2 * MIB}})
+
+    (finding,) = found(result, "high-below-protection")
+    assert bool(finding.advice.side_effects) is (path != CONTAINER)
+
+
 @pytest.mark.parametrize("file", ["memory.min", "memory.low"])
 @pytest.mark.parametrize(("second", "severities"), [(40, []), (41, ["warning"])])
 def test_children_may_claim_all_of_their_parents_protection(

@@ -10,17 +10,19 @@ from attrs import evolve
 
 from memqos.base.qos import ADVISED_RATIO
 from memqos.manifests.pod import pod_limit, pod_request
-from memqos.memory_qos.plan.pod_edits import resize, rollout_past, scale_requests
+from memqos.memory_qos.advice import unit_changes
+from memqos.memory_qos.plan.pod_edits import raise_some_limit, resize, rollout_past, scale_requests
 from memqos.memory_qos.rollout import unless_request_is_lowered
 from memqos.memory_qos.sizing import double_limit
 from memqos.reporting.advice import Advice, command_step, fix, only_if, with_changes
-from memqos.reporting.resize import LOWER_REQUEST
+from memqos.reporting.resize import LOWER_REQUEST, SET_MEMORY_MAX
 from memqos.triage.postmortem.causes.incident import Incident
 from memqos.triage.postmortem.causes.remedies.processes import (
     resize_victim,
     with_higher_limit_as_fallback,
 )
 from memqos.triage.postmortem.causes.remedies.victim_limit import reached_limit
+from memqos.triage.postmortem.events import KillCause
 
 
 # Ordinary writes can fill a limit below this size before the disk catches up.
@@ -85,7 +87,10 @@ def shrink_shared_memory(incident: Incident, name: str) -> Advice:
         return only_if(f"{reduce}. Alternatively", double_limit(reached_limit(incident)))
     if incident.is_shared:
         return fix(f"{reduce}, or add memory.")
-    return fix(f"{reduce}, or raise the limit.")
+    if incident.cause is KillCause.OTHER_LIMIT:
+        changes = unit_changes(incident.event.limited_cgroup or "", SET_MEMORY_MAX)
+        return fix(f"{reduce}, or raise the limit.", changes=changes)
+    return fix(f"{reduce}, or raise the limit.", changes=[raise_some_limit(incident.manifest)])
 
 
 def lower_request(incident: Incident) -> Advice:
@@ -105,7 +110,9 @@ def lower_request(incident: Incident) -> Advice:
         "A lower request will allow the kernel to throttle the pod. A Guaranteed pod will become "
         "Burstable and lose its CPU and NUMA pinning."
     )
-    advice = with_changes(evolve(advice, side_effects=(effect,)), *rollout_past(pod))
+    advice = with_changes(
+        evolve(advice, side_effects=(effect,)), raise_some_limit(pod), *rollout_past(pod)
+    )
     return unless_request_is_lowered(advice, pod, limit.replicas, limit.container)
 
 
