@@ -41,6 +41,7 @@ from memqos.reporting.advice import Advice, fix
 from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 from memqos.reporting.report import Report
+from memqos.reporting.resize import LOWER_REQUEST
 from memqos.reporting.rules import memory_manager as rules
 from memqos.reporting.rules.kubelet import GATE_INVALID
 
@@ -135,11 +136,15 @@ def _rejections(reservation: Reservation, admission: Admission | None) -> Iterat
     if admission and admission.rejection:
         # Other pods can tie NUMA nodes into a group that the topology policy rules out. Even the
         # smallest pod is then rejected, so a lower request would not help.
-        remedy = _AVOID_BLOCKERS if admission.blocked_by else _REQUEST_LESS
+        advice = (
+            fix(_AVOID_BLOCKERS)
+            if admission.blocked_by
+            else fix(_REQUEST_LESS, changes=[LOWER_REQUEST])
+        )
         yield Finding(
             rule=rules.POD_REJECTED,
             message=admission.message,
-            advice=fix(remedy),
+            advice=advice,
             evidence={"rejection": admission.rejection},
         )
 
