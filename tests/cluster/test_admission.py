@@ -162,7 +162,7 @@ def create_policies(control_plane: ControlPlane) -> list[Object]:
 
 
 def classify(pod: Object, expected: Object | str, actual: Object | str) -> str:
-    """Name the outcome of a comparison. docs/inputs.md explains the known differences."""
+    """Name the outcome of a comparison. docs/ci-reference.md has the known differences."""
     if isinstance(expected, str) and isinstance(actual, str):
         return "both reject"
     if expected == actual:
