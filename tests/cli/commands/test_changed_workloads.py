@@ -441,7 +441,7 @@ def test_stalled_pod_of_a_statefulset_may_have_to_be_deleted(
 
     advice = advice_of("doctor", CASES / "doctor" / case / "node.tar.gz", "-f", file, code=code)
 
-    assert "delete" in advice["sideEffects"][-1]
+    assert any("StatefulSet" in caution for caution in advice["sideEffects"])
 
 
 @pytest.mark.parametrize(
