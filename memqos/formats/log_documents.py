@@ -31,6 +31,7 @@ _DOCKER_LINE_BYTES = 16 * 1024
 # How journald, Docker's log drivers and Fluent Bit mark a line that the next record continues.
 _PARTIAL_MARKS = (
     ("_LINE_BREAK", "line-max"),
+    # kubelet's text format does not escape a NUL byte in a probe's output.
     ("_LINE_BREAK", "nul"),
     ("CONTAINER_PARTIAL_MESSAGE", "true"),
     ("partial_last", "false"),
