@@ -2,6 +2,13 @@
 
 mutmut has no options for the files to mutate or the tests to run, so this script sets both.
 It also adds three operators that produce wrong decisions.
+
+``make mutants`` mutates the core, and takes these variables:
+
+- ``PACKAGE`` has the paths of other packages or modules, as in ``PACKAGE=memqos/triage``.
+- ``TESTS`` has the paths of their tests, unless those are in the matching directory of tests/unit.
+  A single module needs both, as in ``PACKAGE=memqos/core/drift.py TESTS=tests/unit/core``.
+- ``JOBS`` sets how many mutants run at once.
 """
 
 import argparse
