@@ -60,6 +60,11 @@ def test_step_with_one_exit_code_and_a_positive_assertion_is_loaded(
         ({"exit": 0, "json": {"findings[code=evictoin]": []}}, "'evictoin'"),
         ({"exit": 0, "json": {"skippedChecks[check=pod-name]": []}}, "'pod-name'"),
         ({"exit": 0, "json": {"findings[eviction].pod": None}}, "not a path"),
+        ({"exit": 0, "json": {"notes[needs=node-nam]": []}}, "'node-nam'"),
+        ({"exit": 0, "says": ["OK"], "never": ["Pass the pod's status"]}, "four or more"),
+        ({"exit": 0, "says": ["OK"], "never": [r"x|found\s+no\sOOM\W+kill"]}, "four or more"),
+        ({"exit": 0, "says": ["OK"], "never": ["most memory is (?:held|used)"]}, "four or more"),
+        ({"exit": 0, "says": ["OK"], "never": [r"Fix: Raise limits\.memory to"]}, "four or more"),
     ],
 )
 def test_loose_or_misspelled_step_is_rejected(
@@ -69,6 +74,16 @@ def test_loose_or_misspelled_step_is_rejected(
 
     with pytest.raises(ValueError, match=rf"case\.json: .*{error}"):
         load_case(tmp_path)
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    ["kubectl get pods -A", r'limits\.memory:\s+"256Mi"', "kubectl drain|talosctl reset"],
+)
+def test_never_can_name_a_command_or_a_setting(pattern: str, tmp_path: Path) -> None:
+    step = {"run": ["doctor"], "exit": 0, "says": ["OK"], "never": [pattern]}
+
+    assert load_case(write_case(tmp_path, steps=[step])).steps[0].never == [pattern]
 
 
 @pytest.mark.parametrize(("key", "value"), [("steps", []), ("render", True)])

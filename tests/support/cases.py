@@ -19,6 +19,11 @@ from tests.support.program import CommandResult, memqos
 
 CASES = Path(__file__).parents[1] / "data" / "reports"
 
+#: Matches a space in a pattern, such as " ", "\s+" or "\W*".
+_SPACE = re.compile(r"(?: |\\[sW])[+*]?")
+#: Matches "Pass the pod's status", but not a command such as "kubectl get pods -A".
+_FOUR_WORDS = re.compile(r"(?<![\w-])\w[\w'.,:-]*(?: \w[\w'.,:-]*){3}")
+
 
 @frozen
 class Step:
@@ -47,6 +52,12 @@ class Step:
         for pattern in self.says:
             if re.search(pattern, ""):
                 raise ValueError(f"{pattern!r} matches empty output")
+        for pattern in self.never:
+            if _quotes_a_sentence(pattern):
+                raise ValueError(
+                    f"{pattern!r} quotes four or more words, so it cannot fail once they are "
+                    "reworded. Assert a code, a field or a command instead"
+                )
         for code in (*self.findings, *self.absent):
             if code not in RULES:
                 raise ValueError(f"no rule has the code {code!r}")
@@ -121,3 +132,9 @@ def check_step(step: Step) -> CommandResult:
         value = value_at(report, path)
         assert value == expected, f"{path} is {value!r}, not {expected!r}{screen}"
     return result
+
+
+def _quotes_a_sentence(pattern: str) -> bool:
+    text = _SPACE.sub(" ", pattern).replace(r"\.", ".")
+    without_groups = text.replace("(?:", "").replace("(", "").replace(")", "")
+    return _FOUR_WORDS.search(without_groups) is not None

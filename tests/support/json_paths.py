@@ -5,6 +5,7 @@ from functools import cache
 from typing import Any, NamedTuple
 
 from memqos.adapters.package_data import check_names
+from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.rules.catalog import RULES
 
 
@@ -66,4 +67,4 @@ def _selection(field: str, value: str) -> Selection:
 
 @cache
 def _known_values() -> dict[str, set[str]]:
-    return {"code": set(RULES), "check": check_names()}
+    return {"code": set(RULES), "check": check_names(), "needs": set(MissingInput)}
