@@ -14,7 +14,7 @@ from memqos.base.wording import counted
 from memqos.errors import redact_urls
 from memqos.manifests.downloads.results import ChartDownloads
 from memqos.manifests.downloads.versions import is_pinned
-from memqos_cli.options.common import verbosity_options
+from memqos_cli.options.common import KubeletVersion, verbosity_options
 from memqos_cli.options.manifests import ManifestOptions, download_options
 from memqos_cli.options.report import ReportCommand, answer_options
 from memqos_cli.output.model import Output, Screen
@@ -39,10 +39,19 @@ from memqos_cli.output.terminal import table
     help="Give Helm your environment, and your logins to registries and chart repositories. Use "
     "it only for files that you trust, because they choose what Helm downloads.",
 )
+@click.option(
+    "--kubelet-version",
+    type=KubeletVersion(),
+    help="The version of Kubernetes to render the charts that generate releases for.",
+)
 @answer_options()
 @verbosity_options
 def command(
-    manifests: ManifestOptions, allowed_hosts: tuple[str, ...], use_logins: bool, output: Output
+    manifests: ManifestOptions,
+    allowed_hosts: tuple[str, ...],
+    use_logins: bool,
+    kubelet_version: int | None,
+    output: Output,
 ) -> None:
     """Download the Helm charts that plan-cgroups and list-killable need.
 
@@ -63,8 +72,10 @@ def command(
         raise click.UsageError("releases cannot come from standard input; pass their directory")
     store = open_chart_store(str(manifests.chart_dir), paths)
     trust = Trust(hosts=allowed_hosts, uses_logins=use_logins)
+    read_scan = partial(manifests.start_scan, paths, output)
+    kube_version = None if kubelet_version is None else f"1.{kubelet_version}.0"
     with exit_on_signals():
-        result = download_charts(partial(manifests.start_scan, paths, output), store, trust)
+        result = download_charts(read_scan, store, trust, kube_version)
     finish(result, output, partial(_screen, result))
 
 

@@ -30,7 +30,7 @@ _MAX_ROUNDS = 10
 
 
 def download_charts(
-    read_scan: Callable[[], Scan], store: ChartStore, trust: Trust
+    read_scan: Callable[[], Scan], store: ChartStore, trust: Trust, kube_version: str | None
 ) -> ChartDownloads:
     """Download what a scan needs. A failed download is part of the result.
 
@@ -38,6 +38,7 @@ def download_charts(
         read_scan: Returns a new scan that has read the repository, and uses the same store.
         store: Where the charts go.
         trust: What the user allows.
+        kube_version: The version to render for, as in `Scan.render`.
 
     Raises:
         MemqosError: The repository cannot be read, a tool is missing, or the store is read-only.
@@ -47,7 +48,7 @@ def download_charts(
         downloader = Downloader(store, scratch, trust)
         for _ in range(_MAX_ROUNDS):
             scan = read_scan()
-            scan.find_releases()
+            scan.find_releases(kube_version)
             unrendered = _unrendered(scan)
             needed = scan.releases.remote_charts | _dependencies(scan, unrendered)
             new = sorted(needed - downloads.keys())

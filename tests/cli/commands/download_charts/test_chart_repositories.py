@@ -270,6 +270,19 @@ def test_application_in_the_values_of_a_release_is_followed(site: ChartSite) -> 
     assert outcomes(download(ALLOW_LOOPBACK)) == {"raw": "1.0.0", "web": "1.0.0"}
 
 
+def test_generator_is_rendered_for_the_version_in_the_settings(site: ChartSite) -> None:
+    site.add("web", "1.0.0")
+    write_files(
+        {
+            ".memqos.yaml": "kubelet-version: '1.34'",
+            "apps/Chart.yaml": "{apiVersion: v2, name: apps, version: 1.0.0, kubeVersion: 1.34.x}",
+            "apps/templates/a.yaml": application("web", site.url),
+        }
+    )
+
+    assert outcomes(download(ALLOW_LOOPBACK)) == {"web": "1.0.0"}
+
+
 def test_only_charts_that_may_generate_releases_are_rendered(site: ChartSite) -> None:
     broken = '{{ fail "no" }}\n'
     write_files(
