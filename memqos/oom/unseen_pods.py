@@ -54,8 +54,7 @@ def with_doubts(
         return result
 
     # This message replaces the general ones about custom resources. The one about HelmReleases
-    # leads to piping `flux-local build` to memqos. That command omits a release whose chart it
-    # cannot find and still succeeds, so the check could pass without seeing a killable pod.
+    # leads to piping one release to memqos, which could pass without seeing a killable pod.
     replaced = (MissingInput.GENERATED_PODS, MissingInput.RENDERED_RELEASES)
     report = evolve(
         result.report,
