@@ -105,7 +105,7 @@ def addresses(file: Path) -> Iterator[str]:
 
 def broken_links(page: Path) -> list[str]:
     """Return the links of a page that lead nowhere."""
-    broken = []
+    broken: list[str] = []
     for token in with_children(parse(page)):
         broken.extend(link for link in links(token) if not has_target(link, page))
         if token.type == "text":
