@@ -165,7 +165,8 @@ def all_cautions(changes: Iterable[Change], others: Iterable[str] = ()) -> tuple
 
 def new_sizes(changes: Sequence[Change]) -> dict[MemoryField, str]:
     """Return the quantities to paste. Those that change come before the pinned requests."""
-    changed, pinned = {}, {}
+    changed: dict[MemoryField, str] = {}
+    pinned: dict[MemoryField, str] = {}
     for change in changes:
         if not isinstance(change, ResizeChange):
             continue
