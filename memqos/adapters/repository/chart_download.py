@@ -54,7 +54,7 @@ class _Repository(NamedTuple):
     """A chart repository whose index has been downloaded."""
 
     settings: Mapping[str, Any]  # its item in Helm's list of repositories
-    index: Path
+    index_file: Path
 
 
 class Downloader:
@@ -103,7 +103,7 @@ class Downloader:
             return
         repository = self._repository_at(chart.url, helm.stop)
         _list_repository(repository.settings, helm)
-        links = read_links(repository.index.read_bytes(), chart.name)
+        links = read_links(repository.index_file.read_bytes(), chart.name)
         version = _choose_version(chart, links, helm)
         link = links[version]
         server = server_of_link(link, server)

@@ -13,6 +13,7 @@ from contextlib import suppress
 from threading import Event
 from time import monotonic
 
+from memqos.base._util import parse_int
 from memqos.errors import InputError, MissingDependencyError
 from memqos.manifests.rendering import ToolError, classify_rejection
 
@@ -149,8 +150,8 @@ def _limit_memory(pid: int) -> None:
 
 def _bytes_read(pid: int) -> int:
     """Return how much a process has read. Helm keeps a download in memory, so no file shows it."""
-    with suppress(OSError, IndexError), open(f"/proc/{pid}/io", "rb") as file:
-        return int(file.readline().split()[1])  # rchar: 6976
+    with suppress(OSError, IndexError), open(f"/proc/{pid}/io", encoding="ascii") as file:
+        return parse_int(file.readline().split()[1]) or 0  # rchar: 6976
     return 0
 
 

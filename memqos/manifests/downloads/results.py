@@ -64,6 +64,8 @@ _HELM_ERRORS = (
         Problem.INVALID_SOURCE,
         "Helm needs a semantic version, a range of them or a digest",
     ),
+    # Helm 3.16 cannot pull a digest.
+    ("invalid_reference: invalid tag", Problem.OTHER, "Helm rejects that version; upgrade Helm"),
     (
         "larger than the maximum|out of memory",
         Problem.TOO_LARGE,
