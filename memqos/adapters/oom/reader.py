@@ -30,6 +30,7 @@ from memqos.cgroup.paths import is_kubepods
 from memqos.cgroup.tree import CgroupTree, TreeFiles
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC
+from memqos.formats.text_encoding import UTF16_MARKS, as_utf8
 from memqos.oom.action_log import ActionRecord, parse_actions
 from memqos.oom.candidates import NO_GUARDS, Guards, select_victim_in_tree
 from memqos.oom.config import OOMConfig, parse_oom_config
@@ -255,19 +256,30 @@ def read_history(
         raise HostIOError(name, f"cannot be read: {error}") from None
     # A line of memqos' action log starts with its ID. talosctl prints the resource type,
     # OOMAction.
-    if head.startswith(b'{"id"') or b"OOMAction" in head:
+    start = as_utf8(head)
+    if start.startswith(b'{"id"') or b"OOMAction" in start:
         with stack:
             return _read_actions(file, name)
+    if head.startswith(UTF16_MARKS):  # The samples are split into lines before they are decoded.
+        with stack:
+            converted = io.BytesIO(_read_whole(file, name, "the recording in UTF-16"))
+        return _stream_samples(stack, converted, name, limits, on_truncated)
     return _stream_samples(stack, file, name, limits, on_truncated)
 
 
-def _read_actions(file: _Stream, name: str) -> tuple[ActionRecord, ...]:
+def _read_whole(file: _Stream, name: str, noun: str) -> bytes:
+    """Return the content as UTF-8. `noun` says in an error what the file is."""
     try:
         data = file.read(MAX_INPUT_BYTES + 1)
     except (OSError, EOFError, zlib.error) as error:
         raise HostIOError(name, f"the file is truncated or corrupt: {error}") from None
     if len(data) > MAX_INPUT_BYTES:
-        raise HostIOError(name, f"the action log is larger than {MAX_INPUT_BYTES} bytes")
+        raise HostIOError(name, f"{noun} is larger than {MAX_INPUT_BYTES} bytes")
+    return as_utf8(data)
+
+
+def _read_actions(file: _Stream, name: str) -> tuple[ActionRecord, ...]:
+    data = _read_whole(file, name, "the action log")
     try:
         return parse_actions(data)
     except InputError as error:
@@ -276,7 +288,7 @@ def _read_actions(file: _Stream, name: str) -> tuple[ActionRecord, ...]:
 
 def _stream_samples(
     stack: ExitStack,
-    file: _Stream,
+    file: _Stream | io.BytesIO,
     name: str,
     limits: RecordingLimits,
     on_truncated: Callable[[str], None] | None,

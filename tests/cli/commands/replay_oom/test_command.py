@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.oom_commands import STORM, config_file
 from tests.support.program import memqos
+from tests.support.screens import ROOT
 
 
 def test_recorded_storm_triggers_once() -> None:
@@ -94,6 +95,18 @@ def test_diff_applies_the_talos_version_to_both_configurations(tmp_path: Path) -
     arguments = ("replay-oom", STORM, "--diff", tmp_path / "b.yaml", "--talos-version")
     silent = ["did not fire in 60" in memqos(*arguments, each).out for each in ("1.13.5", "1.14")]
     assert silent == [False, True]
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-8-sig"])
+@pytest.mark.parametrize("path", [STORM, ROOT / "examples/recordings/actions.yaml"])
+def test_file_as_powershell_saves_it_has_the_same_result(path: Path, encoding: str) -> None:
+    data = path.read_bytes()
+    text = (gzip.decompress(data) if path == STORM else data).decode()
+
+    result = memqos("replay-oom", "-", "-ojson", stdin=text.replace("\n", "\r\n").encode(encoding))
+
+    assert result.code != 3
+    assert result.json == memqos("replay-oom", "-", "-ojson", stdin=data).json
 
 
 def test_stdin_accepts_plain_and_gzipped_recordings() -> None:
