@@ -151,7 +151,7 @@ def _limit_memory(pid: int) -> None:
 def _bytes_read(pid: int) -> int:
     """Return how much a process has read. Helm keeps a download in memory, so no file shows it."""
     with suppress(OSError, IndexError), open(f"/proc/{pid}/io", encoding="ascii") as file:
-        return parse_int(file.readline().split()[1]) or 0  # rchar: 6976
+        return parse_int(file.readline().split()[1])  # rchar: 6976
     return 0
 
 
