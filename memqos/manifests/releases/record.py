@@ -12,7 +12,7 @@ from memqos.errors import MemqosError, redact_urls
 from memqos.manifests.releases.model import Declaration, RemoteChart
 from memqos.manifests.rendering import (
     DOWNLOAD_AGAIN,
-    DOWNLOAD_CHARTS,
+    SUPPLY_DEPENDENCY,
     Cause,
     RenderError,
     ToolError,
@@ -113,7 +113,7 @@ def _not_rendered(release: Declaration, error: MemqosError, *, verbose: bool) ->
         explanation = f"{DOWNLOAD_AGAIN}."
     elif isinstance(error, RenderError) and error.cause is Cause.DEPENDENCY:
         reason, problem = Cause.DEPENDENCY, "a dependency of its chart is missing"
-        explanation = f"{DOWNLOAD_CHARTS}."
+        explanation = SUPPLY_DEPENDENCY
     elif isinstance(error, (RenderError, ToolError)) and quotes_helm:
         reason, problem = Cause.HELM, "Helm rejected its chart or its values"
         diagnosis = f"Helm reports: {error.tool_message}" if verbose else problem
