@@ -25,7 +25,7 @@ from memqos.memory_manager.remediation.node_access import NodeAccess, rebaseline
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.steps import is_rolled_out
 from memqos.memory_manager.remediation.talos import Method
-from memqos.reporting.advice import Advice, Step, Undo, UndoStep
+from memqos.reporting.advice import Advice, Step, Undo, UndoStep, with_undo
 
 
 _FILE_FLAGS = ("--config", "--config-dir")
@@ -86,12 +86,12 @@ def _with_settings_to_restore(
         advice = evolve(advice, side_effects=(*advice.side_effects, RELOAD_CAUTION))
     if changes.has_kubelet_settings and _may_be_regenerated(remedy, changes, node):
         advice = _with_lasting_change_first(advice, node.distribution)
-    return evolve(
+    meant_change = evolve(
         advice,
-        explanation=f"{undo} {_describe_meant_change(advice, node)}",
-        undo=undo,
+        explanation=_describe_meant_change(advice),
         condition=f"The change of {join_words(names)} was meant.",
     )
+    return with_undo(meant_change, undo)
 
 
 def _may_replace_checkpoint(remedy: Remedy, node: NodeAccess) -> bool:
@@ -168,9 +168,8 @@ def _describe_follow_up(outcome: _Outcome, changes: Changes, node: NodeAccess) -
     return sentences
 
 
-def _describe_meant_change(advice: Advice, node: NodeAccess) -> str:
+def _describe_meant_change(advice: Advice) -> str:
     """Word the usual advice as the alternative to the undo."""
-    # Advice is an instruction, unless it states a platform's limit, as in "GKE generates ...".
-    if advice.explanation.startswith(node.distribution.name):
-        return f"If you meant the change, note that {advice.explanation}"
-    return f"If you meant the change, {clause(advice.explanation)}."
+    if advice.is_instruction:
+        return f"If you meant the change, {clause(advice.explanation)}."
+    return f"If you meant the change, note that {advice.explanation}"
