@@ -16,10 +16,10 @@ from typing import NamedTuple
 
 from attrs import evolve
 
-from memqos.base.wording import counted, sentence
+from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step
-from memqos.reporting.findings import NO_FURTHER_CAUSE, Finding
+from memqos.reporting.findings import Finding
 from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_CHECKED
 from memqos_cli.output.advice import advice_text, steps_text
 from memqos_cli.output.model import Output, Screen
@@ -236,7 +236,7 @@ def _problem_text(entry: _Entry) -> str:
     for line in finding.evidence.get("excerpt", "").splitlines():
         text += f" {printable(line)}\n"
     diagnosis = finding.evidence.get("diagnosis")
-    if diagnosis and diagnosis != sentence(NO_FURTHER_CAUSE):
+    if diagnosis and not finding.has_generic_diagnosis:
         text += paragraph(f"Cause: {diagnosis}", indent=2, hanging=2)
     return text
 

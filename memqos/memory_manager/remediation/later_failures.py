@@ -26,12 +26,11 @@ from memqos.memory_manager.remediation.config_fixes import setting_errors, with_
 from memqos.memory_manager.remediation.mismatch import ASSIGNMENTS_DIFFER
 from memqos.memory_manager.remediation.partial_remedies import CONFIG_ERRORS, memory_remedy
 from memqos.memory_manager.remediation.rebaseline import for_repair
-from memqos.memory_manager.remediation.remedy import Remedy, has_new_values
+from memqos.memory_manager.remediation.remedy import GenericCause, Remedy, has_new_values
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.prediction import predict_startup
 from memqos.memory_manager.startup.validate import hidden_excess
 from memqos.reporting.advice import edited_fields
-from memqos.reporting.findings import NO_FURTHER_CAUSE
 from memqos.reporting.missing_inputs import MissingInputError
 from memqos.reporting.rules.kubelet import RESERVATION_EXCEEDS_CAPACITY
 
@@ -177,7 +176,7 @@ def _explain_failure(start: _FailedStart) -> str:
     """Explain a failure, and say so if that relies on values that are not in the file yet."""
     inputs, failure, edited = start
     explanation = memory_remedy(inputs, failure).explanation
-    if explanation == NO_FURTHER_CAUSE:  # It adds nothing to kubelet's own message.
+    if isinstance(explanation, GenericCause):
         return explanation
     if failure.reason in RESERVATION_ERRORS:  # The explanation lists each part of the total.
         relies_on_edits = not set(edited).isdisjoint(RESERVATION_FIELDS)

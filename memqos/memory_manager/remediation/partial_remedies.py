@@ -33,14 +33,14 @@ from memqos.memory_manager.reasons import (
 )
 from memqos.memory_manager.remediation.config_fixes import repair_config
 from memqos.memory_manager.remediation.mismatch import mismatch_remedy
-from memqos.memory_manager.remediation.remedy import Action, Remedy
+from memqos.memory_manager.remediation.remedy import Action, GenericCause, Remedy
 from memqos.memory_manager.remediation.resets import reset_needs_drain, reset_remedy
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.startup.other_managers import explain_lost_policy
 from memqos.memory_manager.startup.validate import evaluate
 from memqos.memory_manager.state import MEMORY
 from memqos.reporting.advice import AdviceType, edited_fields
-from memqos.reporting.findings import NO_FURTHER_CAUSE, Finding
+from memqos.reporting.findings import Finding
 from memqos.reporting.rules.memory_manager import CPU_MANAGER_STATE
 
 
@@ -176,7 +176,7 @@ def _explain_config_error(
         return _explain_wrong_total(inputs.config, inputs.machine, edits)
     if decision.reason is Reason.UNKNOWN_POLICY and (policy := edits.get("memoryManagerPolicy")):
         return f'the policy is probably misspelled (did you mean "{policy}"?)'
-    return NO_FURTHER_CAUSE
+    return GenericCause("kubelet rejects its configuration before it reads the checkpoint")
 
 
 def _can_state_total(inputs: ValidationInput, *, has_edits: bool) -> bool:

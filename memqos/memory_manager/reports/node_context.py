@@ -16,7 +16,7 @@ from memqos.kubelet.validation.rejections import describe_changes
 from memqos.kubelet.validation.unit_mistakes import unit_mistakes
 from memqos.memory_manager.remediation.changes import Changes, find_changes
 from memqos.memory_manager.remediation.node_access import InputNames, NodeAccess
-from memqos.memory_manager.remediation.remedy import Action, Remedy
+from memqos.memory_manager.remediation.remedy import Action, GenericCause, Remedy
 from memqos.memory_manager.remediation.steps import plan_steps
 from memqos.memory_manager.remediation.tolerances import kubelet_tolerance, repair_tolerance
 from memqos.memory_manager.remediation.undo import with_undo_first
@@ -79,6 +79,7 @@ class NodeContext:
                 "action": remedy.action,
                 "diagnosis": sentence(diagnosis) if diagnosis else None,
             },
+            has_generic_diagnosis=isinstance(diagnosis, GenericCause),
         )
 
     def state_location(self, name: str | None = None) -> Location:
