@@ -247,7 +247,6 @@ def _actions(advice: Advice) -> set[Step]:
 
 
 def _symptom_clause(symptom: Finding, main: Finding) -> str:
-    is_other_file = symptom.file not in (None, main.file)
-    names_file = is_other_file and str(symptom.file) not in symptom.summary
-    file = f" ({symptom.file})" if names_file else ""
+    is_new_file = symptom.file not in (None, main.file, symptom.named_in_summary)
+    file = f" ({symptom.file})" if is_new_file else ""
     return f"{symptom.summary}{file} [{symptom.code}]"

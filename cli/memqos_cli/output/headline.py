@@ -53,7 +53,7 @@ def _names(finding: Finding, screen: Screen) -> Iterator[str]:
                 name = Subject.parse(workload).namespaced_name
             else:
                 name = workload_name(finding.about.namespaced_name)
-            if name not in finding.summary:  # The summary of a kill also counts its replicas.
+            if name != finding.named_in_summary:  # The summary of a kill also counts its replicas.
                 yield from (f"A pod of {name}", name)
 
 

@@ -231,6 +231,7 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
         },
         message=message,
         summary=summary,
+        named_in_summary=None if blocks_reclaim else "memory.min",
         advice=advice,
     )
 

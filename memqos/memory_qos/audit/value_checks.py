@@ -128,6 +128,7 @@ def oom_group_findings(node: AuditedNode) -> Iterator[Finding]:
             "whole container.",
             summary="systemd probably reset memory.oom.group in "
             f"{counted(len(paths), 'container')}",
+            named_in_summary=OOM_GROUP,
             evidence={"file": OOM_GROUP, "expected": "1", "actual": "0", "paths": paths},
             advice=workaround(
                 "First check whether kubelet runs with singleProcessOOMKill, which makes 0 "
@@ -213,6 +214,7 @@ def _wrong_value(
         evidence={"file": file, "expected": expected, "actual": actual},
         message=f"{file} is {actual_text}, but {source} {expected_text}.",
         summary=f"a cgroup does not have the expected {file} of {expected_text}",
+        named_in_summary=file,
         predicate=f"does not have the expected {file} of {expected_text}",
         advice=allow_for_delay(advice, cgroup, file),
     )
@@ -337,6 +339,7 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
         severity=severity,
         message=f"{file} is {size}, but {expectation}. This value {effect}.",
         summary=f"a cgroup has a {file} value that may be left over",
+        named_in_summary=file,
         predicate=f"has a {file} value that may be left over",
         evidence={**evidence, "cleared_by": event},
         advice=advice,

@@ -179,6 +179,7 @@ def _with_enforced_reservation(
             return evolve(
                 finding,
                 summary=counter.summary,
+                named_in_summary=counter.named_in_summary,
                 predicate=counter.predicate,
                 advice=counter.advice,
                 cause=counter.cause,

@@ -194,7 +194,7 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
     """Report the causes of a group once, from the event that stands for it."""
     example = group.example
     pod = example.pod_name
-    summary, predicate = summarize(group)
+    summary = summarize(group)
     evidence: Evidence = {
         "workload": example.workload,
         "count": group.count.number,
@@ -208,8 +208,9 @@ def _group_findings(group: KillGroup, source: str) -> Iterator[Finding]:
         yield evolve(
             finding,
             message=_message(finding, example),
-            summary=summary,
-            predicate=predicate,
+            summary=summary.text,
+            named_in_summary=summary.workload,
+            predicate=summary.predicate,
             pod=f"Pod/{pod}" if pod and "/" in pod else None,
             container=example.container,
             path=example.event.cgroup or example.event.limited_cgroup,

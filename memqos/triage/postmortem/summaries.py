@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from attrs import evolve
 
 from memqos.reporting.rules.postmortem import LIMIT_BELOW_RUNTIME, PROTECTED_PAGE_CACHE
@@ -23,50 +25,62 @@ _TRIGGERS = {
 }
 
 
-def summarize(group: KillGroup) -> tuple[str, str | None]:
-    """Return the `Finding.summary` and the `Finding.predicate` of a group of events."""
+class Summary(NamedTuple):
+    """A `Finding.summary`, its `Finding.predicate`, and the workload that `text` names."""
+
+    text: str
+    predicate: str | None = None
+    workload: str | None = None
+
+
+def summarize(group: KillGroup) -> Summary:
+    """Describe a group of events."""
     kill, count = group.example, _count(group)
     event = kill.event
     killer = f"the {event.killer} OOM {'killer' if event.killer is Killer.KERNEL else 'handler'}"
     if event.was_empty:
-        return f"{killer} chose a cgroup that had no processes", None
+        return Summary(f"{killer} chose a cgroup that had no processes")
     if event.outcome is KillOutcome.NO_VICTIM and kill.is_own_limit:
         return _summarize_pod_without_victim(kill)
     if event.outcome is KillOutcome.NO_VICTIM:
-        return f"{killer} ran{_times(count)} but found nothing to kill", None
+        return Summary(f"{killer} ran{_times(count)} but found nothing to kill")
     if event.outcome is KillOutcome.UNKNOWN:
-        return f"{killer} ran, but the log does not name a victim", None
+        return Summary(f"{killer} ran, but the log does not name a victim")
     if victim_name(kill) is None:
-        return f"{killer} killed {count.of('unidentified process')}", None
+        return Summary(f"{killer} killed {count.of('unidentified process')}")
     outcome, circumstance = describe_outcome(group), _circumstance(kill)
     summary = name_victim(kill, f"{outcome} {circumstance}".rstrip(), outcome)
     # A predicate follows the name of one pod, so it must not count the events of other pods.
     own = evolve(group, events=tuple(item for item in group.events if item.pod == kill.pod))
-    return summary, f"{describe_outcome(own)} {circumstance}".rstrip()
+    return summary._replace(predicate=f"{describe_outcome(own)} {circumstance}".rstrip())
 
 
-def _summarize_pod_without_victim(kill: KillExplanation) -> tuple[str, str]:
+def _summarize_pod_without_victim(kill: KillExplanation) -> Summary:
     """Name the pod that reached its limit, so that the headline does not suggest a full node."""
     if kill.diagnoses[0].rule is LIMIT_BELOW_RUNTIME:
         outcome, circumstance = "could not start", "within its memory limit"
     else:
         outcome, circumstance = "reached its memory limit", "with nothing to kill"
     predicate = f"{outcome} {circumstance}"
-    return name_victim(kill, predicate, outcome), predicate
+    return name_victim(kill, predicate, outcome)._replace(predicate=predicate)
 
 
-def name_victim(kill: KillExplanation, *predicates: str) -> str:
+def name_victim(kill: KillExplanation, *predicates: str) -> Summary:
     """Return a clause with the victim's name and the first predicate that fits in a headline.
 
     If the name is too long, the subject is "a workload".
     """
-    subjects = filter(None, (victim_name(kill), "a workload"))
-    clauses = [f"{subject} {predicate}" for subject in subjects for predicate in predicates]
+    if name := victim_name(kill):
+        for predicate in predicates:
+            if _fits(text := f"{name} {predicate}"):
+                return Summary(text, workload=kill.workload)
+    clauses = [f"a workload {predicate}" for predicate in predicates]
+    return Summary(next(filter(_fits, clauses), clauses[-1]))
+
+
+def _fits(summary: str) -> bool:
     # A process chooses its own name, and the screen escapes any control characters in it.
-    fitting = (
-        text for text in clauses if len(text.encode("unicode_escape")) <= _MAX_SUMMARY_LENGTH
-    )
-    return next(fitting, clauses[-1])
+    return len(summary.encode("unicode_escape")) <= _MAX_SUMMARY_LENGTH
 
 
 def victim_name(kill: KillExplanation) -> str | None:
