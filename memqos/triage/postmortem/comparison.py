@@ -39,6 +39,7 @@ from memqos.triage.postmortem.changes import (
 )
 from memqos.triage.postmortem.culprits import Culprit, find_culprits, stands_out
 from memqos.triage.postmortem.current_node import CurrentNode
+from memqos.triage.postmortem.descriptions import describe_event
 from memqos.triage.postmortem.events import KillCause
 from memqos.triage.postmortem.explanations import KillExplanation, KillGroup
 from memqos.triage.postmortem.grouping import group_events
@@ -73,7 +74,13 @@ def split_by_change(
             workload = _workload_of_deleted_pod(kill, change)
             parts[change, workload].append(evolve(kill, workload=workload) if workload else kill)
         for (change, _), kills in parts.items():
-            yield group_events(kills, node.source), change
+            events = map(_without_unlisted_remark, kills) if change is POD_GONE else kills
+            yield group_events(events, node.source), change
+
+
+def _without_unlisted_remark(kill: KillExplanation) -> KillExplanation:
+    """Do not say that the pod list lacks the pod, which `POD_GONE` would repeat."""
+    return evolve(kill, message=describe_event(kill))
 
 
 def with_applied_fix(group: KillGroup, change: ChangeSinceKill | None) -> ChangeSinceKill | None:

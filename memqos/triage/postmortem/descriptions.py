@@ -9,10 +9,6 @@ from memqos.triage.postmortem.causes.status_rules import describe_termination
 from memqos.triage.postmortem.events import KillCause, Killer, KillOutcome
 
 
-#: Follows the description if a pod list was given, but lacks the victim's pod.
-UNLISTED = " The pod is not in the pod list."
-
-
 def describe_event(incident: Incident) -> str:
     """Return complete sentences about who acted, on which victim, and what is unsure about it."""
     event = incident.event
