@@ -13,7 +13,7 @@ from memqos.manifests.pod import Pod, limits_declared, pod_limit, pod_request
 from memqos.manifests.replicas import FixProgress, Replicas
 from memqos.memory_qos.plan.pod_edits import rollout_past
 from memqos.memory_qos.reached_limit import ReachedLimit
-from memqos.reporting.advice import Advice, FixState, fix, with_changes
+from memqos.reporting.advice import Advice, FixState, fix, with_changes, with_remark
 
 
 def unless_limit_is_raised(advice: Advice, limit: ReachedLimit, size: int) -> Advice:
@@ -73,9 +73,9 @@ def with_progress(advice: Advice, progress: FixProgress, change: str) -> Advice:
             f"already have {change}, such as {pod}."
         )
     else:  # A stuck rollout looks the same once all of its old pods have been recreated.
-        advice = evolve(
+        advice = with_remark(
             advice,
-            explanation=f"{advice.explanation} The older {pod} has {change}. If a rollout of "
-            "that size is stuck, finish it instead.",
+            f"The older {pod} has {change}. If a rollout of that size is stuck, finish it "
+            "instead.",
         )
     return evolve(advice, fix_state=progress.state)

@@ -6,8 +6,6 @@ distribution's own settings. A *place* names those, as a phrase that follows "in
 
 from __future__ import annotations
 
-import re
-
 from attrs import evolve
 
 from memqos.kubelet.sources.flags.conversion import flag_name
@@ -22,13 +20,10 @@ from memqos.reporting.rules.memory_qos import RESET_LEFTOVERS
 
 
 def place_setting(advice: Advice, setting: str, site: Site) -> Advice:
-    """Say where a setting is changed, after the sentence that names it or else at the end."""
-    text = advice.explanation
-    # Matches "cgroupRoot." in "... you can also remove cgroupRoot. ", if more text follows.
-    rest_of_sentence = re.search(rf"{setting}.*?\.(?= )", text)
-    end = rest_of_sentence.end() if rest_of_sentence else len(text)
-    explanation = _join_sentences(text[:end], where_to_set(setting, site), text[end:].lstrip())
-    return evolve(advice, explanation=explanation, setting=None)
+    """Say where a setting is changed, between the explanation and `Advice.after_place`."""
+    place = where_to_set(setting, site)
+    explanation = _join_sentences(advice.explanation, place, advice.after_place)
+    return evolve(advice, explanation=explanation, setting=None, after_place="")
 
 
 def where_to_set(setting: str, site: Site) -> str:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from attrs import evolve
-
 from memqos.base.distributions import UPSTREAM, Distribution
 from memqos.base.quantity import bytes_quantity
 from memqos.cgroup.paths import find_pod
@@ -23,6 +21,7 @@ from memqos.reporting.advice import (
     begin_with,
     fix,
     with_changes,
+    with_remark,
     workaround,
 )
 from memqos.reporting.resize import (
@@ -78,7 +77,7 @@ def stop_throttling(
         lasting = unless_limit_is_raised(lasting, reached, limit)
     if may_leak:  # Throttling holds off the kill that would show a leak.
         leak = "If the container stalls again at a higher limit, look for a memory leak instead."
-        lasting = evolve(lasting, explanation=f"{lasting.explanation} {leak}")
+        lasting = with_remark(lasting, leak)
     if not in_kubepods:
         return lasting
     effect += " The command's effect will end when the container restarts."
@@ -94,8 +93,8 @@ def raise_memory_high(
     if not distribution.can_change("memoryThrottlingFactor"):
         return resize(manifest, f"Raise resources.limits.memory{size}.", RAISE_LIMIT_ALONE)
     start = f"Raise resources.limits.memory{size}{', or raise' if limit else ' or'}"
-    advice = resize(manifest, f"{start} kubelet's memoryThrottlingFactor.", RAISE_LIMIT_ALONE)
-    return evolve(advice, setting="memoryThrottlingFactor")
+    explanation = f"{start} kubelet's memoryThrottlingFactor."
+    return resize(manifest, explanation, RAISE_LIMIT_ALONE, setting="memoryThrottlingFactor")
 
 
 def raise_memory_max(path: str, *, role: str, in_pod: bool, manifest: Pod | None) -> Advice:

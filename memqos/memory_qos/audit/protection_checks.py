@@ -19,7 +19,7 @@ from memqos.memory_qos.plan.min_advice import lower_min, node_wide_fix, use_soft
 from memqos.memory_qos.plan.pod_edits import resize, rollout_past
 from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
 from memqos.memory_qos.rollout import unless_request_is_lowered
-from memqos.reporting.advice import Advice, fix, no_action, with_changes
+from memqos.reporting.advice import Advice, fix, no_action, with_changes, with_remark
 from memqos.reporting.findings import Finding
 from memqos.reporting.resize import LOWER_REQUEST, SET_MEMORY_HIGH, SET_MEMORY_LOW, SET_MEMORY_MIN
 from memqos.reporting.rules import Severity
@@ -276,9 +276,10 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
     setting = "MemoryMin= in its systemd unit" if is_systemd_cgroup(cgroup.path) else "memory.min"
     advice = fix(
         "Keep memory.min below the limit. If kubelet enforces a reservation on this cgroup, "
-        f"remove it from enforceNodeAllocatable. Otherwise, lower {setting}.",
+        "remove it from enforceNodeAllocatable.",
         setting="enforceNodeAllocatable",
     )
+    advice = with_remark(advice, f"Otherwise, lower {setting}.")
     return with_changes(advice, *unit_changes(cgroup.path, SET_MEMORY_MIN))
 
 

@@ -278,7 +278,9 @@ def _advise_new_value(
             "act before the container restarts. Its anonymous memory exceeds the expected value, "
             f"so it would stall. {higher.explanation.removesuffix('.')}"
         )
-        return evolve(advice, setting=higher.setting, changes=higher.changes)
+        return evolve(
+            advice, setting=higher.setting, after_place=higher.after_place, changes=higher.changes
+        )
     return _advise_input_check(_remedy(cgroup, node))
 
 
