@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from memqos.base.distributions import TALOS
 from memqos.kubelet.sources.flags.conversion import flag_name
 from memqos.kubelet.validation.rejections import placeholder_fields
 from memqos.placement.platforms import RANCHER_PLACE, is_k0s, is_rancher_file
@@ -63,7 +64,8 @@ def place_alternative(step: Step, site: Site) -> Step | None:
         # A plain audit therefore replaces the step's command, which is for resetting those.
         check = Command(("memqos", "audit-cgroups"))
         return Step(f"{change} {distribution.rollout_caution} Afterward, check a node:", check)
-    return Step(f"{change} {RESET_LEFTOVERS}", step.command)
+    listing = RESET_LEFTOVERS.format(where="" if distribution == TALOS else " on the node")
+    return Step(f"{change} {listing}", step.command)
 
 
 def place_mistake(finding: Finding, site: Site) -> Advice:

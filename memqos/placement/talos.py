@@ -43,7 +43,7 @@ def _replace(step: Step, node: str) -> Step:
         return Step(f"Run '{command}' in that container.")
     if command and command.argv[:2] == ("memqos", "audit-cgroups"):
         plugin = Command(("kubectl", *command.argv, "--node", "NODE", "--image", "IMAGE"))
-        return Step(step.description.replace(" on the node", ""), plugin)
+        return Step(step.description, plugin)
     return step
 
 

@@ -19,7 +19,7 @@ from memqos.memory_qos.advice import configure, list_resets
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.pod_edits import scale_requests
-from memqos.reporting.advice import Advice, Step
+from memqos.reporting.advice import Advice, Step, step_on_node
 from memqos.reporting.rules.memory_qos import RESET_LEFTOVERS
 
 
@@ -55,7 +55,7 @@ def use_soft_policy(plan: Plan) -> Advice | None:
     return evolve(
         advice,
         # The command is an audit, which lists the cgroups that still have their old values.
-        steps=(*advice.steps, Step(RESET_LEFTOVERS, list_resets(is_rollback=False))),
+        steps=(*advice.steps, step_on_node(RESET_LEFTOVERS, list_resets(is_rollback=False))),
         alternative=Step(
             "Alternatively, set the memory request below the limit, which will make a Guaranteed "
             "pod Burstable and end its pinning."
