@@ -73,7 +73,8 @@ Describe = Callable[[Finding], tuple[str, str]]
 def describe(finding: Finding) -> tuple[str, str]:
     """Return the subject and the message that a screen shows by default."""
     pod = " ".join(part for part in (finding.pod, finding.container) if part)
-    return pod or finding.path or finding.setting or NODE_SUBJECT, finding.message
+    subject = finding.display_name or pod or finding.path or finding.setting or NODE_SUBJECT
+    return subject, finding.message
 
 
 def describe_workload(finding: Finding) -> str | None:

@@ -40,5 +40,5 @@ def group_unrendered(
     for group in causes.values():
         names = format_names([item.subject for item in group], _TARGETS_PER_CAUSE)
         location = group[0].location if keeps_location else None
-        shown.append(evolve(group[0], pod=names, location=location, evidence={}))
+        shown.append(evolve(group[0], display_name=names, location=location, evidence={}))
     return shown

@@ -33,6 +33,8 @@ def describe_finding(
     `names` has the pod and container names, by cgroup path.
     """
     message = finding.message if wide else short_text(finding.message)
+    if finding.display_name:
+        return finding.display_name, message
     if f"{finding.evidence.get('field', '')}.".startswith(f"{finding.container}."):
         is_file = finding.location and finding.location.file == finding.pod
         return ("" if is_file else f"{finding.pod}, ") + f"field {finding.container}", message

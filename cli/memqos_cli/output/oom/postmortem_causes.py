@@ -141,7 +141,9 @@ def further_causes(group: KillGroup) -> Iterator[Finding]:
     subject = _group_name(group) if _has_victim(group) else None
     for finding, cause in zip(group.findings[1:], group.example.diagnoses[1:]):
         message = _labeled_message(group.example, cause)
-        yield evolve(finding, pod=subject, container=None, path=None, message=message)
+        yield evolve(
+            finding, display_name=subject, pod=None, container=None, path=None, message=message
+        )
 
 
 def _main_cause(group: KillGroup) -> Finding:
