@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from functools import lru_cache
 
 from memqos.base._util import StrEnum
@@ -51,7 +52,7 @@ def reserved_path(cgroup: str, driver: Driver) -> str:
     """
     if driver is Driver.CGROUPFS:
         return cgroup.strip("/")
-    base = cgroup.rstrip("/").rpartition("/")[2].removesuffix(".slice")
+    base = posixpath.basename(cgroup.rstrip("/")).removesuffix(".slice")
     return cgroup_name(tuple(base.split("-")), driver)
 
 

@@ -5,6 +5,7 @@ Source: ``GetPodContainerName`` in kubelet's cm package.
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
@@ -49,7 +50,7 @@ def parent_of(path: str) -> str:
 
 def is_kubepods(path: str) -> bool:
     """Return whether a path names the kubepods cgroup, the ancestor of all pods."""
-    return _KUBEPODS.fullmatch(path.rpartition("/")[2]) is not None
+    return _KUBEPODS.fullmatch(posixpath.basename(path)) is not None
 
 
 def parse_pod_name(name: str) -> str | None:
@@ -75,7 +76,7 @@ def pod_uid(path: str) -> str | None:
     Returns:
         The UID, or None if the path is not a pod's cgroup.
     """
-    uid = parse_pod_name(path.rpartition("/")[2])
+    uid = parse_pod_name(posixpath.basename(path))
     return uid if uid is not None and POD_UID.fullmatch(uid) else None
 
 

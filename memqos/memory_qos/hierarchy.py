@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -95,7 +96,7 @@ def _identify_all(paths: tuple[str, ...]) -> Mapping[str, Identity]:
 
 def _identify(path: str, parent: Identity) -> Identity:
     """Identify a cgroup below kubepods, given the identity of its parent."""
-    name = path.rpartition("/")[2]
+    name = posixpath.basename(path)
     if parent.uid is not None:
         match = _CONTAINER.fullmatch(name)
         if parent.container_id is not None or match is None:
@@ -120,7 +121,7 @@ def stray_containers(paths: Iterable[str]) -> Mapping[str, str]:
 
     This happens when kubelet uses the systemd driver and containerd uses cgroupfs.
     """
-    strays = ((path, parse_stray_name(path.rpartition("/")[2])) for path in paths)
+    strays = ((path, parse_stray_name(posixpath.basename(path))) for path in paths)
     return {stray[1]: path for path, stray in strays if stray}
 
 

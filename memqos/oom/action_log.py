@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import posixpath
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -98,7 +99,7 @@ class ActionRecord:
         """The distinct programs other than pause, without arguments, which can hold secrets."""
         # "/usr/bin/java -jar a.jar" becomes "java", and "nginx: worker process" becomes "nginx".
         names = (
-            command.partition(" ")[0].rpartition("/")[2].rstrip(":")[:_MAX_PROGRAM_LENGTH]
+            posixpath.basename(command.partition(" ")[0]).rstrip(":")[:_MAX_PROGRAM_LENGTH]
             for command in self.processes
         )
         return tuple(name for name in dict.fromkeys(names) if name not in ("", "pause"))

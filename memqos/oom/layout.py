@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
@@ -120,7 +121,7 @@ def detect_layout(
             name = "talos"
     root = kubepods or ("kubepods.slice" if name == "systemd" else "kubepods")
     # systemd repeats the parent's name in a slice: kubepods.slice/kubepods-burstable.slice.
-    stem = root.removesuffix(".slice").rpartition("/")[2]
+    stem = posixpath.basename(root.removesuffix(".slice"))
     qos_names = [f"{stem}-{qos}.slice" for qos in ("besteffort", "burstable")]
     if name != "systemd":
         qos_names = ["besteffort", "burstable"]
@@ -201,7 +202,7 @@ def _service_selectors(
             *(CgroupSelector(path, OOMClass.PODRUNTIME) for path in runtime or ("podruntime",)),
         )
     system = system or ("init.scope", "system.slice")
-    runtime_pattern = "|".join(re.escape(path.rpartition("/")[2]) for path in runtime) or _RUNTIME
+    runtime_pattern = "|".join(re.escape(posixpath.basename(path)) for path in runtime) or _RUNTIME
     if not runtime:
         parents = {path.rpartition("/")[0] for path in paths if _is_runtime(path)}
         runtime = sorted((parents | _RUNTIME_SLICES.intersection(paths)) - {*system, ""})

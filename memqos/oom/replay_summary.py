@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
@@ -168,7 +169,7 @@ def _repeated_fires(fires: Sequence[ReplayedSample]) -> Iterator[Note]:
             f"the trigger fired at {previous.seconds:.1f}s "
             f"and again at {step.seconds:.1f}s{free}; "
             "the pressure may come from caches that refill after the earlier kill, so killing "
-            f"{path.rpartition('/')[2]} may be unnecessary"
+            f"{posixpath.basename(path)} may be unnecessary"
         )
     if repeats:
         yield Note(

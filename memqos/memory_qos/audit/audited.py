@@ -7,6 +7,7 @@ A cgroup's *role* is its place in kubelet's hierarchy, such as ``kubepods`` or `
 
 from __future__ import annotations
 
+import posixpath
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
@@ -213,7 +214,7 @@ class AuditedNode:
         pod = self.manifest(cgroup)
         if pod is not None and pod.runtime:
             return pod.runtime
-        if cgroup.path.rpartition("/")[2].startswith("crio-"):
+        if posixpath.basename(cgroup.path).startswith("crio-"):
             return "cri-o"
         name, _, _version = (self.plan.node.runtime or "").partition("://")
         return name or None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Mapping
 from functools import lru_cache
@@ -89,8 +90,8 @@ def short_name(path: str) -> str:
     systemd prefixes a slice with its parent's name. The prefix is removed, so
     ``kubepods-burstable.slice`` becomes ``burstable.slice``.
     """
-    name = path.rpartition("/")[2] or "/"
-    parent = parent_of(path).rpartition("/")[2]
+    name = posixpath.basename(path) or "/"
+    parent = posixpath.basename(parent_of(path))
     if parent.endswith(".slice"):
         name = name.removeprefix(f"{parent.removesuffix('.slice')}-")
     return printable(_shorten(name))

@@ -7,6 +7,7 @@ kustomization, is planned separately, and so has its own copy of the node's cgro
 
 from __future__ import annotations
 
+import posixpath
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from itertools import groupby
@@ -166,7 +167,7 @@ def cgroup_tree(plan: Plan) -> str:
 
 
 def _tree_line(cgroup: PlannedCgroup, depth: int) -> str:
-    name = cgroup.container or cgroup.pod or _with_target(cgroup.path.rpartition("/")[2], cgroup)
+    name = cgroup.container or cgroup.pod or _with_target(posixpath.basename(cgroup.path), cgroup)
     values = " ".join(
         f"{file.removeprefix('memory.')}={value}" for file, value in cgroup.all_files.items()
     )

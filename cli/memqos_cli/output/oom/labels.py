@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterable, Mapping
 
 from memqos.base.quantity import format_bytes
@@ -45,7 +46,7 @@ def cgroup_label(path: str, pod_names: Mapping[str, str], *, full_uid: bool = Fa
     if uid is not None:
         return pod_names.get(uid) or f"pod {uid if full_uid else uid[:_SHORT_UID_LENGTH]}"
     if "kubepods" in path:
-        name = path.rpartition("/")[2]
+        name = posixpath.basename(path)
         # A tree from talosctl has namespace_name in place of the UID.
         return name.replace("_", "/") if name.count("_") == 1 else name
     return path.removeprefix(f"{MOUNT}/")

@@ -7,6 +7,7 @@ Source: systemd.syntax(7), systemd.service(5) and systemd.exec(5).
 
 from __future__ import annotations
 
+import posixpath
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -98,7 +99,7 @@ class Unit(NamedTuple):
     @property
     def program_name(self) -> str:
         """The program in ``ExecStart`` without its directory; empty if there is none."""
-        return self.arguments[0].rpartition("/")[2] if self.arguments else ""
+        return posixpath.basename(self.arguments[0]) if self.arguments else ""
 
     @property
     def text(self) -> str:
@@ -151,7 +152,7 @@ def parse_unit(text: str, environment: Iterable[str] | None = None) -> Unit | No
         invalid_lines=tuple(invalid_lines),
         other_lines=tuple(other_lines),
         is_drop_in=is_drop_in,
-        is_direct=len(command.words) > 1 and command.words[0].rpartition("/")[2] == "kubelet",
+        is_direct=len(command.words) > 1 and posixpath.basename(command.words[0]) == "kubelet",
         words=tuple(command.words if script is None else split_words(script)),
         repeats_command=len(commands) > 1 and "Type=oneshot" not in other_lines,
     )
@@ -206,7 +207,7 @@ def _service_command(exec_starts: Sequence[Command], unit_text: str) -> Command:
 
 def _shell_script(words: Sequence[str]) -> str | None:
     """Return the script in ``sh -c SCRIPT``, or None for any other command."""
-    is_shell = len(words) == 3 and words[0].rpartition("/")[2] in ("sh", "bash")
+    is_shell = len(words) == 3 and posixpath.basename(words[0]) in ("sh", "bash")
     return words[2] if is_shell and words[1] == "-c" else None
 
 
