@@ -98,10 +98,10 @@ def _dependencies(scan: Scan, unrendered: set[str]) -> set[RemoteChart]:
 def _unrendered(scan: Scan) -> set[str]:
     """Return the names of what the scan could not look into, except for missing charts."""
     names = set()
-    for error, target in scan.record.failures:
-        if isinstance(error, MissingDependencyError):
-            raise error
-        names.add(target.name if target else "a file")
+    for failure in scan.record.failures:
+        if isinstance(failure.error, MissingDependencyError):
+            raise failure.error
+        names.add(failure.target.name if failure.target else "a file")
     for release, error in scan.releases.record.failures.values():
         if not isinstance(error, MissingChartError):
             names.add(f"{release.kind}/{release.name}")
