@@ -13,12 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from tests.benchmarks._inputs import (
-    make_manifests,
-    make_node,
-    make_node_root,
-    make_recording,
-)
+from tests.benchmarks._inputs import make_manifests, make_node, make_node_root, make_recording
 from tests.benchmarks._large_inputs import (
     AUDIT_NOISE,
     KUBELET_NOISE,

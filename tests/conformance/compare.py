@@ -28,12 +28,7 @@ from memqos.base.versions import VERIFIED_KUBELETS
 from memqos.errors import MemqosError
 from tests.conformance import manager_cases
 from tests.conformance.advice import memory_manager_advice, memory_qos_advice
-from tests.conformance.build import (
-    BUILT_KUBELETS,
-    UnavailableError,
-    build,
-    build_kubelet,
-)
+from tests.conformance.build import BUILT_KUBELETS, UnavailableError, build, build_kubelet
 from tests.conformance.compare_talos import compare_expressions
 from tests.conformance.queries import (
     Query,

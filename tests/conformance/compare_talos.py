@@ -12,13 +12,7 @@ from typing import Any
 
 from memqos.oom.talos_versions import talos_rules
 from tests.conformance.build import TALOS, build_talos
-from tests.support.cel_vectors import (
-    UNSUPPORTED,
-    cases,
-    expression_query,
-    outcome,
-    talos_outcome,
-)
+from tests.support.cel_vectors import UNSUPPORTED, cases, expression_query, outcome, talos_outcome
 from tests.support.expressions import random_case
 
 

@@ -12,12 +12,7 @@ from typing import Any
 from attrs import frozen
 
 from memqos.adapters.fs.files import read_file
-from memqos.adapters.repository.tools import (
-    ToolSizeError,
-    ToolTimeoutError,
-    find_tool,
-    run_tool,
-)
+from memqos.adapters.repository.tools import ToolSizeError, ToolTimeoutError, find_tool, run_tool
 from memqos.errors import MemqosError
 from memqos.manifests.downloads.addresses import (
     Server,

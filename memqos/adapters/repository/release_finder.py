@@ -33,12 +33,7 @@ from memqos.manifests.releases.declarations import (
     read_releases,
 )
 from memqos.manifests.releases.flux import References
-from memqos.manifests.releases.model import (
-    Declaration,
-    OutOfScopeError,
-    Release,
-    RemoteChart,
-)
+from memqos.manifests.releases.model import Declaration, OutOfScopeError, Release, RemoteChart
 from memqos.manifests.releases.record import MissingChartError, ReleaseRecord
 
 

@@ -16,11 +16,7 @@ from memqos.adapters.repository.discovery import Inventory
 from memqos.adapters.repository.helm import CHART_FILE
 from memqos.adapters.repository.settings import SETTINGS_FILE
 from memqos.errors import MemqosError
-from memqos.manifests.file_roles import (
-    has_template_name,
-    parents_of,
-    template_affects_memory,
-)
+from memqos.manifests.file_roles import has_template_name, parents_of, template_affects_memory
 from memqos.manifests.gaps import other_extension, packaged_chart, unused_settings
 from memqos.reporting.findings import Finding
 

@@ -27,11 +27,7 @@ from memqos.manifests.releases.model import (
     local_chart,
     text_at,
 )
-from memqos.manifests.releases.placeholders import (
-    PLACEHOLDER,
-    has_placeholder,
-    without_parameters,
-)
+from memqos.manifests.releases.placeholders import PLACEHOLDER, has_placeholder, without_parameters
 from memqos.manifests.releases.values import Parameter, merge, parse_values
 
 

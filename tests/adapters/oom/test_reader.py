@@ -5,11 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.oom.reader import (
-    list_layout_cgroups,
-    read_history,
-    read_layout,
-)
+from memqos.adapters.oom.reader import list_layout_cgroups, read_history, read_layout
 from memqos.core import OOMClass
 from memqos.errors import HostIOError
 from memqos.oom.layout import CgroupSelector

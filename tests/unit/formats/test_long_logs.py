@@ -11,11 +11,7 @@ from memqos.errors import InputError
 from memqos.formats import long_logs
 from memqos.formats.long_logs import shorten_log
 from memqos.memory_manager.reports.kubelet_log import explain_startup_log
-from memqos.triage.postmortem.parsing import (
-    kernel_patterns,
-    parser,
-    userspace_log,
-)
+from memqos.triage.postmortem.parsing import kernel_patterns, parser, userspace_log
 from memqos.triage.postmortem.parsing.parser import parse_log
 from memqos.triage.postmortem.parsing.text_log import parse_text_log
 from memqos.triage.postmortem.parsing.wanted_lines import lines_about_kills

@@ -16,15 +16,7 @@ from tests.support.cases import CASES
 from tests.support.cgroups import captured, changed, scenario, write_tree
 from tests.support.kubelet_header import KUBELET_TYPE
 from tests.support.program import memqos
-from tests.support.workloads import (
-    FACTOR,
-    GATE_OFF,
-    TIERED,
-    findings,
-    node_object,
-    plan,
-    workload,
-)
+from tests.support.workloads import FACTOR, GATE_OFF, TIERED, findings, node_object, plan, workload
 
 
 @pytest.fixture(autouse=True)

@@ -8,14 +8,7 @@ import pytest
 
 from tests.support.cases import CASES
 from tests.support.fixes import first_fix, other_failures
-from tests.support.nodes import (
-    KUBELET,
-    configure,
-    copy_node,
-    follow,
-    resize,
-    validate,
-)
+from tests.support.nodes import KUBELET, configure, copy_node, follow, resize, validate
 from tests.support.program import memqos
 
 

@@ -8,9 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.cases import CASES
-from tests.support.nodes import (
-    copy_node,
-)
+from tests.support.nodes import copy_node
 from tests.support.program import memqos
 from tests.support.vectors import v3_text
 

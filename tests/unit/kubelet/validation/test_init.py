@@ -4,10 +4,7 @@ from typing import Any
 
 import pytest
 
-from memqos.kubelet.validation import (
-    misspellings,
-    validate_config,
-)
+from memqos.kubelet.validation import misspellings, validate_config
 from memqos.kubelet.validation.review import Hardware, numa_limit_errors, review_config
 from tests.support.plans import ALIGNED, STATIC
 from tests.support.rejections import config_of, reserved_memory

@@ -13,11 +13,7 @@ from memqos.errors import InputError
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.checkpoint.encoder import encode_v3, machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
-from memqos.memory_manager.policy.config import (
-    MemoryManagerConfig,
-    Tolerance,
-    ToleranceSource,
-)
+from memqos.memory_manager.policy.config import MemoryManagerConfig, Tolerance, ToleranceSource
 from memqos.memory_manager.policy.machine import Machine, NUMANode, default_state
 from memqos.memory_manager.policy.result import ValidationResult
 from memqos.memory_manager.policy.static_policy import check_memory_manager
