@@ -8,6 +8,8 @@ import shutil
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from tests.support.vectors import v3_text
+
 
 MIB = 1 << 20
 NODES = Path(__file__).parents[2] / "examples" / "nodes"
@@ -154,6 +156,47 @@ def make_node_root(directory: Path, pods: int) -> Path:
         config.write("memoryReservationPolicy: TieredReservation\nmemoryThrottlingFactor: 0.9\n")
     (cgroups / "cgroup.controllers").touch()
     (cgroups / "memory.stat").write_text(STAT)
+    return root
+
+
+def make_pinned_node(directory: Path, numa_nodes: int, pods: int) -> Path:
+    """Write a node whose pods each have three pinned containers, and return its root directory.
+
+    Each NUMA node has lost 1Mi since kubelet wrote the checkpoint.
+    """
+    root = shutil.copytree(NODES / "drifted", directory / "node")
+    sysfs = root / "sys/devices/system/node"
+    shutil.rmtree(sysfs)
+    total, pinned = 65536 * MIB, 256 * MIB
+    entries = {
+        f"{number:08x}-0000-4000-8000-{number:012x}": {
+            name: [{"numaAffinity": [number % numa_nodes], "type": "memory", "size": pinned}]
+            for name in ("app", "proxy", "logs")
+        }
+        for number in range(pods)
+    }
+    state = {}
+    for node in range(numa_nodes):
+        (sysfs / f"node{node}/hugepages").mkdir(parents=True)
+        meminfo = f"Node {node} MemTotal: {(total - MIB) // 1024} kB\n"
+        (sysfs / f"node{node}/meminfo").write_text(meminfo)
+        containers = 3 * len(range(node, pods, numa_nodes))
+        reserved = 150 * MIB if node < 2 else 0  # as in the example's reservedMemory
+        memory = {
+            "total": total,
+            "systemReserved": reserved,
+            "allocatable": total - reserved,
+            "reserved": containers * pinned,
+            "free": total - reserved - containers * pinned,
+        }
+        state[node] = {
+            "numberOfAssignments": containers,
+            "memoryMap": {"memory": memory},
+            "cells": [node],
+        }
+    (root / "proc/meminfo").write_text(f"MemTotal: {numa_nodes * (total - MIB) // 1024} kB\n")
+    checkpoint = v3_text({"policyName": "Static", "machineState": state, "entries": entries})
+    (root / "var/lib/kubelet/memory_manager_state").write_text(checkpoint)
     return root
 
 

@@ -13,7 +13,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from tests.benchmarks._inputs import make_manifests, make_node, make_node_root, make_recording
+from tests.benchmarks._inputs import (
+    make_manifests,
+    make_node,
+    make_node_root,
+    make_pinned_node,
+    make_recording,
+)
 from tests.benchmarks._large_inputs import (
     AUDIT_NOISE,
     KUBELET_NOISE,
@@ -118,6 +124,10 @@ def validate_checkpoint(_directory: Path, _size: int) -> Command:
     return (*MEMQOS, "validate-checkpoint", "--root", ROOT / "examples/nodes/drifted")
 
 
+def validate_pinned_node(directory: Path, pods: int) -> Command:
+    return (*MEMQOS, "validate-checkpoint", "--root", make_pinned_node(directory, 8, pods))
+
+
 def validate_rejected_gates(directory: Path, count: int) -> Command:
     node = shutil.copytree(ROOT / "examples/nodes/drifted", directory / "node")
     with (node / "var/lib/kubelet/config.yaml").open("a") as config:
@@ -194,6 +204,7 @@ def versus_tenth(case: Case) -> tuple[Case, Case]:
 
 
 AUDIT_OF_NODE = Case("`audit-cgroups` on the same node", audit_node, 110)
+IMPORTS = Case("Python importing attrs, click, json and PyYAML", import_dependencies)
 SPLIT_JOURNAL = Case("Python splitting each line into words", split_journal, 200)
 COMPARISONS = (
     versus_kubectl(100),
@@ -202,10 +213,8 @@ COMPARISONS = (
         Case("`plan-cgroups`, {} kustomizations", plan_repository, 50),
         Case("`kustomize build` for each, piped into one plan", render_and_pipe, 50),
     ),
-    (
-        Case("`validate-checkpoint`, example node", validate_checkpoint),
-        Case("Python importing attrs, click, json and PyYAML", import_dependencies),
-    ),
+    (Case("`validate-checkpoint`, 2 NUMA nodes and 2 pods", validate_checkpoint), IMPORTS),
+    (Case("`validate-checkpoint`, 8 NUMA nodes and {} pods", validate_pinned_node, 250), IMPORTS),
     (
         Case("`validate-checkpoint`, {} rejected feature gates", validate_rejected_gates, 120),
         Case("The same node with one rejected gate", validate_rejected_gates),
