@@ -290,7 +290,8 @@ def _node_shares(
     shares = []
     for node in machine.nodes:
         memory_bytes = regular_memory(node)
-        reserved_bytes = reserved.get(node.id, {}).get(MEMORY, 0)
+        # A negative total is reported as an error.
+        reserved_bytes = max(0, reserved.get(node.id, {}).get(MEMORY, 0))
         pods_bytes = max(0, memory_bytes - image_bytes - reserved_bytes)
         shares.append(NodeShare(node.id, memory_bytes, reserved_bytes, pods_bytes))
     return tuple(shares)
