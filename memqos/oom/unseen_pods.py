@@ -103,8 +103,7 @@ def _unknown_if_patched(
     # unknown.
     if changer is None or pod.eligible is not False or not any(map(pod.matches, protected)):
         return pod
-    change = "a patch" if changer.patches else "a Helm value"
-    reason = f"{change} in {changer.location.file} might change the containers of {pod.name}"
+    reason = f"a patch in {changer.location.file} might change the containers of {pod.name}"
     return evolve(pod, eligible=None, reason=reason)
 
 
