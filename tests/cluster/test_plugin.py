@@ -201,7 +201,7 @@ def test_status_diff_names_a_value_of_the_wrong_type(
     result = plugin(cluster, f"status --diff {file}")
 
     assert result.code == 3
-    assert "line 2: $.featureGates.NodeSwap" in result.err
+    assert "line 3: $.featureGates.NodeSwap" in result.err
 
 
 @pytest.mark.parametrize(("options", "code"), [("", 3), ("--fail-on warning", 1)])

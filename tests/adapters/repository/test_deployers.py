@@ -41,7 +41,8 @@ def argo_set(**source):
 
 
 def release(values):
-    spec = {"chart": {"spec": {"chart": "./web"}}, "values": values}
+    chart = {"chart": "./web", "sourceRef": {"kind": "GitRepository", "name": "a"}}
+    spec = {"chart": {"spec": chart}, "values": values}
     return deployer("helm.toolkit.fluxcd.io/v2", "HelmRelease", spec)
 
 

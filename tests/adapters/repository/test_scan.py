@@ -37,8 +37,9 @@ pytestmark = pytest.mark.usefixtures("work_tree")
 
 
 @pytest.fixture(autouse=True)
-def _no_tools(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PATH", os.devnull)
+def _no_tools(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
+    if "renderers" not in request.fixturenames:
+        monkeypatch.setenv("PATH", os.devnull)
 
 
 @pytest.mark.parametrize("name", [".cache", "vendor", "node_modules", "pkg/testdata"])

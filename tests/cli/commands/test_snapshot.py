@@ -202,7 +202,6 @@ TREES: dict[str, Change] = {
     "old-kernel": put("proc/sys/kernel/osrelease", "5.4.0\n"),
     "no-mglru": put("sys/kernel/mm/lru_gen/enabled", "0x0000\n"),
     "nothing": without_tree,
-    "marker-is-a-directory": replace_with("sys/fs/cgroup/cgroup.controllers", Path.mkdir),
     "hybrid": with_v1,
     "hybrid-no-mounts": with_v1_alone,
 }

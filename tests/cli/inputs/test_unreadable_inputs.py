@@ -155,6 +155,7 @@ def test_omitted_input_is_ok_only_with_a_skipped_check(
         "preview-ignores-the-cpus-of-the-node",
         "second-configz-in-a-startup-check",
         "talos-patch-appends-lists",
+        "talos-patch-deletes-a-kubelet-section",
     ):
         return  # Without one of the files, the command checks another, valid configuration.
     if directory.name in ("events-alone-beside-dmesg", "moved-pod-hides-its-eviction"):

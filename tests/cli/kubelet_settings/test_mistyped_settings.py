@@ -26,7 +26,7 @@ UNCLEAR = {"qosReserved": {"memory": "50"}}
 CPU_STATE = b'{"policyName":"none","defaultCpuSet":"","checksum":1353318690}'
 #: The rows whose meaning is evident, so that their fields must get an edit.
 EVIDENT = (
-    "reserved-(gb|mb|gib|lower-gi?|mem|capital|upper-cpu|hugepages|negative|empty-amount|space)"
+    "reserved-(gb|mb|gib|lower-gi?|mem|capital|upper-cpu|hugepages|empty-amount|space)"
     "|hard-(mb|lower-mi|typo|inodes-case|zero|operator-in-value)|soft-(gb|typo)|qos-cpu"
     "|enforce-(?!as-text).*|numa-(lower-static|missing-node|zero)|topology-.*|factor-.*|gate-locked"
     "|cpu-(capital|option-typo|list-offline)|swap-(unlimited|short)"

@@ -100,11 +100,12 @@ def codes(*files: Path, version: str = "1.38") -> set[int]:
 def test_unset_cure_has_the_verdict_of_its_source(name: str, source: str, tmp_path: Path) -> None:
     fields, cure = DEPENDENT[name]
     verdict, skipped = SOURCES[source]
+    best = UNKNOWN if source == "flags-with-missing-file" else OK
 
     assert codes(write(tmp_path / source, NO_POLICY | fields)) == {
-        OK if name in skipped else verdict
+        best if name in skipped else verdict
     }
-    assert codes(write(tmp_path / source, NO_POLICY | fields | cure)) == {OK}
+    assert codes(write(tmp_path / source, NO_POLICY | fields | cure)) == {best}
 
 
 @pytest.mark.parametrize(

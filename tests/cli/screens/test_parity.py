@@ -87,7 +87,7 @@ PARSER = build_parser()
 
 
 def read(names: list[str]) -> str | None:
-    return Path(names[0]).read_text() if names else None
+    return Path(names[0]).read_text(errors="replace") if names else None
 
 
 def reader(options: Namespace) -> KubeletReader:

@@ -92,6 +92,10 @@ FUNCTIONS: dict[str, Callable[[Namespace], Any]] = {
 }
 
 
+#: kubelet cannot load these cases' files. The library takes settings, and needs no whole file.
+UNLOADABLE_FILES = ("json-config-syntax", "missing-api-version-without-a-node")
+
+
 def can_take(command: str, options: Namespace, directory: Path) -> bool:
     """Return whether the inputs are single texts whose file names do not matter."""
     files = [vars(options).get(name) for name in ("f", "kubelet_config", "diff", "kernel_log")]
@@ -110,7 +114,7 @@ def can_take(command: str, options: Namespace, directory: Path) -> bool:
 
 def regression_steps() -> Iterator[Any]:
     for directory in case_directories():
-        if (directory / ".memqos.yaml").exists():
+        if (directory / ".memqos.yaml").exists() or directory.name in UNLOADABLE_FILES:
             continue
         for index, step in enumerate(load_case(directory).steps):
             command, *rest = step.run

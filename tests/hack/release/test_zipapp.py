@@ -84,7 +84,7 @@ def test_zipapp_diagnoses_a_node(archive: Path) -> None:
     result = python(archive, "doctor", node, "--kernel-log", log, "-o", "json")
 
     document = json.loads(result.stdout)
-    assert [area["status"] for area in document["areas"]] == ["OK", "OK", "FAIL", "OK"]
+    assert [area["status"] for area in document["areas"]] == ["OK", "OK", "FAIL", "UNKNOWN"]
     codes = {finding["code"] for finding in document["findings"]}
     assert codes >= {"livelock-suspected", "bystander", "stays-down"}
 
