@@ -26,7 +26,8 @@ from memqos.manifests.releases.expected_values import (
     is_switched_off,
     never_reads,
 )
-from memqos.manifests.releases.values import Path, spell, value_at, walk, with_value
+from memqos.manifests.releases.schema import ANY_KEY
+from memqos.manifests.releases.values import Path, merge, spell, value_at, walk, with_value
 from memqos.manifests.wrong_keys import SIDES
 
 
@@ -38,6 +39,7 @@ _BASE64_VALUE = rb"""(?m)^ +\S+: ["']?([A-Za-z0-9+/]{8,}={0,2})["']?$"""
 _CHECKSUM = rb"[0-9a-f]{32,}"
 _MAX_SUGGESTIONS = 3
 _MAX_CANDIDATES = 2000
+_MAX_CONTAINERS = 50
 
 #: Returns Helm's output for some values, or None if the chart rejects them.
 Render = Callable[[Mapping[str, Any]], Optional[bytes]]
@@ -74,7 +76,14 @@ def unread_blocks(
         if not expects(chart, _declared_key(block, values))
         and not is_switched_off(chart, block, values)
     ]
-    return _describe(_without_effect(values, suspects, render) if suspects else [], values, chart)
+    unread = _without_anchors(_without_effect(values, suspects, render), values, chart)
+    if not unread:
+        return []
+    read = _named_blocks(chart)
+    # A general-purpose chart loops over the user's containers, so it names no path of its own.
+    if all(ANY_KEY in path for path in read):
+        read = _blocks_beside_images(values, chart, render) or read
+    return [UnreadBlock(block, _similar_paths(block, read, chart, values)) for block in unread]
 
 
 def unread_defaults(chart: ChartContents) -> list[UnreadBlock]:
@@ -86,24 +95,27 @@ def unread_defaults(chart: ChartContents) -> list[UnreadBlock]:
         and never_reads(chart, _declared_key(block, chart.defaults))
         and not is_switched_off(chart, block, {})
     ]
-    return _describe(blocks, chart.defaults, chart)
+    return [
+        UnreadBlock(block, _similar_paths(block, _named_blocks(chart), chart, {}))
+        for block in _without_anchors(blocks, chart.defaults, chart)
+    ]
 
 
-def _describe(
+def _without_anchors(
     unread: Sequence[Path], values: Mapping[str, Any], chart: ChartContents
-) -> list[UnreadBlock]:
-    """Add the paths to suggest, and drop the blocks that probably only define a YAML anchor."""
+) -> list[Path]:
+    """Drop the blocks that probably only define a YAML anchor."""
     others = (block for block in memory_blocks(values) if block not in unread)
     sizes_in_use = (
         {text for block in others for text in _size_texts(values, block)} if unread else set()
     )
-    described = []
+    mistakes = []
     for block in unread:
         # In "x-small: &small {limits: ...}", the user has made up the key on purpose.
         is_made_up = bool(block) and block[0] != "resources" and not has_section(chart, block[0])
         if not (is_made_up and sizes_in_use.issuperset(_size_texts(values, block))):
-            described.append(UnreadBlock(block, _similar_paths(block, chart)))
-    return described
+            mistakes.append(block)
+    return mistakes
 
 
 def _size_texts(values: Mapping[str, Any], block: Path) -> list[str]:
@@ -122,6 +134,8 @@ def _without_effect(
     values: Mapping[str, Any], blocks: Sequence[Path], render: Render
 ) -> list[Path]:
     """Return those of some blocks whose sizes neither appear in the output nor change it."""
+    if not blocks:
+        return []
     marked = values
     for number, block in enumerate(blocks):
         marked = _mark(marked, block, number)
@@ -173,12 +187,37 @@ def _lines(output: bytes | None) -> list[bytes]:
     return re.sub(_CHECKSUM, b"", output or b"").splitlines()
 
 
-def _similar_paths(block: Path, chart: ChartContents) -> list[str]:
-    """Return the paths of a few blocks that the chart reads, the most similar to `block` first."""
+def _named_blocks(chart: ChartContents) -> set[Path]:
+    return set(islice(expected_blocks(chart), _MAX_CANDIDATES))
+
+
+def _blocks_beside_images(
+    values: Mapping[str, Any], chart: ChartContents, render: Render
+) -> set[Path]:
+    """Put a block beside each ``image``, and return the paths of those that reach the output."""
+    containers = (
+        path
+        for path, value in walk(merge(chart.defaults, values))
+        if isinstance(value, dict) and "image" in value
+    )
+    blocks = [(*path, "resources") for path in islice(containers, _MAX_CONTAINERS)]
+    for number, block in enumerate(blocks):
+        values = with_value(values, (*block, "limits", "memory"), f"{_MARKER.format(number)}Ki")
+    output = (render(values) if blocks else None) or b""
+    return {
+        block for number, block in enumerate(blocks) if _MARKER.format(number).encode() in output
+    }
+
+
+def _similar_paths(
+    block: Path, read: set[Path], chart: ChartContents, values: Mapping[str, Any]
+) -> list[str]:
+    """Return a few of the paths that are read, starting with the one that was probably meant."""
     keys = {str(key).lower() for key in block}
 
-    def distance(path: Path) -> tuple[int, int, str]:
-        return -len(keys & {str(key).lower() for key in path}), len(path), spell(path)
+    def distance(path: Path) -> tuple[bool, int, int, str]:
+        shared_keys = keys & {str(key).lower() for key in path}
+        return is_switched_off(chart, path, values), -len(shared_keys), len(path), spell(path)
 
-    paths = sorted(set(islice(expected_blocks(chart), _MAX_CANDIDATES)) - {block}, key=distance)
+    paths = sorted(read - {block}, key=distance)
     return [".".join(map(str, path)) for path in paths[:_MAX_SUGGESTIONS]]

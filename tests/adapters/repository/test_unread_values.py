@@ -103,6 +103,27 @@ def test_block_that_the_chart_uses_or_expects_is_accepted(files):
     assert (result.code, result.json["findings"]) == (0, [])
 
 
+def test_paths_of_a_chart_that_loops_over_containers_are_found_by_trying_them():
+    loop = "{{ range $name, $item := .Values.containers }}"
+    files = config(
+        f"data:\n{loop}\n  {{{{ $name }}}}: '{{{{ toJson $item.resources }}}}'\n{{{{ end }}}}"
+    )
+    files |= {"values.yaml": "", "templates/web.yaml": ""}
+    values = {"containers": {"app": {"image": "a"}}, "other": {"image": "b"}, "resources": BLOCK}
+
+    finding = unread(check(values, files))["resources"]
+
+    assert finding["evidence"]["readPaths"] == ["containers.app.resources"]
+
+
+def test_path_in_a_section_that_is_off_is_named_last():
+    defaults = SHOP["values.yaml"] + "exporter: {enabled: false, resources: {}}"
+
+    finding = unread(check({"resources": BLOCK}, OPAQUE | {"values.yaml": defaults}))["resources"]
+
+    assert finding["evidence"]["readPaths"] == ["web.resources", "exporter.resources"]
+
+
 def test_random_output_and_checksums_do_not_hide_a_block():
     text = "data:\n  a: {{ randAlpha 9 }}\n  b: {{ toYaml .Values | sha256sum }}"
 
