@@ -83,6 +83,16 @@ def test_healthy_node_has_no_warning(
     assert (result.code, result.json["findings"]) == (0, [])
 
 
+@pytest.mark.parametrize(("target", "code"), [("/home/admin/kubelet.env", 0), ("gone.env", 3)])
+def test_link_to_a_hidden_environment_file_is_not_missing(
+    tmp_path: Path, target: str, code: int
+) -> None:
+    root = edited_node(tmp_path, OLD, OLD, f"{COMMAND}\nEnvironmentFile=/etc/site.env")
+    (root / "etc/site.env").symlink_to(target)
+
+    assert memqos("validate-checkpoint", "--root", root).code == code
+
+
 def test_environment_file_counts_without_a_visible_unit(tmp_path: Path) -> None:
     root = edited_node(tmp_path, OLD, NEW)
     (root / UNIT).unlink()
