@@ -27,6 +27,7 @@ from tests.support.installations import (
     UPGRADED,
     Edit,
     Layout,
+    Node,
     aks,
     config_text,
     eks,
@@ -36,6 +37,7 @@ from tests.support.installations import (
     kubeadm_rpm,
     kubespray,
     openshift,
+    variable,
     write_node,
 )
 from tests.support.nodes import HEAD
@@ -160,6 +162,44 @@ def test_collected_copy_with_kubelets_files_has_the_answer_of_the_node(
     output = run_shell(validate, tmp_path, exit_code=0 if edit.starts else 1)
 
     assert "".join(re.findall(r"error\[(.*?)\]", output)) == code
+
+
+@pytest.mark.parametrize(("edit", "exit_code"), [(HEALTHY, 0), (RAISED, 1)])
+def test_collected_copy_has_every_environment_file_of_the_unit(
+    edit: Edit, exit_code: int, tmp_path: Path
+) -> None:
+    def with_own_files(flags: list[str], config: str) -> Node:
+        drop_in = "[Service]\nEnvironmentFile=/etc/site/proxy\nEnvironmentFile=-/opt/site/*.env\n"
+        files = {
+            "etc/systemd/system/kubelet.service.d/90-site.conf": drop_in,
+            "etc/site/proxy": "NO_PROXY=localhost\n",
+            "opt/site/flags.env": variable("KUBELET_EXTRA_ARGS", flags),
+        }
+        return kubeadm_deb([], config).plus(files)
+
+    write_node(tmp_path / "remote", with_own_files, edit, is_running=False)
+    run_shell(f"ROOT=remote sh '{EXAMPLES}/collect.sh' --no-cgroups > node.tar", tmp_path)
+    copy_kubelet_files(tmp_path)
+
+    result = memqos("validate-checkpoint", "--root", tmp_path / "node", "--kubelet-version=1.36")
+
+    assert result.code == exit_code
+
+
+@pytest.mark.parametrize(("collected", "exit_code"), [("/data/kubelet/", 0), ("/old", 3)])
+def test_collected_copy_has_the_checkpoint_of_another_root_dir(
+    collected: str, exit_code: int, tmp_path: Path
+) -> None:
+    edit = HEALTHY._replace(flags=[*HEALTHY.flags, "--root-dir=/data/kubelet"])
+    node = write_node(tmp_path / "remote", kubeadm_deb, edit, is_running=False)
+    shutil.copytree(node / "var/lib/kubelet", node / collected.strip("/"))
+    collect = f"ROOT=remote sh '{EXAMPLES}/collect.sh' --no-cgroups --root-dir {collected}"
+    run_shell(f"{collect} > node.tar", tmp_path)
+    copy_kubelet_files(tmp_path)
+
+    result = memqos("validate-checkpoint", "--root", tmp_path / "node", "--kubelet-version=1.36")
+
+    assert result.code == exit_code
 
 
 def test_refusal_on_the_node_leads_through_the_guide_to_the_fault(

@@ -6,6 +6,8 @@ kubelet itself or the distribution that runs it, such as k3s.
 
 from __future__ import annotations
 
+import posixpath
+
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet.service.discovery import find_service
 from memqos.adapters.node.kubelet.service.flag_files import (
@@ -16,7 +18,7 @@ from memqos.adapters.node.kubelet.service.processes import find_kubelet
 from memqos.adapters.node.records import ROOT_DIR_RECORD
 from memqos.kubelet.process import Process
 from memqos.kubelet.sources.flags.arguments import list_flags
-from memqos.kubelet.sources.flags.conversion import Flags
+from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR, Flags
 from memqos.kubelet.sources.node.launchers import find_launcher, process_flags, resolve_root_dir
 from memqos.kubelet.sources.node.rancher import rancher_config_path
 from memqos.reporting.missing_inputs import MissingInput, MissingInputError
@@ -40,11 +42,15 @@ def find_root_dir(host: Host, configured: str | None = None) -> str:
         HostIOError: A k3s or RKE2 configuration file cannot be read.
     """
     # Only a snapshot has a recorded directory, and it keeps its checkpoints in the default one.
-    if configured is not None and read_recorded_root_dir(host) is None:
+    recorded = read_recorded_root_dir(host)
+    if configured is not None and recorded is None:
         return resolve_root_dir({"root-dir": [configured]})
     processes = find_kubelet(host).verified
     if not processes:
-        return resolve_root_dir(_flags_from_files(host))
+        directory = resolve_root_dir(_flags_from_files(host))
+        # kubelet's unit can have been added to an archive of collect.sh.
+        is_collected = recorded is not None and posixpath.normpath(recorded) == directory
+        return DEFAULT_ROOT_DIR if is_collected else directory
     directories = {resolve_root_dir(_flags_of_process(host, process)) for process in processes}
     if len(directories) > 1:
         raise MissingInputError(
