@@ -28,8 +28,16 @@ RUNTIME_KILLED = "container init was OOM-killed"
 COMBINED = "(combined from similar events): "
 # kubelet's first Event is a Normal one. The second, a Warning, usually follows within seconds.
 _START_REASONS = ("Starting", "InvalidDiskCapacity")
-# Part of the reason with which other components report a kill, as in `PodOOMKilling`.
-_KILL_IN_REASON = re.compile("OOM[Kk]ill|OomKill")
+# The reasons of other reports of a kill, such as `PodOOMKilling` or `ContainerOOM`. kubelet's
+# `OutOfmemory` is none, because it rejects a pod that does not fit.
+_KILL_IN_REASON = re.compile(r"(?<![A-Z])(?:OOM|Oom)(?:[Kk]ill|$)|OutOfMemory$")
+# The reasons with which node-problem-detector says that a problem has ended, as in `NoOOMKill`.
+_ALL_CLEAR = re.compile(r"(?:^|Has)No[A-Z]")
+# `OOMKilled (exit code 137)`, `was oom-killed`, or the kernel's `Killed process 7 (java)`.
+_KILL_IN_MESSAGE = re.compile(r"(?i:\boom[ -]?killed)|Killed process [0-9]+ \(")
+# These Events quote a policy, whose text can warn of kills: `PolicyViolation` from Kyverno,
+# `FailedAdmission` from Gatekeeper, and `FailedCreate` from the controller of a rejected pod.
+_QUOTES_POLICY = re.compile(r"(?:Violation|Admission|FailedCreate)$")
 
 
 def may_concern_memory(event: Mapping[str, object]) -> bool:
@@ -43,15 +51,14 @@ def concerns_kill(event: Mapping[str, object]) -> bool:
 
 
 def mentions_kill(event: Mapping[str, object]) -> bool:
-    """Return whether another component than kubelet says that something was OOM-killed.
-
-    kubelet's own Events do not count, because they quote what a pod's probes print.
-    """
-    if reporter_of(event) == "kubelet":
+    """Return whether an Event says that something was OOM-killed, in whatever form."""
+    reason = str(event.get("reason"))
+    if _KILL_IN_REASON.search(reason):
+        return not _ALL_CLEAR.search(reason)
+    # kubelet's own messages quote what a pod's probes print.
+    if reporter_of(event) == "kubelet" or _QUOTES_POLICY.search(reason):
         return False
-    if _KILL_IN_REASON.search(str(event.get("reason"))):
-        return True
-    return event.get("type") == "Warning" and "OOMKilled" in message_of(event)
+    return event.get("type") == "Warning" and bool(_KILL_IN_MESSAGE.search(message_of(event)))
 
 
 def reports_start(event: Mapping[str, object]) -> bool:

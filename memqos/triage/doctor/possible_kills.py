@@ -35,7 +35,7 @@ class NodeLog(NamedTuple):
         # An Event that names no node can be from anywhere in the cluster.
         unread = [it for it in self.log.unread_kills if it.node and read_time.may_be_recent(it)]
         if unread:
-            yield unread_kills_note(unread)
+            yield unread_kills_note(unread, self._dated_log(read_time))
 
     def step_to_date(self, kill: KillExplanation, read_time: ReadTime) -> str | None:
         """Say how to find out whether a kill is recent, or return None if that is known."""

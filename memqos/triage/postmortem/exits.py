@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from attrs import evolve
 
@@ -60,10 +60,15 @@ def _has_only_other_hosts(log: ParsedLog, node: str) -> bool:
     return bool(hosts) and "" not in hosts and host_of(log, node) is None
 
 
-def unread_kills_note(events: Iterable[OOMEvent]) -> Note:
+def unread_kills_note(events: Collection[OOMEvent], log: ParsedLog) -> Note:
     """Say what to do about the Events of other components that mention a kill."""
     subjects = format_names({event.pod or "" for event in events}, 3)
+    step = "Pass the kernel log of the node where that happened"
+    if all(covers(log, event.node, event.when) for event in events):
+        step = (
+            "The kernel log lacks that kill. If the log is older than the Event, save it again. "
+            "Otherwise, read the Event, and leave it out of the input if it reports no kill"
+        )
     return Note(
-        f"an Event about {subjects} mentions an OOM kill, but memqos cannot read it. Pass the "
-        "kernel log of the node where that happened"
+        f"an Event about {subjects} mentions an OOM kill, but memqos cannot read it. {step}"
     )

@@ -129,6 +129,48 @@ def test_unread_event_about_a_kill_counts_only_for_its_node(node: str, status: s
     assert explain(journal("node"), [HEALTHY, item]).report.status() == status
 
 
+@pytest.mark.parametrize(
+    ("reporter", "reason", "message", "status"),
+    [
+        ("agent", "ContainerOOM", "", "UNKNOWN"),
+        ("agent", "OutOfMemory", "", "UNKNOWN"),
+        ("kubelet", "OOMKilled", "", "UNKNOWN"),
+        ("agent", "KernelProblem", killed_line(8), "UNKNOWN"),
+        ("operator", "ExecutorFailed", "the executor was oom-killed", "UNKNOWN"),
+        ("kubelet", "OutOfmemory", "Node didn't have enough resource: memory", "OK"),
+        ("kubelet", "Unhealthy", "Liveness probe failed: OOMKilled", "OK"),
+        ("detector", "NoOOMKill", "Node condition OOMKill is now: False", "OK"),
+        ("operator", "ROOMKilled", "the room killed its sessions", "OK"),
+        ("policy", "PolicyViolation", "set a limit, or a neighbor can be OOMKilled", "OK"),
+        ("replicaset", "FailedCreate", "denied: such a small pod would be OOMKilled", "OK"),
+    ],
+)
+def test_event_is_a_sign_of_a_kill_only_if_it_reports_one(
+    reporter: str, reason: str, message: str, status: str
+) -> None:
+    item = event(reason, message) | {"type": "Warning", "reportingComponent": reporter}
+
+    assert explain(journal("node"), [HEALTHY, item]).report.status() == status
+
+
+@pytest.mark.parametrize(("start", "asks_for_log"), [("00:00", False), ("00:30", True)])
+def test_unread_event_asks_for_the_kernel_log_only_if_none_covers_it(
+    start: str, asks_for_log: bool
+) -> None:
+    log = f"2026-01-01T{start}:00+0000 node kernel: eth0: link is up\n"
+
+    (note,) = explain(log, [HEALTHY, event("PodOOMKilling", "")]).report.unchecked
+
+    assert ("Pass" in note.message) is asks_for_log
+
+
+@pytest.mark.parametrize("pod", [EVICTED, killed_pod("db-0")], ids=["evicted", "killed"])
+def test_status_of_a_pod_without_its_uid_counts(pod: dict[str, Any]) -> None:
+    redacted = pod | {"metadata": {"name": "api", "namespace": "shop"}}
+
+    assert [kill.pod for kill in explain(QUIET, [HEALTHY, redacted]).events] == ["shop/api"]
+
+
 @pytest.mark.parametrize("reason", ["OOMKilled", "Error"])
 def test_record_of_another_node_in_the_log_hides_no_notice_of_a_kill(reason: str) -> None:
     pod = killed_pod("web", node="other")
