@@ -299,6 +299,17 @@ def test_findings_about_a_remote_chart_name_no_downloaded_file():
     assert "downloads" not in result.out
 
 
+def test_pod_of_a_release_is_ignored_by_a_rule_and_is_offered_no_annotation():
+    deploy(helm_release(values={"web": {"resources": {"requests": {"memory": "512m"}}}}))
+
+    (finding,) = plan().json["findings"]
+    assert (finding["code"], finding["advice"].get("annotation")) == ("request-below-page", None)
+
+    rule = {"code": finding["code"], "object": finding["pod"], "reason": "It is meant."}
+    write_files({".memqos.yaml": to_yaml({"ignore": [rule]})})
+    assert plan().code == 0
+
+
 def test_directory_of_downloads_in_the_repository_is_refused():
     deploy_remote()
 
