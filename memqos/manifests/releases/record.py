@@ -12,10 +12,10 @@ from memqos.errors import MemqosError, redact_urls
 from memqos.manifests.releases.model import Declaration, RemoteChart
 from memqos.manifests.rendering import (
     DOWNLOAD_AGAIN,
-    SUPPLY_DEPENDENCY,
     Cause,
     RenderError,
     ToolError,
+    supply_dependency,
 )
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location, Note
@@ -113,7 +113,7 @@ def _not_rendered(release: Declaration, error: MemqosError, *, verbose: bool) ->
         explanation = f"{DOWNLOAD_AGAIN}."
     elif isinstance(error, RenderError) and error.cause is Cause.DEPENDENCY:
         reason, problem = Cause.DEPENDENCY, "a dependency of its chart is missing"
-        explanation = SUPPLY_DEPENDENCY
+        explanation = supply_dependency(error)
     elif isinstance(error, (RenderError, ToolError)) and quotes_helm:
         reason, problem = Cause.HELM, "Helm rejected its chart or its values"
         diagnosis = f"Helm reports: {error.tool_message}" if verbose else problem

@@ -7,6 +7,7 @@ import pytest
 from memqos.adapters import PlanOptions, plan_repository
 from memqos.adapters.repository.chart_store import ChartStore
 from memqos.manifests.releases.model import RemoteChart
+from memqos.manifests.rendering import DOWNLOAD_AGAIN, DOWNLOAD_CHARTS
 from tests.support.gitops import (
     SHOP,
     application,
@@ -364,6 +365,18 @@ def test_chart_gets_its_local_and_downloaded_dependencies_without_a_change_of_th
 
     assert (result.code, limits(result)) == (0, {"web": 200})
     assert sorted(Path().rglob("*")) == files
+
+
+@pytest.mark.parametrize("is_released", [True, False])
+def test_dependency_that_the_downloads_lack_sends_the_user_to_the_failed_download(is_released):
+    write_files({"outer/Chart.yaml": wrapper_chart("outer", shop=URL)})
+    if is_released:
+        deploy(helm_release(path="outer"))
+
+    (before,), (after,) = plan().json["findings"], plan(*STORE).json["findings"]
+
+    assert before["advice"]["explanation"].startswith(DOWNLOAD_CHARTS)
+    assert after["advice"]["explanation"].startswith(DOWNLOAD_AGAIN)
 
 
 def test_preview_and_list_killable_see_the_pods_of_a_release():
