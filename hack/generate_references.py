@@ -130,6 +130,13 @@ def _members(cls: type) -> list[str]:
     return values + [name + _parameter_list(getattr(cls, name, None)) for name in names]
 
 
+class _Code(str):
+    """Text that a signature shows without quotation marks."""
+
+    __slots__ = ()
+    __repr__ = str.__str__
+
+
 def _parameter_list(value: Any) -> str:
     """Return text such as ``(root='/', *, write=False)``, or nothing if no call is public."""
     if inspect.isfunction(value):
@@ -143,6 +150,8 @@ def _parameter_list(value: Any) -> str:
         default = item.default
         if default is attrs.NOTHING:  # attrs shows this in place of a default from a factory.
             default = getattr(attrs.fields(value), item.name).default.factory()
+        if attrs.has(type(default)) and default == type(default)():
+            default = _Code(f"{type(default).__name__}()")  # Its repr has internal fields.
         if item.name != "self":
             parameters.append(inspect.Parameter(item.name, item.kind, default=default))
     return str(inspect.Signature(parameters))
