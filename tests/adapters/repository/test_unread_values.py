@@ -10,7 +10,7 @@ import pytest
 from memqos.adapters.repository import helm
 from memqos.reporting.cautions import FEWER_PODS_FIT, LIMIT_BECOMES_REQUEST, LIMIT_KILLS
 from tests.support.gitops import SHOP, application, chart_at, helm_release, limit, to_yaml
-from tests.support.repositories import plan, write_files
+from tests.support.repositories import limits, plan, write_files
 
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
@@ -158,6 +158,39 @@ def test_block_that_the_chart_copies_to_a_wrong_field_is_reported_where_it_is_wr
 
     (finding,) = result.json["findings"]
     assert (result.code, finding["location"]["file"]) == (3, "app.yaml")
+
+
+def write_kustomized(values, files, *, is_patch):
+    write_files(chart_at("charts/shop", SHOP | files))
+    release, patch = helm_release(), helm_release(values=values)
+    write_files(
+        {
+            "apps/web.yaml": to_yaml(release if is_patch else patch),
+            "apps/patch.yaml": to_yaml(patch) if is_patch else "",
+            "apps/kustomization.yaml": to_yaml(
+                {"resources": ["web.yaml"], "patches": [{"path": "patch.yaml"}] * is_patch}
+            ),
+        }
+    )
+
+
+@pytest.mark.parametrize("is_patch", [False, True])
+@pytest.mark.parametrize(
+    ("sizes", "template"),
+    [
+        ({"limits": {"memory": 512}}, "{{ .Values.web.resources.limits.memory }}Mi"),
+        ({"limit": {"memory": "512Mi"}}, "{{ .Values.web.resources.limit.memory }}"),
+    ],
+)
+def test_convention_of_a_chart_holds_for_a_release_in_a_kustomization(sizes, template, is_patch):
+    block = f"\n          limits:\n            memory: {template}"
+    text = SHOP["templates/web.yaml"].replace(" {{ toJson .Values.web.resources }}", block)
+    files = {"templates/web.yaml": text, "values.yaml": ""}
+    write_kustomized({"web": {"resources": sizes}}, files, is_patch=is_patch)
+
+    result = plan()
+
+    assert (result.code, result.json["findings"], limits(result)) == (0, [], {"web": 512})
 
 
 @pytest.mark.parametrize("is_packaged", [False, True])
