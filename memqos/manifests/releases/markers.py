@@ -13,21 +13,20 @@ import base64
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import islice
+from functools import partial
 from typing import Any, NamedTuple, Optional
 
 from memqos.base._util import parse_int
 from memqos.manifests.releases.chart_contents import ChartContents
 from memqos.manifests.releases.expected_values import (
-    expected_blocks,
     expects,
     has_section,
     is_for_resources,
     is_switched_off,
     never_reads,
 )
-from memqos.manifests.releases.schema import ANY_KEY
-from memqos.manifests.releases.values import Path, merge, spell, value_at, walk, with_value
+from memqos.manifests.releases.read_paths import named_paths, suggest_paths
+from memqos.manifests.releases.values import Path, value_at, walk, with_value
 from memqos.manifests.wrong_keys import SIDES
 
 
@@ -37,9 +36,6 @@ _SIZE = r" *[0-9.]+[A-Za-z]* *"
 _BASE64_VALUE = rb"""(?m)^ +\S+: ["']?([A-Za-z0-9+/]{8,}={0,2})["']?$"""
 # A checksum of the values changes even if nothing else does.
 _CHECKSUM = rb"[0-9a-f]{32,}"
-_MAX_SUGGESTIONS = 3
-_MAX_CANDIDATES = 2000
-_MAX_CONTAINERS = 50
 
 #: Returns Helm's output for some values, or None if the chart rejects them.
 Render = Callable[[Mapping[str, Any]], Optional[bytes]]
@@ -77,13 +73,10 @@ def unread_blocks(
         and not is_switched_off(chart, block, values)
     ]
     unread = _without_anchors(_without_effect(values, suspects, render), values, chart)
-    if not unread:
-        return []
-    read = _named_blocks(chart)
-    # A general-purpose chart loops over the user's containers, so it names no path of its own.
-    if all(ANY_KEY in path for path in read):
-        read = _blocks_beside_images(values, chart, render) or read
-    return [UnreadBlock(block, _similar_paths(block, read, chart, values)) for block in unread]
+    return [
+        UnreadBlock(block, suggest_paths(block, chart, partial(_arriving, values, render), values))
+        for block in unread
+    ]
 
 
 def unread_defaults(chart: ChartContents) -> list[UnreadBlock]:
@@ -96,7 +89,7 @@ def unread_defaults(chart: ChartContents) -> list[UnreadBlock]:
         and not is_switched_off(chart, block, {})
     ]
     return [
-        UnreadBlock(block, _similar_paths(block, _named_blocks(chart), chart, {}))
+        UnreadBlock(block, named_paths(block, chart))
         for block in _without_anchors(blocks, chart.defaults, chart)
     ]
 
@@ -187,37 +180,11 @@ def _lines(output: bytes | None) -> list[bytes]:
     return re.sub(_CHECKSUM, b"", output or b"").splitlines()
 
 
-def _named_blocks(chart: ChartContents) -> set[Path]:
-    return set(islice(expected_blocks(chart), _MAX_CANDIDATES))
-
-
-def _blocks_beside_images(
-    values: Mapping[str, Any], chart: ChartContents, render: Render
-) -> set[Path]:
-    """Put a block beside each ``image``, and return the paths of those that reach the output."""
-    containers = (
-        path
-        for path, value in walk(merge(chart.defaults, values))
-        if isinstance(value, dict) and "image" in value
-    )
-    blocks = [(*path, "resources") for path in islice(containers, _MAX_CONTAINERS)]
+def _arriving(values: Mapping[str, Any], render: Render, blocks: Sequence[Path]) -> list[Path]:
+    """Put a block at each of some paths, and return those that reach the output."""
     for number, block in enumerate(blocks):
         values = with_value(values, (*block, "limits", "memory"), f"{_MARKER.format(number)}Ki")
     output = (render(values) if blocks else None) or b""
-    return {
+    return [
         block for number, block in enumerate(blocks) if _MARKER.format(number).encode() in output
-    }
-
-
-def _similar_paths(
-    block: Path, read: set[Path], chart: ChartContents, values: Mapping[str, Any]
-) -> list[str]:
-    """Return a few of the paths that are read, starting with the one that was probably meant."""
-    keys = {str(key).lower() for key in block}
-
-    def distance(path: Path) -> tuple[bool, int, int, str]:
-        shared_keys = keys & {str(key).lower() for key in path}
-        return is_switched_off(chart, path, values), -len(shared_keys), len(path), spell(path)
-
-    paths = sorted(read - {block}, key=distance)
-    return [".".join(map(str, path)) for path in paths[:_MAX_SUGGESTIONS]]
+    ]

@@ -116,12 +116,12 @@ def test_paths_of_a_chart_that_loops_over_containers_are_found_by_trying_them():
     assert finding["evidence"]["readPaths"] == ["containers.app.resources"]
 
 
-def test_path_in_a_section_that_is_off_is_named_last():
+def test_default_block_that_reaches_no_output_is_not_named():
     defaults = SHOP["values.yaml"] + "exporter: {enabled: false, resources: {}}"
 
     finding = unread(check({"resources": BLOCK}, OPAQUE | {"values.yaml": defaults}))["resources"]
 
-    assert finding["evidence"]["readPaths"] == ["web.resources", "exporter.resources"]
+    assert finding["evidence"]["readPaths"] == ["web.resources"]
 
 
 def test_random_output_and_checksums_do_not_hide_a_block():

@@ -1,0 +1,59 @@
+"""Choose the paths to name for a block without effect, starting with the one that was meant.
+
+A chart's defaults can have blocks that it never reads, and a general-purpose chart loops over the
+user's containers, so it names no path at all. Where possible, Helm therefore tries the candidates.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import islice
+from typing import Any
+
+from memqos.manifests.releases.chart_contents import ChartContents
+from memqos.manifests.releases.expected_values import expected_blocks
+from memqos.manifests.releases.schema import ANY_KEY
+from memqos.manifests.releases.values import Path, merge, spell, walk
+
+
+_MAX_SUGGESTIONS = 3
+_MAX_TRIALS = 50
+_MAX_CANDIDATES = 2000
+
+
+def suggest_paths(
+    block: Path,
+    chart: ChartContents,
+    arriving: Callable[[Sequence[Path]], Sequence[Path]],
+    values: Mapping[str, Any],
+) -> list[str]:
+    """Return a few dotted paths. `arriving` selects those at which a block reaches the output."""
+    named = (path for path in expected_blocks(chart) if ANY_KEY not in path)
+    for candidates in (named, _beside_images(merge(chart.defaults, values))):
+        if paths := arriving(_by_similarity(candidates, block)[:_MAX_TRIALS]):
+            return _dotted(paths)
+    return named_paths(block, chart)
+
+
+def named_paths(block: Path, chart: ChartContents) -> list[str]:
+    """Return a few dotted paths at which the chart expects a block, without trying them."""
+    return _dotted(_by_similarity(expected_blocks(chart), block))
+
+
+def _beside_images(values: Mapping[str, Any]) -> Iterator[Path]:
+    for path, value in walk(values):
+        if isinstance(value, dict) and "image" in value:
+            yield (*path, "resources")
+
+
+def _by_similarity(candidates: Iterable[Path], block: Path) -> list[Path]:
+    keys = {str(key).lower() for key in block}
+
+    def distance(path: Path) -> tuple[int, int, str]:
+        return -len(keys & {str(key).lower() for key in path}), len(path), spell(path)
+
+    return sorted(set(islice(candidates, _MAX_CANDIDATES)) - {block}, key=distance)
+
+
+def _dotted(paths: Sequence[Path]) -> list[str]:
+    return [".".join(map(str, path)) for path in paths[:_MAX_SUGGESTIONS]]
