@@ -13,8 +13,23 @@ from memqos.cel.signatures import MACROS
 from memqos.cel.syntax import Node, unwrap
 
 
+_FUNCTION_BY_RELATION = {
+    "relation_lt": "_<_",
+    "relation_le": "_<=_",
+    "relation_gt": "_>_",
+    "relation_ge": "_>=_",
+    "relation_eq": "_==_",
+    "relation_ne": "_!=_",
+    "relation_in": "_in_",
+}
+
+
 class TalosEvaluator(Evaluator):
-    """celpy's evaluator with cel-go's error handling. Methods are named after grammar rules."""
+    """celpy's evaluator with cel-go's error handling. Methods are named after grammar rules.
+
+    `conditionalor` and `relation` only save time. celpy builds generic types for each operator
+    that it evaluates, which would take half of the time of a trigger.
+    """
 
     def sub_evaluator(self, ast: Node) -> TalosEvaluator:
         """Return the evaluator for the expression inside a CEL macro such as ``exists()``."""
@@ -30,6 +45,17 @@ class TalosEvaluator(Evaluator):
         """Evaluate ``a && b``, skipping ``b`` if ``a`` is false."""
         left = self.visit(tree.children[0])
         return FUNCTIONS["_&&_"](left, self.visit(tree.children[1])) if left else left
+
+    def conditionalor(self, tree: Node) -> Any:
+        """Evaluate ``a || b``."""
+        return FUNCTIONS["_||_"](*self.visit_children(tree))
+
+    def relation(self, tree: Node) -> Any:
+        """Evaluate ``a < b`` or another comparison. The checker has ruled out a TypeError."""
+        operator, right = tree.children
+        (left,) = operator.children
+        compare = self.activation.resolve_function(_FUNCTION_BY_RELATION[operator.data])
+        return compare(self.visit(left), self.visit(right))
 
     def mapinits(self, tree: Node) -> Any:
         """Evaluate the entries of a map literal, and return the map.

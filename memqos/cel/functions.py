@@ -164,6 +164,7 @@ _STRICT: dict[str, Callable[..., Any]] = {
     "_/_": partial(_arithmetic, _divide),
     "_%_": partial(_arithmetic, _modulo),
     **{name: partial(_compare, name) for name in (*ORDERINGS, "_==_", "_!=_")},
+    "_in_": base_functions["_in_"],  # celpy 0.4 would iterate over an error
     "_[_]": _index,
     "_[?_]": _optional_index,
     "int": partial(_to_integer, IntType),
