@@ -12,7 +12,7 @@ import re
 
 # A path that may have another spelling, at the start of a subject or after one of its separators.
 # It matches twice in "Deployment/shop/web@/work/chart+./values.yaml".
-_PATH_IN_SUBJECT = r"(?:^|(?<=[@+:]))(?:/|\.\.?(?![^/+:]))[^+:]*"
+_PATH_IN_SUBJECT = r"(?:^|(?<=[@+:]))(?:{working_directory}|/|\.\.?(?![^/+:]))[^+:]*"
 
 
 def respell(path: str) -> str:
@@ -31,7 +31,9 @@ def respell(path: str) -> str:
 
 def respell_subject(subject: str) -> str:
     """Apply `respell` to each path in a `Finding.pod`, or in a pattern for one."""
-    return re.sub(_PATH_IN_SUBJECT, lambda match: respell(match[0]), subject)
+    # The working directory can have a separator in its own name, as in "/builds/c++".
+    pattern = _PATH_IN_SUBJECT.format(working_directory=re.escape(os.getcwd()))
+    return re.sub(pattern, lambda match: respell(match[0]), subject)
 
 
 def _resolve_directories(path: str) -> str:

@@ -75,3 +75,14 @@ def test_other_paths_keep_their_spelling(path):
 )
 def test_each_path_in_a_subject_is_respelled(subject, expected, work_tree):
     assert respell_subject(subject.format(root=work_tree)) == expected
+
+
+@pytest.mark.parametrize("name", ["c++", "job@2", "12:30", "a+.b"])
+def test_working_directory_can_have_a_separator_in_its_name(name, work_tree, monkeypatch):
+    root = work_tree / name
+    root.mkdir()
+    monkeypatch.chdir(root)
+
+    subject = respell_subject(f"Pod/shop/web@{root}/chart+{root}/prod.yaml")
+
+    assert subject == "Pod/shop/web@chart+prod.yaml"
