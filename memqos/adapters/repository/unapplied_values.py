@@ -49,6 +49,9 @@ class UnappliedValues:
             Chart(first.directory, first.root) if isinstance(first, ReleaseChart) else first
             for first, *_ in self._variants.values()
         ]
+        self._unrendered = [
+            chart for chart in inventory.charts if chart.directory not in self._variants
+        ]
         self._keys_of = cache(Chart.keys)  # Most scans do not need to read the templates.
 
     def find(
@@ -94,7 +97,11 @@ class UnappliedValues:
         """Return the chart that a file is beside, or else the best one that reads its sizes."""
         if beside := self._chart_beside(file):
             return beside
-        readers = [chart for chart in self._charts if any(map(self._keys_of(chart).reads, blocks))]
+        readers = [
+            chart
+            for chart in self._candidates(file)
+            if any(map(self._keys_of(chart).reads, blocks))
+        ]
         return self._best_match(file, readers)
 
     def _chart_to_try(self, file: str) -> Chart | None:
@@ -105,7 +112,9 @@ class UnappliedValues:
         values = self._charts[0].read_values(file)
         if chart is None:
             matches = [
-                item for item in self._charts if all(map(self._keys_of(item).knows, values))
+                item
+                for item in self._candidates(file)
+                if all(map(self._keys_of(item).knows, values))
             ]
             chart = self._best_match(file, matches)
         return chart if chart and self._keys_of(chart).may_change_pods(values) else None
@@ -113,17 +122,28 @@ class UnappliedValues:
     def _chart_beside(self, file: str) -> Chart | None:
         return next((chart for chart in self._charts if chart.may_take_values_from(file)), None)
 
+    def _candidates(self, file: str) -> list[Chart]:
+        """Return the charts that a file away from them can be for.
+
+        Most charts read ``resources``, so the values of a chart that did not render would seem to
+        be for any other.
+        """
+        return [*self._charts, *(chart for chart in self._unrendered if _names(file, chart))]
+
     def _best_match(self, file: str, charts: Sequence[Chart]) -> Chart | None:
-        """Prefer a chart that the file's path names, and then one that knows more of its keys."""
-        if len(charts) <= 1:
-            return next(iter(charts), None)
-        values = charts[0].read_values(file)
+        """Prefer a chart that the file's path names, and then one that knows more of its keys.
+
+        Return None if that chart did not render, because it already leaves the result open.
+        """
+        if not charts:
+            return None
+        values = charts[0].read_values(file) if len(charts) > 1 else {}
 
         def rank(chart: Chart) -> tuple[bool, int]:
-            is_named = os.path.basename(chart.directory) in re.split(r"[/.]", file)
-            return is_named, sum(map(self._keys_of(chart).knows, values))
+            return _names(file, chart), sum(map(self._keys_of(chart).knows, values))
 
-        return max(charts, key=rank)
+        best = max(charts, key=rank)
+        return None if best in self._unrendered else best
 
     def _has_new_sizes(self, trial: Chart, get_output: Callable[[], bytes]) -> bool:
         """Return whether a chart's last values file gives sizes that no other variant has."""
@@ -139,3 +159,8 @@ class UnappliedValues:
         for variant in self._variants[trial.directory]:
             known |= sizes_in(self._targets[variant.name])
         return not sizes_in(output) <= known
+
+
+def _names(file: str, chart: Chart) -> bool:
+    """Return whether the path of a file has the name of a chart's directory."""
+    return os.path.basename(chart.directory) in re.split(r"[/.]", file)

@@ -728,6 +728,27 @@ CHART_WITH_VALUES = {
     "shop/values.yaml": "resources: {limits: {memory: 1Gi}}",
     "shop/templates/web.yaml": deployment(None).replace("{}", "{{ toJson .Values.resources }}"),
 }
+
+
+@pytest.mark.parametrize(
+    ("file", "is_for_shop"),
+    [
+        ("agent/examples/large/values.yaml", False),
+        ("envs/prod/agent.yaml", False),
+        ("envs/prod/shop.yaml", True),
+        ("envs/prod/values.yaml", True),
+    ],
+)
+def test_values_of_a_chart_that_does_not_render_are_not_offered_to_another(
+    file: str, is_for_shop: bool
+) -> None:
+    agent = {name.replace("shop/", "agent/"): text for name, text in CHART_WITH_VALUES.items()}
+    agent["agent/templates/mode.yaml"] = '{{ required "set a mode" .Values.mode }}'
+    write_files({**CHART_WITH_VALUES, **agent, file: "resources: {limits: {memory: 2Gi}}"})
+
+    assert unapplied_values() == ([file] if is_for_shop else [])
+
+
 LARGE_REQUEST = "resources: {requests: {memory: 4Gi}}"
 
 
