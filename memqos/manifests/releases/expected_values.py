@@ -62,8 +62,8 @@ def has_section(chart: ChartContents, key: str | int) -> bool:
     return is_listed and not never_reads(chart, (key,))
 
 
-def is_switched_off(chart: ChartContents, path: Path, values: Mapping[str, Any]) -> bool:
-    """Return whether `values` or the defaults turn off a section or a subchart above a path."""
+def switches_off(chart: ChartContents, path: Path, values: Mapping[str, Any]) -> list[Path]:
+    """Return the switches with which `values` or the defaults turn off anything above a path."""
     switches: list[Path] = [("enabled",)]
     switches += [(*path[:end], key) for end in range(1, len(path) + 1) for key in _SWITCHES]
     for owner, rest in chart.along(path):
@@ -71,7 +71,7 @@ def is_switched_off(chart: ChartContents, path: Path, values: Mapping[str, Any])
         for dependency in owner.dependencies:
             if rest[:1] == (dependency.key,):
                 switches += [(*prefix, *item.split(".")) for item in dependency.switches]
-    return any(_final_value(chart, switch, values) is False for switch in switches)
+    return [switch for switch in switches if _final_value(chart, switch, values) is False]
 
 
 def _final_value(chart: ChartContents, path: Path, values: Mapping[str, Any]) -> object:

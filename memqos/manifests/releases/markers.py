@@ -4,7 +4,8 @@ Helm ignores a value that no template reads, so a valid ``resources`` block unde
 leaves the pod at the chart's defaults. A *block* is a mapping with ``requests.memory`` or
 ``limits.memory``. It is a *suspect* if the chart does not expect it there, and nothing above it is
 turned off. Only suspects cost another rendering, in which each of their sizes is a *marker*: a
-number that nothing else has.
+number that nothing else has. A block that may have slipped into a section that is off is tried
+with that section turned on.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ from memqos.manifests.releases.expected_values import (
     expects,
     has_section,
     is_for_resources,
-    is_switched_off,
     never_reads,
+    switches_off,
 )
 from memqos.manifests.releases.read_paths import named_paths, suggest_paths
 from memqos.manifests.releases.values import Path, value_at, walk, with_value
@@ -66,13 +67,19 @@ def unread_blocks(
     values: Mapping[str, Any], chart: ChartContents, render: Render
 ) -> list[UnreadBlock]:
     """Return the blocks without effect in the values that override a chart's defaults."""
-    suspects = [
-        block
-        for block in memory_blocks(values)
-        if not expects(chart, _declared_key(block, values))
-        and not is_switched_off(chart, block, values)
-    ]
-    unread = _without_anchors(_without_effect(values, suspects, render), values, chart)
+    suspects, unread = [], []
+    for block in memory_blocks(values):
+        if expects(chart, _declared_key(block, values)):
+            continue
+        switches = switches_off(chart, block, values)
+        if not switches:
+            suspects.append(block)
+        elif _may_be_indented_too_far(block, values, chart):
+            switched_on = _switched_on(values, switches)
+            # A section that adds no line may need more than its switch.
+            if len(_lines(render(switched_on))) > len(_lines(render(values))):
+                unread += _without_effect(switched_on, [block], render)
+    unread = _without_anchors([*_without_effect(values, suspects, render), *unread], values, chart)
     return [
         UnreadBlock(block, suggest_paths(block, chart, partial(_arriving, values, render), values))
         for block in unread
@@ -86,12 +93,30 @@ def unread_defaults(chart: ChartContents) -> list[UnreadBlock]:
         for block in memory_blocks(chart.defaults)
         if block[:1] != ("exports",)  # A parent chart can import these.
         and never_reads(chart, _declared_key(block, chart.defaults))
-        and not is_switched_off(chart, block, {})
+        and not switches_off(chart, block, {})
     ]
     return [
         UnreadBlock(block, named_paths(block, chart))
         for block in _without_anchors(blocks, chart.defaults, chart)
     ]
+
+
+def _may_be_indented_too_far(block: Path, values: Mapping[str, Any], chart: ChartContents) -> bool:
+    """Return whether the section around a block that is off is all that keeps it from its place.
+
+    An example is ``serviceMonitor.resources``, if the chart expects ``resources`` and gets none.
+    """
+    if len(block) <= 1 or not is_for_resources(block):
+        return False
+    meant = (*block[:-2], block[-1])
+    is_free = not value_at(values, meant) and not switches_off(chart, meant, values)
+    return is_free and has_section(chart, block[0]) and expects(chart, meant)
+
+
+def _switched_on(values: Mapping[str, Any], switches: Sequence[Path]) -> Mapping[str, Any]:
+    for switch in switches:
+        values = with_value(values, switch, value=True)
+    return values
 
 
 def _without_anchors(

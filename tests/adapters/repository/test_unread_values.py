@@ -124,6 +124,26 @@ def test_default_block_that_reaches_no_output_is_not_named():
     assert finding["evidence"]["readPaths"] == ["web.resources"]
 
 
+@pytest.mark.parametrize(
+    ("web", "template", "expected"),
+    [
+        ({}, "data:\n  a: b", ["web.monitor.resources"]),
+        ({"resources": BLOCK}, "data:\n  a: b", []),
+        ({}, "{{ if .token }}data: {a: '{{ toJson .resources }}'}{{ end }}", []),
+        ({}, "data: {a: '{{ toJson .resources }}'}", []),
+        ({}, '{{ fail "set a token" }}', []),
+    ],
+)
+def test_block_in_a_section_that_is_off_is_reported_only_if_it_is_missing_above(
+    web, template, expected
+):
+    start, end = "{{ with .Values.web.monitor }}{{ if .enabled }}", "{{ end }}{{ end }}"
+    files = config(f"{start}{template}{end}")
+    monitor = {"enabled": False, "resources": {"limits": {"memory": "300Mi"}}}
+
+    assert list(unread(check({"web": {**web, "monitor": monitor}}, files))) == expected
+
+
 def test_random_output_and_checksums_do_not_hide_a_block():
     text = "data:\n  a: {{ randAlpha 9 }}\n  b: {{ toYaml .Values | sha256sum }}"
 
