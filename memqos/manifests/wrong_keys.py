@@ -29,6 +29,8 @@ _CONTAINER = re.compile(r"\.spec\.(?:initC|c)ontainers\[\d+\]$")
 _FIELD_WITHOUT_SIZES = re.compile(
     r"""
     \.(\w*[sS]ecurityContext)\b                  # worker.podSecurityContext.resources
+    | \.(pod(?:Annotations|Labels|Metadata))\b   # worker.podLabels.resources
+    | \.metadata\.(annotations|labels)\b         # spec.template.metadata.labels.resources
     | ontainers\[\d+\]\.(                        # containers[0].ports[0].resources
         args|command|env|envFrom|lifecycle|ports|\w+Probe|resizePolicy|volumeDevices|volumeMounts
     )\b

@@ -38,6 +38,8 @@ def application(**helm):
         ({"resources": {"limits": {"memroy": "1Gi"}}}, "resources.limits.memroy"),
         ({"resources": {"requests": {"cpu": 1, **SIZES}}}, "resources.requests.limits"),
         ({"podSecurityContext": BLOCK}, "podSecurityContext.resources"),
+        ({"podAnnotations": BLOCK}, "podAnnotations.resources"),
+        ({"job": {"metadata": {"labels": BLOCK}}}, "job.metadata.labels.resources"),
     ],
 )
 def test_wrong_key_in_values_leaves_the_result_open(values, field):
@@ -63,6 +65,11 @@ def test_block_in_another_field_of_a_container_leaves_the_result_open(fields, pa
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": spec}
 
     assert findings_for(pod) == (3, [("unknown-resources-field", f"spec.containers[0].{path}")])
+
+
+@pytest.mark.parametrize("name", ["metadata", "labels"])
+def test_component_can_be_named_like_a_field_of_an_object(name):
+    assert findings_for({name: BLOCK}) == (0, [])
 
 
 def test_helm_parameter_is_checked_like_a_value():
