@@ -180,6 +180,14 @@ def test_block_that_the_chart_copies_to_a_wrong_field_is_reported_where_it_is_wr
     assert (result.code, finding["location"]["file"]) == (3, "app.yaml")
 
 
+def test_block_with_a_second_resources_key_is_reported_where_it_is_written():
+    result = check({"web": {"resources": {"limits": None, "resources": BLOCK}}})
+
+    (finding,) = result.json["findings"]
+    assert (result.code, finding["location"]["file"]) == (1, "app.yaml")
+    assert line_of(finding) == "memory: 200Mi"
+
+
 def write_kustomized(values, files, *, is_patch):
     write_files(chart_at("charts/shop", SHOP | files))
     release, patch = helm_release(), helm_release(values=values)
