@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 
 from attrs import evolve
 
 from memqos.formats.documents import Document
-from memqos.formats.fields import lookup
+from memqos.formats.fields import lookup, split_path
+from memqos.manifests.kustomization import iterate_containers
 from memqos.manifests.releases.placeholders import has_placeholder
-from memqos.manifests.releases.values import with_value
+from memqos.manifests.releases.values import Path, value_at, with_value
+from memqos.manifests.wrong_keys import SIDES
 
 
 # Helm starts each document with the lines "---" and "# Source: shop/templates/web.yaml".
@@ -30,10 +33,26 @@ def _is_crd(text: bytes) -> bool:
 
 
 def as_installed(document: Document, namespace: str) -> Document:
-    """Give an object the release's namespace if it has none, and drop unknown numbers of pods."""
+    """Give an object the release's namespace if it has none, and drop unknown counts.
+
+    Those are numbers of pods or of devices, on which no pod's memory depends.
+    """
     data = document.data
     if isinstance(lookup(data, "metadata"), dict) and not lookup(data, "metadata", "namespace"):
         data = with_value(data, ("metadata", "namespace"), namespace)
     if has_placeholder(lookup(data, "spec", "replicas")):
         data = with_value(data, ("spec", "replicas"), None)
+    for path in _unknown_device_counts(document.data):
+        side = value_at(data, path[:-1])
+        data = with_value(data, path[:-1], {key: side[key] for key in side if key != path[-1]})
     return evolve(document, data=data)
+
+
+def _unknown_device_counts(data: object) -> Iterator[Path]:
+    """Yield the path of each request or limit such as ``nvidia.com/gpu`` that is a placeholder."""
+    for field, container in iterate_containers(data):
+        for side in SIDES:
+            amounts = lookup(container, "resources", side)
+            for name, amount in amounts.items() if isinstance(amounts, dict) else ():
+                if "/" in str(name) and has_placeholder(amount):
+                    yield *split_path(field), "resources", side, name

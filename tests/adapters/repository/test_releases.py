@@ -238,6 +238,7 @@ def test_size_that_is_a_variable_gives_no_finding(release):
 
 def test_other_variables_do_not_hide_a_pod():
     values = {"replicas": "{{ .replicas }}", **limit("1m")}
+    values["web"]["resources"]["limits"]["example.com/gpu"] = "{{ .gpus }}"
     deploy(application_set(application("{{ .name }}-web", valuesObject=values)))
 
     result = plan()
