@@ -18,9 +18,10 @@ from attrs import evolve
 
 from memqos.base.wording import counted
 from memqos.cgroup.paths import find_pod
+from memqos.manifests.releases.record import INVALID_RELEASE
 from memqos.reporting.advice import KUBELET_CONFIGURATION, Advice, Step
 from memqos.reporting.findings import Finding
-from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_CHECKED
+from memqos.reporting.rules.manifests import INVALID_WORKLOAD, NOT_CHECKED, NOT_RENDERED
 from memqos_cli.output.advice import advice_text, steps_text
 from memqos_cli.output.model import Output, Screen
 from memqos_cli.output.replicas import group_by
@@ -65,8 +66,9 @@ class FindingFormatter:
     def _section_key(self, finding: Finding) -> Hashable:
         # If a code is always shown, each message has a section, so that no limit can hide it.
         message = finding.message if finding.code in self._screen.always_shown else None
-        # This code stands for many causes, and each has its own way out.
-        cause = finding.evidence["reason"] if finding.rule is NOT_CHECKED else None
+        # These codes stand for many causes, and each has its own way out.
+        has_causes = finding.rule in (NOT_CHECKED, NOT_RENDERED)
+        cause = finding.evidence.get("reason") if has_causes else None
         return finding.code, message, cause, finding.is_open, self._filter.shows_fix(finding)
 
     def _section_text(self, findings: Sequence[Finding]) -> str:
@@ -127,6 +129,8 @@ class FindingFormatter:
         finding, advice = entry.finding, entry.finding.advice
         # A workload can be invalid for unrelated reasons, which are not "the same problem".
         mistake = advice.explanation if finding.rule is INVALID_WORKLOAD else None
+        if finding.evidence.get("reason") == INVALID_RELEASE:  # The same goes for a release.
+            mistake = finding.evidence["diagnosis"]
         return finding.severity, self._output.fails(finding), advice.side_effects, mistake
 
     def _similar_edits_block(self, entries: Sequence[_Entry]) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable
 from attrs import evolve
 
 from memqos.base.wording import format_names
+from memqos.manifests.releases.record import INVALID_RELEASE
 from memqos.manifests.rendering import Cause
 from memqos.reporting.findings import Finding
 from memqos.reporting.rules.manifests import NOT_RENDERED
@@ -23,11 +24,12 @@ def group_unrendered(
 
     It names the first few targets, and has the advice for the first. Other findings come first.
     A tool's error that fails the command stays separate, because its advice says where to look.
+    So does an invalid release, because only its diagnosis says what to correct.
     """
     shown = []
     causes: dict[tuple[str, bool, bool, str], list[Finding]] = {}
     for finding in findings:
-        if finding.rule is NOT_RENDERED:
+        if finding.rule is NOT_RENDERED and finding.evidence["reason"] != INVALID_RELEASE:
             is_separate = finding.matches(fail_on) and finding.evidence["reason"] in _TOOL_ERRORS
             # The command for the first target must have the options that the others need.
             commands = (step.command for step in finding.advice.steps if step.command)

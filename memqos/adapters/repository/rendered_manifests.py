@@ -29,6 +29,7 @@ from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.patches import Patch
 from memqos.manifests.reader import Entry, ReadOptions, Role, read_manifests
 from memqos.manifests.releases.placeholders import has_unknown_memory
+from memqos.manifests.releases.record import InvalidOutputError
 from memqos.manifests.rendering import RenderError, target_kind
 from memqos.manifests.scan_record import Failure, RenderTarget, ScanRecord, output_failure
 
@@ -93,7 +94,7 @@ class OutputReader:
 
         def on_invalid_object(entry: Entry, error: InputError) -> None:
             if isinstance(target, ReleaseChart):
-                self.releases.record.fail(target.declaration, error)
+                self.releases.record.fail(target.declaration, InvalidOutputError(error))
             else:
                 self._record_failure(target, output_failure(attempt, entry.document, error))
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from attrs import Factory, define
 
 from memqos.base.wording import counted, format_names, join_words, sentence
-from memqos.errors import MemqosError, redact_urls
+from memqos.errors import InputError, MemqosError, redact_urls
 from memqos.manifests.releases.model import Declaration, RemoteChart
 from memqos.manifests.rendering import (
     DOWNLOAD_AGAIN,
@@ -24,6 +24,10 @@ from memqos.reporting.report import Report
 from memqos.reporting.rules.manifests import NOT_RENDERED
 
 
+#: The reason for a release that has an error of its own, which only its diagnosis describes.
+INVALID_RELEASE = "invalid-release"
+
+
 class MissingChartError(MemqosError):
     """The directory of downloaded charts lacks the chart of a release."""
 
@@ -31,6 +35,13 @@ class MissingChartError(MemqosError):
         super().__init__(
             f"the chart {chart.name} {chart.version} from {chart.url} was not downloaded"
         )
+
+
+class InvalidOutputError(MemqosError):
+    """One object in the output for a release is invalid. The others have been read."""
+
+    def __init__(self, error: InputError) -> None:
+        super().__init__(f"{error.path or '$'}: {error.message}")
 
 
 @define
@@ -119,11 +130,20 @@ def _not_rendered(release: Declaration, error: MemqosError, *, verbose: bool) ->
         diagnosis = f"Helm reports: {error.tool_message}" if verbose else problem
         explanation = f"Correct {'the error' if verbose else 'the error that -v shows'}."
     else:
-        reason, problem = "invalid-release", "of an error in it or in its output"
+        reason, problem = INVALID_RELEASE, "of an error in it or in its output"
         explanation = "Correct that error."
+    message = f"This release was not rendered because {problem}, so its pods were not checked."
+    if isinstance(error, InvalidOutputError):
+        message = "The chart of this release renders an invalid object, which was not checked."
+        explanation = "Correct the values or the template for that object."
+    if reason in (INVALID_RELEASE, Cause.HELM) and "templates" in release.file.split("/"):
+        explanation += (
+            " A chart generates this release. If that chart needs values, list it with its values "
+            "files under charts in .memqos.yaml."
+        )
     return Finding(
         rule=NOT_RENDERED,
-        message=f"This release was not rendered because {problem}, so its pods were not checked.",
+        message=message,
         summary=f"a release {NOT_RENDERED.predicate}",
         predicate=NOT_RENDERED.predicate,
         advice=fix(explanation),
@@ -134,4 +154,5 @@ def _not_rendered(release: Declaration, error: MemqosError, *, verbose: bool) ->
             "release": release.name,
             "diagnosis": sentence(redact_urls(diagnosis)),
         },
+        has_generic_diagnosis=diagnosis == problem,
     )

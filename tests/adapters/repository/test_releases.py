@@ -267,6 +267,29 @@ def test_release_that_does_not_render_is_open_until_it_is_accepted(release, reas
     assert plan("--baseline", "accepted.json").code == 0
 
 
+@pytest.mark.parametrize("other_files", [{}, {"broken/kustomization.yaml": "resources: [a.yaml]"}])
+def test_screen_shows_the_error_of_each_invalid_release(other_files):
+    write_files(other_files)
+    deploy(
+        helm_release("api", values={"web": "text"}),
+        *(application(name, valueFiles=[f"no-{name}.yaml"]) for name in ("one", "two")),
+    )
+
+    screen = memqos("plan-cgroups", ".").out
+
+    assert [name for name in ("no-one.yaml", "no-two.yaml") if name not in screen] == []
+
+
+def test_invalid_object_of_a_release_leaves_the_result_open_but_hides_no_pod():
+    write_files({"charts/shop/templates/a.yaml": "metadata: {name: a}"})
+    deploy(helm_release())
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (3, {"web": 100})
+    assert list(unrendered(result).values()) == ["invalid-release"]
+
+
 def test_error_of_helm_is_quoted_only_on_request():
     write_files({"charts/shop/templates/a.yaml": "{{ fail .Values.token }}"})
     deploy(helm_release(values={"token": "CANARY"}))
