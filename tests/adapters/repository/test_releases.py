@@ -290,6 +290,15 @@ def test_invalid_object_of_a_release_leaves_the_result_open_but_hides_no_pod():
     assert list(unrendered(result).values()) == ["invalid-release"]
 
 
+def test_table_tells_apart_the_pods_of_two_clusters_by_their_files():
+    for cluster, size in (("dev", "200Mi"), ("prod", "300Mi")):
+        write_files({f"{cluster}.yaml": to_yaml(helm_release(values=limit(size)))})
+
+    words = memqos("plan-cgroups", ".").out.split()
+
+    assert [word for word in words if "@" in word] == ["shop/web@dev.yaml", "shop/web@prod.yaml"]
+
+
 def test_error_of_helm_is_quoted_only_on_request():
     write_files({"charts/shop/templates/a.yaml": "{{ fail .Values.token }}"})
     deploy(helm_release(values={"token": "CANARY"}))

@@ -229,12 +229,20 @@ def _workload_names(plan: Plan) -> dict[str, str]:
     Workloads that would get the same short name keep their full names.
     """
     names = {
-        cgroup.pod: Subject.parse(cgroup.pod).without_kind
+        cgroup.pod: _without_releases(Subject.parse(cgroup.pod)).without_kind
         for cgroup in plan.cgroups
         if cgroup.pod and not cgroup.container
     }
     counts = Counter(names.values())
     return {pod: name if counts[name] == 1 else pod for pod, name in names.items()}
+
+
+def _without_releases(workload: Subject) -> Subject:
+    """Name the file or target that declares a workload's release, instead of the release."""
+    release = Subject.parse(workload.definition or "")
+    if release.has_api_group and release.definition:
+        return _without_releases(workload._replace(definition=release.definition))
+    return workload
 
 
 def _with_target(name: str, cgroup: PlannedCgroup) -> str:
