@@ -113,7 +113,7 @@ def _chart(source: Mapping[str, Any], files: RepositoryFiles) -> str | RemoteCha
     if has_placeholder(identity):
         raise OutOfScopeError("a parameter selects the chart")
     if chart is None:
-        raise OutOfScopeError("the chart is in another Git repository")
+        raise OutOfScopeError("the Git path has no chart in this repository")
     return chart
 
 
@@ -138,7 +138,7 @@ def _values_file(
     if path.startswith("$"):  # "$values/prod.yaml" is in the source that has "ref: values".
         path = posixpath.normpath(path.partition("/")[2].lstrip("/"))
         if not (is_optional or files.exists(path)):
-            raise OutOfScopeError("a values file is in another Git repository")
+            raise OutOfScopeError("a values file is not in this repository")
         return ValuesFile(path, is_optional=is_optional)
     if isinstance(chart, RemoteChart):
         return ValuesFile(path.lstrip("/"), is_in_remote_chart=True, is_optional=is_optional)

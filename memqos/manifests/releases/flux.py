@@ -136,7 +136,7 @@ def _chart(
     if kind == "GitRepository":
         if path := local_chart(name, files):
             return path
-        raise OutOfScopeError("the chart is in another Git repository")
+        raise OutOfScopeError("the Git path has no chart in this repository")
     if kind not in ("HelmRepository", "OCIRepository"):
         raise OutOfScopeError("no Helm repository, OCI registry or Git repository is named")
 
