@@ -95,7 +95,7 @@ def unapplied_values(file: str, chart: str) -> Finding:
         "with them.",
         step="List each values file with its chart under charts in .memqos.yaml, after any values "
         "that it builds on.",
-        detail=Step(f"For {file}, the entry is probably: {entry}", script=(entry,)),
+        detail=Step(f"The entry for this file is probably: {entry}", script=(entry,)),
     )
 
 

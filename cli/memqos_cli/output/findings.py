@@ -225,7 +225,8 @@ def _problem_with_subjects(entries: Sequence[_Entry]) -> str:
 def _also_affected_line(entry: _Entry, differences: Sequence[str]) -> str:
     line = entry.subject
     if location := entry.finding.location:
-        line += f" ({file_location(location.file, location.line)})"
+        place = file_location(location.file, location.line)
+        line = place if entry.subject == location.file else f"{line} ({place})"
     if differences:
         line += f": {' '.join(differences)}"
     return paragraph(line, indent=4, hanging=2)
@@ -236,6 +237,8 @@ def _problem_text(entry: _Entry) -> str:
     finding, subject, message = entry
     place = finding.location
     location = file_location(place.file, place.line) if place else None
+    if place and subject == place.file:
+        subject = ""  # The location names it.
     text = finding_block(finding.severity, finding.code, subject, message, location=location)
     for line in finding.evidence.get("excerpt", "").splitlines():
         text += f" {printable(line)}\n"

@@ -41,6 +41,12 @@ def group_unrendered(
             shown.append(finding)
     for group in causes.values():
         names = format_names([item.subject for item in group], _TARGETS_PER_CAUSE)
-        location = group[0].location if keeps_location else None
-        shown.append(evolve(group[0], display_name=names, location=location, evidence={}))
+        first, *others = group
+        location = first.location if keeps_location else None
+        message = first.message
+        if any(item.advice != first.advice for item in others):
+            message += " The fix below is for the first. Pass -v to see the fix for each."
+        shown.append(
+            evolve(first, message=message, display_name=names, location=location, evidence={})
+        )
     return shown

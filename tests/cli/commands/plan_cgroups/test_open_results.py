@@ -104,3 +104,22 @@ def test_headline_says_that_no_pod_was_planned():
     write_files({"a/values.yaml": "resources: {limits: {memory: 512Mi}}"})
 
     assert re.match(r"OK: .*\bno pods\b", memqos("plan-cgroups", ".").out)
+
+
+def test_screen_names_each_unchecked_file_once():
+    write_files({"b/pod.yaml.j2": deployment(), "c/pod.yaml.j2": deployment()})
+
+    words = memqos("plan-cgroups", ".").out.partition("warning[")[2].split()
+
+    # Each has one heading, which may end in a colon, and is named once more in its fix.
+    assert [words.count(file) for file in ("b/pod.yaml.j2", "c/pod.yaml.j2")] == [1, 1]
+    assert "(c/pod.yaml.j2)" not in words
+
+
+@pytest.mark.parametrize(("count", "points_to_others"), [(1, False), (2, True)])
+def test_fix_for_one_of_several_templates_says_where_the_others_are(count, points_to_others):
+    write_files({f"{number}.yaml": deployment("{{ limit }}") for number in range(count)})
+
+    block = memqos("plan-cgroups", ".").out.partition("[not-rendered]")[2].partition("Fix:")[0]
+
+    assert ("-v" in block.split()) is points_to_others
