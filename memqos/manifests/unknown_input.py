@@ -88,6 +88,11 @@ class KubeletObject(NamedTuple):
     location: Location
 
 
+def is_configz(data: object) -> bool:
+    """Return whether a document is a saved response of kubelet's /configz, which has no kind."""
+    return isinstance(data, Mapping) and list(data) == ["kubeletconfig"]
+
+
 class SkippedObjects:
     """The objects whose kinds memqos does not support.
 
@@ -110,12 +115,11 @@ class SkippedObjects:
             InputError: The object is an API server error, its kind looks misspelled, or `strict`
                 is set and it might create pods.
         """
-        if file_kind := _config_kind(item):
-            self.config_files[source] = file_kind
+        file_kind = _config_kind(item)
         if file_kind is FileKind.KUBELET_CONFIG:
-            template = document.template
-            location = Location(template) if template else Location(source, document.line)
-            self.kubelet_objects.setdefault(source, []).append(KubeletObject(item.body, location))
+            self.add_kubelet_config(item.body, source, document)
+        elif file_kind:
+            self.config_files[source] = file_kind
         if creates_no_pods(item.kind, item.group):
             return
         if item.kind == "Status" and "message" in item.body:
@@ -130,6 +134,15 @@ class SkippedObjects:
         if self._strict:
             raise InputError(f"unknown kind {item.qualified_kind}", path=path)
         self.unknown_kinds[item.qualified_kind] += 1
+
+    def add_kubelet_config(
+        self, body: Mapping[str, object], source: str, document: Document
+    ) -> None:
+        """Record that the file `source` configures kubelet."""
+        self.config_files[source] = FileKind.KUBELET_CONFIG
+        template = document.template
+        location = Location(template) if template else Location(source, document.line)
+        self.kubelet_objects.setdefault(source, []).append(KubeletObject(body, location))
 
 
 def _config_kind(item: APIObject) -> FileKind | None:

@@ -17,7 +17,7 @@ from memqos.kubelet.sources.files.objects import extract_settings
 from memqos.kubelet.sources.settings.fragment import KUBEADM_KINDS
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.unknown_input import KubeletObject
+from memqos.manifests.unknown_input import KubeletObject, is_configz
 from memqos.memory_qos.plan.planner import draft_plan
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location
@@ -49,6 +49,11 @@ def _check(
     objects: Sequence[KubeletObject], minor_version: int | None, *, has_config: bool
 ) -> Iterator[Finding]:
     location = objects[0].location
+    if is_configz(objects[0].body):  # A kubelet runs with it, so it needs no check of its own.
+        if not has_config:
+            yield _not_used(location)
+        return
+
     listing = {"kind": "List", "items": [item.body for item in objects]}
     try:
         if extract_settings([wrap_mapping(listing, location.file)]) is None:

@@ -66,6 +66,17 @@ def test_baseline_of_the_command_matches_an_absolute_path():
     assert plan_repository(".", PlanOptions(baseline="")).status is Status.FAIL
 
 
+def test_saved_configz_leaves_the_result_open_until_the_plan_has_a_configuration():
+    Path("other-pool.yaml").write_text('{"kubeletconfig": {"featureGates": {"VendorGate": true}}}')
+    Path("pool.yaml").write_text('{"kubeletconfig": {"memoryThrottlingFactor": 0.8}}')
+
+    unused = plan_repository(".", PlanOptions(isolated=True)).report.open_findings
+    used = plan_repository(".", PlanOptions(isolated=True, kubelet_config="pool.yaml"))
+
+    assert {"other-pool.yaml", "pool.yaml"} <= {finding.pod for finding in unused}
+    assert used.status is Status.OK
+
+
 def test_setting_cannot_name_a_file_outside_the_repository():
     Path(".memqos.yaml").write_text("kubelet-config: ../secret.yaml")
 
