@@ -7,7 +7,7 @@ import pytest
 from memqos.adapters import PlanOptions, plan_repository
 from memqos.adapters.repository.chart_store import ChartStore
 from memqos.manifests.releases.model import RemoteChart
-from memqos.manifests.rendering import DOWNLOAD_AGAIN, DOWNLOAD_CHARTS
+from memqos.manifests.rendering import DOWNLOAD_AGAIN, DOWNLOAD_CHARTS, NAME_THE_SOURCE
 from tests.support.gitops import (
     SHOP,
     application,
@@ -410,6 +410,17 @@ def test_dependency_that_the_downloads_lack_sends_the_user_to_the_failed_downloa
 
     assert before["advice"]["explanation"].startswith(DOWNLOAD_CHARTS)
     assert after["advice"]["explanation"].startswith(DOWNLOAD_AGAIN)
+
+
+@pytest.mark.parametrize("repository", ["@stable", "file://../absent", ""])
+def test_dependency_without_a_url_is_not_advised_to_be_downloaded(repository):
+    write_files({"outer/Chart.yaml": wrapper_chart("outer", shop=repository)})
+
+    (finding,) = plan().json["findings"]
+    assert finding["advice"]["explanation"].startswith(NAME_THE_SOURCE)
+
+    write_files({"outer/Chart.yaml": wrapper_chart("outer", shop="file://../charts/shop")})
+    assert plan().code == 0
 
 
 def test_preview_and_list_killable_see_the_pods_of_a_release():
