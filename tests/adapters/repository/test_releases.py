@@ -344,6 +344,17 @@ def test_pod_of_a_release_is_ignored_by_a_rule_and_is_offered_no_annotation():
     assert plan().code == 0
 
 
+def test_remote_release_without_helm_is_called_a_chart(monkeypatch):
+    download(RemoteChart(URL, "shop", "1.x"))
+    deploy_remote()
+    monkeypatch.setenv("PATH", "")
+
+    result = memqos("plan-cgroups", ".", *STORE)
+
+    assert result.code == 3
+    assert "Helm chart HelmRelease." in " ".join(result.out.split())
+
+
 def test_directory_of_downloads_in_the_repository_is_refused():
     deploy_remote()
 
