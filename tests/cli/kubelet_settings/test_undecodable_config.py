@@ -76,6 +76,15 @@ def test_node_and_its_snapshot_pass_if_kubelet_accepts_the_files(name: str, root
     assert (validate(root).code, validate(snapshot(root)).code) == (0, 0)
 
 
+def test_invisible_character_in_a_key_is_named_and_blocks_no_repair(root: Path) -> None:
+    text = yaml.safe_dump(yaml.safe_load(static_config()))
+    make_node(root, [f"{text}\xa0maxPods: 1\n"], has_drift=True)
+
+    assert "U+00A0" in str(validate(root).json["notes"])
+    assert memqos("rebaseline-checkpoint", "--root", root, "--write").code == 0
+    assert validate(root).code == 0
+
+
 @pytest.mark.parametrize(("value", "has_range"), [('"110"', False), ("2147483648", True)])
 def test_fix_states_the_range_only_for_a_number_outside_it(
     value: str, has_range: bool, root: Path

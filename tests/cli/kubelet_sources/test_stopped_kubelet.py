@@ -375,3 +375,11 @@ def test_masked_unit_withholds_the_edit_of_a_rejected_setting(tmp_path: Path) ->
     advice = explain_failures(report, config).findings[0].advice
 
     assert (advice.condition, advice.steps) == ("kubelet's unit has been corrected.", ())
+
+
+def test_invisible_character_in_another_key_of_k3s_is_no_refusal(tmp_path: Path) -> None:
+    root = nodes.write_node(tmp_path, nodes.k3s, nodes.HEALTHY, is_running=False)
+    with (root / "etc/rancher/k3s/config.yaml").open("a", encoding="utf-8") as file:
+        file.write("\u200bdebug: true\n")
+
+    assert memqos("validate-checkpoint", "--root", root).code == 0

@@ -75,12 +75,15 @@ def parse_node_file(
     header_keys = {name: _header_keys(body, name, is_drop_in=is_drop_in) for name in _HEADER}
     skipped = [key for keys in header_keys.values() for key in keys]
     settings = {key: value for key, value in body.items() if key not in skipped}
+    notes = repeated_key_notes(document, file)
+    if document.odd_space_problem:  # kubelet takes such a key for an unknown field, and starts.
+        notes += (f"{file}: {document.odd_space_problem}",)
     config = ConfigFragment(
         fields=_HEADER | settings,
         faults=tuple(_header_faults(document, header_keys, file, is_drop_in=is_drop_in)),
         locate=document.locate,
         added_reservations=openshift_reservations(body),
-        notes=repeated_key_notes(document, file),
+        notes=notes,
     )
     # kubelet decodes a main JSON file directly, so it rejects 110.0 for an integer. YAML and
     # drop-ins are first written out as JSON, which turns that number into 110.
@@ -174,8 +177,11 @@ def _parse_yaml(data: bytes, *, is_drop_in: bool) -> Document:
     """Parse the first document, which is all that kubelet reads. Raise as `_parse_json` does."""
     from memqos.formats import goyaml  # noqa: PLC0415 - slow to import
 
+    documents = goyaml.decode_stream(
+        data, allow_repeated_keys=not is_drop_in, allow_odd_spaces=True
+    )
     try:
-        first = next(goyaml.decode_stream(data, allow_repeated_keys=not is_drop_in), None)
+        first = next(documents, None)
     except YAMLSyntaxError as error:
         if goyaml.go_may_accept(data, error):
             raise InputError(goyaml.describe_unreadable(error), line=error.line) from None
@@ -184,7 +190,14 @@ def _parse_yaml(data: bytes, *, is_drop_in: bool) -> Document:
         return Document(None, 1, 1, lambda _path: 1)
     if is_drop_in and first.overriding_line:
         raise DuplicateKeyError("<<", first.overriding_line)
-    return Document(first.data, 1, first.line, first.locate, repeated_keys=first.repeated_keys)
+    return Document(
+        first.data,
+        1,
+        first.line,
+        first.locate,
+        repeated_keys=first.repeated_keys,
+        odd_space_problem=first.odd_space_problem,
+    )
 
 
 def _syntax_fault(error: InputError, file: str) -> DecodeFault:

@@ -106,7 +106,9 @@ def _read_rancher_documents(host: Host, config_file: str) -> RancherDocuments:
     documents: list[tuple[str, Document]] = []
     for path in _rancher_paths(host, config_file):
         name = host.display(path)
-        parsed = parse_documents(host.read(path), name, allow_repeated_keys=True)
+        parsed = parse_documents(
+            host.read(path), name, allow_repeated_keys=True, allow_odd_spaces=True
+        )
         documents += [(name, document) for document in parsed]
     return documents
 
