@@ -14,7 +14,7 @@ import base64
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from typing import Any, NamedTuple, Optional
 
 from memqos.base._util import parse_int
@@ -27,7 +27,7 @@ from memqos.manifests.releases.expected_values import (
     switches_off,
 )
 from memqos.manifests.releases.read_paths import named_paths, suggest_paths
-from memqos.manifests.releases.values import Path, value_at, walk, with_value
+from memqos.manifests.releases.values import Path, spell, value_at, walk, with_value
 from memqos.manifests.wrong_keys import SIDES
 
 
@@ -80,10 +80,8 @@ def unread_blocks(
             if len(_lines(render(switched_on))) > len(_lines(render(values))):
                 unread += _without_effect(switched_on, [block], render)
     unread = _without_anchors([*_without_effect(values, suspects, render), *unread], values, chart)
-    return [
-        UnreadBlock(block, suggest_paths(block, chart, partial(_arriving, values, render), values))
-        for block in unread
-    ]
+    arriving = cache(partial(_arriving, values, render))
+    return [UnreadBlock(block, suggest_paths(block, chart, arriving, values)) for block in unread]
 
 
 def unread_defaults(chart: ChartContents) -> list[UnreadBlock]:
@@ -205,8 +203,9 @@ def _lines(output: bytes | None) -> list[bytes]:
     return re.sub(_CHECKSUM, b"", output or b"").splitlines()
 
 
-def _arriving(values: Mapping[str, Any], render: Render, blocks: Sequence[Path]) -> list[Path]:
+def _arriving(values: Mapping[str, Any], render: Render, paths: frozenset[Path]) -> list[Path]:
     """Put a block at each of some paths, and return those that reach the output."""
+    blocks = sorted(paths, key=spell)
     for number, block in enumerate(blocks):
         values = with_value(values, (*block, "limits", "memory"), f"{_MARKER.format(number)}Ki")
     output = (render(values) if blocks else None) or b""

@@ -24,14 +24,14 @@ _MAX_CANDIDATES = 2000
 def suggest_paths(
     block: Path,
     chart: ChartContents,
-    arriving: Callable[[Sequence[Path]], Sequence[Path]],
+    arriving: Callable[[frozenset[Path]], Sequence[Path]],
     values: Mapping[str, Any],
 ) -> list[str]:
     """Return a few dotted paths. `arriving` selects those at which a block reaches the output."""
     named = (path for path in expected_blocks(chart) if ANY_KEY not in path)
     for candidates in (named, _beside_images(merge(chart.defaults, values))):
-        if paths := arriving(_by_similarity(candidates, block)[:_MAX_TRIALS]):
-            return _dotted(paths)
+        if paths := arriving(frozenset(_by_similarity(candidates, block)[:_MAX_TRIALS])):
+            return _dotted(_by_similarity(paths, block))
     return named_paths(block, chart)
 
 

@@ -166,6 +166,18 @@ def test_expected_block_costs_no_second_rendering(monkeypatch):
     assert (check(limit("200Mi")).code, len(calls)) == (0, 1)
 
 
+def test_more_unread_blocks_cost_no_more_renderings(monkeypatch):
+    calls = []
+    run_tool = helm.run_tool
+    monkeypatch.setattr(helm, "run_tool", lambda *a, **k: calls.append(a) or run_tool(*a, **k))
+    check({"resources": BLOCK})
+    calls_for_one = len(calls)
+
+    result = check({key: {"resources": {"limits": {"memory": "1Gi"}}} for key in "abc"})
+
+    assert (len(unread(result)), len(calls)) == (3, 2 * calls_for_one)
+
+
 def test_anchor_is_reported_only_at_a_key_that_looks_meant():
     result = check({"x-small": BLOCK, "resources": BLOCK, "web": {"resources": BLOCK}})
 
