@@ -119,3 +119,13 @@ def test_pod_that_sees_drop_ins_but_never_the_unit_is_ok(tmp_path) -> None:
     (root / "var/lib/kubelet/pods").mkdir(exist_ok=True)
 
     assert outcome(root) == ("OK", (), True)
+
+
+@pytest.mark.parametrize("directory", ["generator.early", "generator", "generator.late"])
+def test_drop_in_from_a_generator_applies(tmp_path: Path, directory: str) -> None:
+    drop_in = f"run/systemd/{directory}/kubelet.service.d/90-site.conf"
+    node = starts({drop_in: service("ExecStart=/usr/bin/kubelet")})
+
+    root = write_unit_node(tmp_path / "node", node, is_running=False)
+
+    assert outcome(root) == ("FAIL", ("unit-invalid",), False)
