@@ -31,12 +31,14 @@ _FIELD_WITHOUT_SIZES = re.compile(
     \.(\w*[sS]ecurityContext)\b                  # worker.podSecurityContext.resources
     | \.(pod(?:Annotations|Labels|Metadata))\b   # worker.podLabels.resources
     | \.metadata\.(annotations|labels)\b         # spec.template.metadata.labels.resources
+    | \.(                                        # spec.storage.affinity.resources
+        affinity|nodeSelector|tolerations|topologySpreadConstraints|updateStrategy
+    )\b
     | ontainers\[\d+\]\.(                        # containers[0].ports[0].resources
         args|command|env|envFrom|lifecycle|ports|\w+Probe|resizePolicy|volumeDevices|volumeMounts
     )\b
     | (?:^\$|[tT]emplate)\.spec\.(               # spec.template.spec.volumes[0].resources
-        affinity|dnsConfig|hostAliases|imagePullSecrets|nodeSelector|tolerations
-        |topologySpreadConstraints|volumes
+        dnsConfig|hostAliases|imagePullSecrets|volumes
     )\b
     """,
     re.VERBOSE,

@@ -38,6 +38,8 @@ def application(**helm):
         ({"resources": {"limits": {"memroy": "1Gi"}}}, "resources.limits.memroy"),
         ({"resources": {"requests": {"cpu": 1, **SIZES}}}, "resources.requests.limits"),
         ({"podSecurityContext": BLOCK}, "podSecurityContext.resources"),
+        ({"db": {"affinity": BLOCK}}, "db.affinity.resources"),
+        ({"updateStrategy": BLOCK}, "updateStrategy.resources"),
         ({"podAnnotations": BLOCK}, "podAnnotations.resources"),
         ({"job": {"metadata": {"labels": BLOCK}}}, "job.metadata.labels.resources"),
     ],
