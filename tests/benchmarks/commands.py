@@ -1,6 +1,6 @@
 """Compare the CPU time of whole commands, start-up included, with a baseline.
 
-Prints the Markdown table of docs/benchmarks.md. Needs micromamba.
+Prints the figures of "Commands" in docs/benchmarks.md. Needs micromamba.
 """
 
 import argparse

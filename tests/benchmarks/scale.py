@@ -1,6 +1,6 @@
 """Measure user time and peak memory on the largest supported cluster, and on long journals.
 
-Prints the tables of "Large inputs" in docs/benchmarks.md. Needs jq, 2 GB in the temporary
+Prints the table of "Large inputs" in docs/benchmarks.md. Needs jq, 2 GB in the temporary
 directory, and 7 GiB of memory for the baselines.
 """
 
