@@ -7,6 +7,7 @@ error, and the rest is recorded, so that a report can say what memqos did not ch
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Mapping
 from typing import NamedTuple
@@ -15,6 +16,7 @@ from memqos.base.wording import counted
 from memqos.errors import FileKind, InputError
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
 from memqos.formats.documents import Document
+from memqos.formats.fields import lookup, strings_in
 from memqos.manifests.amounts import resembles_resources
 from memqos.manifests.kinds import creates_no_pods, nearest_kind
 from memqos.manifests.objects import APIObject
@@ -24,6 +26,8 @@ from memqos.reporting.findings import Location, Note
 _MAX_LISTED_FIELDS = 5
 _MAX_QUOTED_CHARACTERS = 80
 _NON_WORKLOAD_KINDS = ("LimitRange", "Node", "RuntimeClass")
+# A key, or a part of a flag such as "feature-gates=MemoryQoS=true".
+_MEMORY_QOS = re.compile("MemoryQoS|memoryThrottlingFactor|memoryReservationPolicy")
 _CONFIG_KINDS = {
     "InitConfiguration": FileKind.KUBELET_CONFIG,
     "JoinConfiguration": FileKind.KUBELET_CONFIG,
@@ -88,9 +92,12 @@ class KubeletObject(NamedTuple):
     location: Location
 
 
-def is_configz(data: object) -> bool:
-    """Return whether a document is a saved response of kubelet's /configz, which has no kind."""
-    return isinstance(data, Mapping) and list(data) == ["kubeletconfig"]
+def is_kubelet_config_without_kind(data: object) -> bool:
+    """Return whether a document is a saved /configz, or sets Memory QoS for Talos, k3s or RKE2."""
+    if not isinstance(data, Mapping) or "kind" in data:
+        return False
+    settings = [lookup(data, "machine", "kubelet"), data.get("kubelet-arg")]
+    return list(data) == ["kubeletconfig"] or any(map(_MEMORY_QOS.search, strings_in(settings)))
 
 
 class SkippedObjects:

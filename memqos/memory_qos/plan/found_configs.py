@@ -17,7 +17,7 @@ from memqos.kubelet.sources.files.objects import extract_settings
 from memqos.kubelet.sources.settings.fragment import KUBEADM_KINDS
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
-from memqos.manifests.unknown_input import KubeletObject, is_configz
+from memqos.manifests.unknown_input import KubeletObject
 from memqos.memory_qos.plan.planner import draft_plan
 from memqos.reporting.advice import fix
 from memqos.reporting.findings import Finding, Location
@@ -49,7 +49,8 @@ def _check(
     objects: Sequence[KubeletObject], minor_version: int | None, *, has_config: bool
 ) -> Iterator[Finding]:
     location = objects[0].location
-    if is_configz(objects[0].body):  # A kubelet runs with it, so it needs no check of its own.
+    # A kubelet already runs with a saved /configz, and a patch cannot be judged by itself.
+    if "kind" not in objects[0].body:
         if not has_config:
             yield _not_used(location)
         return

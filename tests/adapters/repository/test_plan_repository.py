@@ -77,6 +77,23 @@ def test_saved_configz_leaves_the_result_open_until_the_plan_has_a_configuration
     assert used.status is Status.OK
 
 
+@pytest.mark.parametrize(
+    ("text", "is_open"),
+    [
+        ("machine: {kubelet: {extraConfig: {memoryThrottlingFactor: 90}}}", True),
+        ("kubelet-arg: [feature-gates=MemoryQoS=true]", True),
+        ("machine: {kubelet: {extraConfig: {maxPods: 200}}}", False),
+        ("notes: MemoryQoS", False),
+    ],
+)
+def test_unused_file_of_a_distribution_is_open_only_if_it_sets_memory_qos(text, is_open):
+    Path("patch.yaml").write_text(text)
+
+    findings = plan_repository(".", PlanOptions(isolated=True)).report.open_findings
+
+    assert ("patch.yaml" in {finding.pod for finding in findings}) == is_open
+
+
 def test_setting_cannot_name_a_file_outside_the_repository():
     Path(".memqos.yaml").write_text("kubelet-config: ../secret.yaml")
 
