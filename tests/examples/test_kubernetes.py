@@ -143,6 +143,7 @@ print(*sorted(seen), sep="\\n", file=sys.stderr)
 NOT_MOUNTED = re.compile(
     r"/host/(proc(/1/\w+)?|proc/(self/smaps|stat|swaps|uptime)|memqos/(captured-at|node-name)"
     r"|(etc|run|lib|usr/(local/)?lib)/systemd/system/.*|etc/default/kubelet"
+    r"|run/systemd/generator[.a-z]*/.*"
     r"|etc/sysconfig/kubelet|var/log/(pods|containers)|memqos/kubelet-(release|root-dir|running)"
     r"|memqos/kubelet-arg-source"
     r"|etc/os-release|etc/kubernetes/kubelet.conf|memqos/distribution"
