@@ -11,7 +11,7 @@ import re
 
 
 # A path that may have another spelling, at the start of a subject or after one of its separators.
-# It matches twice in "Deployment/shop/web@/work/chart+./values.yaml".
+# It matches twice in "Deployment/shop/web@/repository/chart+./values.yaml".
 _PATH_IN_SUBJECT = r"(?:^|(?<=[@+:]))(?:{working_directory}|/|\.\.?(?![^/+:]))[^+:]*"
 
 
