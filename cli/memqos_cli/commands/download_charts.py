@@ -85,6 +85,8 @@ def _screen(result: ChartDownloads) -> Screen:
     cached = sum(item.was_cached for item in present)
     if missing := len(result.downloads) - len(present):
         headline = f"memqos could not download {missing:,} of {total}."
+    elif result.unrendered:
+        headline = "memqos cannot tell whether the repository needs more charts."
     elif not present:
         headline = "memqos found no remote charts to download."
     elif cached:

@@ -131,18 +131,17 @@ class ChartDownloads:
 
     @property
     def report(self) -> Report:
-        """A report that is UNKNOWN if a chart is missing."""
-        failures = [
+        """A report that is UNKNOWN if a chart is missing, or if more may be needed."""
+        unchecked = [
             self._describe(item.chart, item.error) for item in self.downloads if item.error
         ]
-        notes = []
         if self.unrendered:
             message = (
                 f"memqos could not look for releases in {format_names(self.unrendered)}; "
                 "plan-cgroups says why"
             )
-            notes.append(Note(message, is_essential=True))
-        return Report(unchecked=failures, notes=notes)
+            unchecked.append(Note(message))
+        return Report(unchecked=unchecked)
 
     def _describe(self, chart: RemoteChart, error: DownloadError) -> Note:
         message = f"the chart {chart.name} {chart.version} from {chart.url} is missing: {error}"

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.chart_servers import ALLOW_LOOPBACK, STORE, ChartSite, download, packed_chart
+from tests.support.program import memqos
 from tests.support.repositories import CHART, deployment, limits, plan, wrapper_chart, write_files
 from tests.support.snippets import run_shell
 
@@ -168,3 +169,18 @@ def test_alias_bomb_is_not_expanded(use: str) -> None:
     write_files({"app/Chart.yaml": "\n".join(["a0: &a0 {}", *levels, use])})
 
     assert download().json["charts"] == []
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"a.yaml": "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nspec: ["},
+        {"apps/kustomization.yaml": "resources: [missing.yaml]"},
+    ],
+)
+def test_input_that_may_hide_a_release_gives_unknown(files):
+    write_files({"web.yaml": deployment(), **files})
+
+    result = memqos("download-charts", ".", "--chart-dir", "../charts", "-o", "json")
+
+    assert (result.code, result.json["status"], result.json["charts"]) == (3, "UNKNOWN", [])
