@@ -61,14 +61,14 @@ def _has_only_other_hosts(log: ParsedLog, node: str) -> bool:
 
 
 def unread_kills_note(events: Collection[OOMEvent], log: ParsedLog) -> Note:
-    """Say what to do about the Events of other components that mention a kill."""
+    """Say what to do about the Events and statuses that mention a kill in an unknown form."""
+    is_status = all(event.container for event in events)
+    source, noun = ("the status of", "pod list") if is_status else ("an Event about", "Event")
     subjects = format_names({event.pod or "" for event in events}, 3)
     step = "Pass the kernel log of the node where that happened"
     if all(covers(log, event.node, event.when) for event in events):
         step = (
-            "The kernel log lacks that kill. If the log is older than the Event, save it again. "
-            "Otherwise, read the Event, and leave it out of the input if it reports no kill"
+            f"The kernel log lacks that kill. If the log is older than the {noun}, save it again. "
+            f"Otherwise, read the {noun}, and leave it out of the input if it reports no kill"
         )
-    return Note(
-        f"an Event about {subjects} mentions an OOM kill, but memqos cannot read it. {step}"
-    )
+    return Note(f"{source} {subjects} mentions an OOM kill, but memqos cannot read it. {step}")

@@ -76,6 +76,7 @@ def _is_quiet(item: Mapping[str, Any]) -> bool:
         api_objects.records_in,
         api_objects.status_messages,
         api_objects.unread_evictions,
+        api_objects.unread_kills,
         api_objects.unread_statuses,
     )
     return is_pod and not any(list(read([item])) for read in readers)
