@@ -45,10 +45,23 @@ def test_drop_ins_without_their_main_file_get_no_default_threshold(
     later_files: list[str], numa_size: str, code: int, tmp_path: Path
 ) -> None:
     settings = STATIC.replace("    memory: 500Mi", f"    memory: {numa_size}")
-    options = []
     for number, text in enumerate([settings + NULL, *later_files]):
         (tmp_path / f"{number}.conf").write_text(text)
-        options.append(f"--kubelet-config={tmp_path}/{number}.conf")
+
+    assert memqos("validate-checkpoint", "--kubelet-config", tmp_path).code == code
+
+
+@pytest.mark.parametrize(
+    ("names", "code"), [(["main.conf"], 3), (["config.yaml"], 1), (["empty.yaml", "20.conf"], 0)]
+)
+def test_name_alone_does_not_make_a_file_with_a_null_threshold_a_drop_in(
+    names: list[str], code: int, tmp_path: Path
+) -> None:
+    # The reservations add up to 900Mi. With the default threshold, kubelet would need 1000Mi.
+    settings = STATIC.replace("    memory: 500Mi", "    memory: 450Mi") + NULL
+    for name in names:
+        (tmp_path / name).write_text(HEADER if name == "empty.yaml" else settings)
+    options = [f"--kubelet-config={tmp_path / name}" for name in names]
 
     assert memqos("validate-checkpoint", *options).code == code
 
