@@ -123,6 +123,26 @@ def test_partial_command_is_listed_as_not_checked(tmp_path: Path, line: str) -> 
     assert "next-start-flags" in skipped(root)
 
 
+@pytest.mark.parametrize(
+    ("names", "expected"),
+    [
+        (["PATH", "KUBELET_EXTRA_ARGS", "INVOCATION_ID"], ("OK", [])),
+        (["PATH", "INVOCATION_ID", "KUBELET_EXTRA_ARGS"], ("FAIL", ["policy-mismatch"])),
+    ],
+    ids=["from-systemd", "from-a-deleted-line"],
+)
+def test_flag_from_the_environment_of_systemd_does_not_count_as_deleted(
+    tmp_path: Path, names: list[str], expected: tuple[str, list[str]]
+) -> None:
+    root = write_node(tmp_path / "node", nodes.kubeadm_deb, nodes.DELETED)
+    (root / "etc/default/kubelet").write_text("\n")
+    (root / "proc/900/environ").write_text("".join(f"{name}=secret\0" for name in names))
+
+    assert verdict(root) == verdict(snapshot(root)) == expected
+    assert ("next-start-flags" in skipped(root)) == (expected[0] == "OK")
+    assert "secret" not in json.dumps(check(root))
+
+
 def test_unit_of_another_service_is_ignored(tmp_path: Path) -> None:
     root = write_node(tmp_path, nodes.k0s, nodes.HEALTHY)
     (root / "proc/900/cgroup").write_text("0::/system.slice/containerd.service\n")

@@ -45,7 +45,8 @@ class Service(NamedTuple):
         error: Why a file cannot be read or parsed. It counts only if the service starts kubelet.
         is_enabled: Whether systemd starts it at boot.
         sees_files: Whether every file that the command depends on was read.
-        unreadable_files: Those that exist but could not be read, relative to the node's root.
+        unset_variables: The variables in its command that none of those files sets.
+        unreadable_files: The files that exist but could not be read, relative to the node's root.
         missing_file: A required environment file that was not found, or an empty string.
         replacing_file: The file that makes it lose kubeadm's ``--config``, or an empty string.
         masking_file: The file that masks it, or an empty string. `texts` has what that hides.
@@ -59,6 +60,7 @@ class Service(NamedTuple):
     error: MemqosError | None = None
     is_enabled: bool = False
     sees_files: bool = False
+    unset_variables: frozenset[str] = frozenset()
     unreadable_files: tuple[str, ...] = ()
     missing_file: str = ""
     replacing_file: str = ""
@@ -109,6 +111,19 @@ def unit_name(cgroup: str) -> str | None:
         return "kubelet"
     name, kind = units[-1]
     return name if kind == "service" else None
+
+
+def inherited_variables(environ: str) -> set[str]:
+    """Return the names in a service's ``/proc/PID/environ`` that systemd's own environment has.
+
+    Those are from ``DefaultEnvironment`` or ``systemctl set-environment``. systemd lists them
+    before INVOCATION_ID, and those from the unit's files after it. So the order tells them from a
+    variable that was deleted from a file while the service ran.
+
+    systemd does not document this order. It was observed with systemd 252.
+    """
+    names = [entry.partition("=")[0] for entry in environ.split("\0")]
+    return set(names[: names.index("INVOCATION_ID")]) if "INVOCATION_ID" in names else set()
 
 
 def may_have_started(service: Service, cgroup: str, cgroup_service: Service) -> bool:

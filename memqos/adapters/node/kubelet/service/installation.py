@@ -28,7 +28,12 @@ from memqos.kubelet.process import Process
 from memqos.kubelet.sources.flags.conversion import Flags, has_flag
 from memqos.kubelet.sources.node.command_line import CommandLine
 from memqos.kubelet.sources.node.kubeadm import KUBEADM_CONFIG, kubeadm_flags
-from memqos.kubelet.sources.node.launchers import Service, find_launcher, k0s_flags
+from memqos.kubelet.sources.node.launchers import (
+    Service,
+    find_launcher,
+    inherited_variables,
+    k0s_flags,
+)
 from memqos.kubelet.sources.node.next_start import Installation, predict_next_start
 from memqos.kubelet.sources.node.rancher import (
     RANCHER_LAUNCHERS,
@@ -85,6 +90,8 @@ def check_installation(
 def _read_installation(host: Host, process: Process | None, running: Flags) -> Installation:
     if process:
         launcher, service = find_process_service(host, process)
+        if _uses_environment_of_systemd(host, process, service):
+            service = service._replace(sees_files=False)
     else:
         chosen = find_service(host)
         launcher = chosen.launcher
@@ -105,6 +112,14 @@ def _read_installation(host: Host, process: Process | None, running: Flags) -> I
     else:
         command = CommandLine(unit_flags, service.texts, unit)
     return Installation(launcher, program, running or None, command, service)
+
+
+def _uses_environment_of_systemd(host: Host, process: Process, service: Service) -> bool:
+    """Return whether systemd itself sets a variable in the command, which is then not empty."""
+    if not service.unset_variables:
+        return False
+    inherited = inherited_variables(host.find_text(f"proc/{process.pid}/environ"))
+    return not inherited.isdisjoint(service.unset_variables)
 
 
 def _read_rancher_installation(
