@@ -51,6 +51,7 @@ class SourceFacts:
         faults: The reasons why kubelet cannot decode the files.
         flag_faults: The reasons why kubelet rejects its flags.
         flag_locations: Where each flag is set, by its field, if that file was read.
+        is_json_by_file: Whether each file with fields is JSON, which takes no lines of YAML.
         repeated_flags: The files of each flag that is in several of a node's files, by its field.
         running_gates: The feature gates on the command line of the running kubelet. None if the
             flags are not those of a node on which it runs.
@@ -79,6 +80,7 @@ class SourceFacts:
     faults: tuple[DecodeFault, ...] = ()
     flag_faults: tuple[FlagFault, ...] = ()
     flag_locations: Mapping[str, Location] = field(factory=dict, eq=False)
+    is_json_by_file: Mapping[str, bool] = field(factory=dict, eq=False)
     repeated_flags: Mapping[str, list[str]] = field(factory=dict, eq=False)
     running_gates: Mapping[str, bool] | None = None
     next_start: NextStart | None = None

@@ -32,7 +32,7 @@ from memqos.placement.precedence import (
     locate_edits,
 )
 from memqos.placement.site import ConfigFiles, Site
-from memqos.reporting.advice import Edit
+from memqos.reporting.advice import KUBELET_CONFIGURATION, Edit
 
 
 class PlacedEdit(NamedTuple):
@@ -63,7 +63,7 @@ def places_without_files(fields: Mapping[str, object], site: Site) -> list[Place
         elif is_k0s(site) and not edit.as_flags:  # A worker profile of k0s has only fields.
             placed.append(PlacedEdit(evolve(edit, target=K0S_PLACE)))
         else:
-            placed.append(PlacedEdit(edit, is_generic=True))
+            placed.append(PlacedEdit(_with_syntax(edit, site), is_generic=True))
     return placed
 
 
@@ -135,7 +135,15 @@ def _redirect_if_generated(
     edits_command_line = edit.target == KUBELET_FLAGS
     if edits_command_line and site.distribution.accepts_flags:  # as in Talos' extraArgs
         return list(_platform_places(edit, site.distribution))
-    return [PlacedEdit(edit, file)]
+    return [PlacedEdit(_with_syntax(edit, site), file)]
+
+
+def _with_syntax(edit: Edit, site: Site) -> Edit:
+    """Mark an edit of a JSON file. If the edit names no file, all of them must be JSON."""
+    by_file = site.config.source.is_json_by_file if site.config else {}
+    names_no_file = edit.target in (KUBELET_CONFIGURATION, site.files and site.files.main)
+    is_json = by_file.get(edit.target, names_no_file and bool(by_file) and all(by_file.values()))
+    return evolve(edit, as_json=is_json and not edit.as_flags)
 
 
 def _platform_places(edit: Edit, distribution: Distribution) -> Iterator[PlacedEdit]:

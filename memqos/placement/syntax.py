@@ -1,4 +1,4 @@
-"""Write an edit in the syntax of its place: as YAML, as flags, or as Bottlerocket's TOML."""
+"""Write an edit in the syntax of its place: as YAML, JSON, flags, or Bottlerocket's TOML."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _BOTTLEROCKET_FIELDS: Final = (
 
 
 def edit_lines(edit: Edit) -> list[str]:
-    """Format an edit's fields as kernel parameters, kubelet flags, TOML or YAML lines.
+    """Format an edit's fields as kernel parameters, kubelet flags, TOML, JSON or YAML lines.
 
     An edit of the node itself has no file to paste into, and so no lines.
     """
@@ -43,6 +43,8 @@ def edit_lines(edit: Edit) -> list[str]:
         return [_extra_args_line(name, value) for name, value in edit.fields.items()]
     if edit.as_flags:
         return _flag_lines(edit)
+    if edit.as_json:
+        return [f'"{name}": {json.dumps(value)},' for name, value in edit.fields.items()]
     # Bottlerocket's TOML is used only if it has a key for every field, and none is removed.
     has_keys = all(name in _BOTTLEROCKET_FIELDS and value for name, value in edit.fields.items())
     if edit.target == BOTTLEROCKET.place and has_keys:
@@ -53,6 +55,11 @@ def edit_lines(edit: Edit) -> list[str]:
         else f"{name}: {json.dumps(value)}"
         for name, value in edit.fields.items()
     ]
+
+
+def comma_reminder(edit: Edit) -> str:
+    """Return the words that follow the place of an edit whose lines end with commas, or ""."""
+    return ", with no comma after the last field" if edit.as_json else ""
 
 
 def _bottlerocket_line(field: str, value: Any) -> str:

@@ -195,6 +195,8 @@ def _without_target(advice: Advice, finding: Finding) -> Advice:
         return advice
     if finding.path:  # The heading may name this path instead.
         return advice
+    if edit.as_json:  # The place comes with a reminder about commas.
+        return advice
     if finding.pod:
         is_named = edit.target == finding.pod
     else:

@@ -12,8 +12,7 @@ from memqos.base.wording import counted, sentence
 from memqos.memory_manager.remediation.remedy import Action, Remedy
 from memqos.memory_manager.remediation.reservation_plan import ReservationPlan
 from memqos.memory_manager.remediation.reserved_memory import Reservation
-from memqos.placement.edits import introduce_edit
-from memqos.placement.syntax import edit_lines
+from memqos.placement.syntax import comma_reminder, edit_lines
 from memqos.reporting.advice import Advice, Edit
 from memqos.reporting.missing_inputs import MissingInput
 from memqos.reporting.rules.kubelet import INSTALLER_CAUTION
@@ -119,8 +118,8 @@ def _cautions_text(advice: Advice) -> str:
 
 def _edit_text(edit: Edit) -> str:
     """Format configuration fields for the user to copy, under the name of the file to edit."""
-    lines = edit_lines(edit) if edit.as_flags else _yaml_lines(edit.fields)
-    title = introduce_edit(edit.target, file=edit.target)
+    lines = edit_lines(edit) if edit.as_flags or edit.as_json else _yaml_lines(edit.fields)
+    title = f"Set in {edit.target}{comma_reminder(edit)}:"
     return paragraph(title) + "".join(f"  {escape(line)}\n" for line in lines)
 
 

@@ -62,7 +62,7 @@ def parse_node_file(
     Raises:
         InputError: memqos cannot read the file, although kubelet might.
     """
-    is_json = data.lstrip().startswith(b"{")  # kubelet does not try YAML for such a file.
+    is_json = is_read_as_json(data)
     try:
         document = (_parse_json if is_json else _parse_yaml)(data, is_drop_in=is_drop_in)
     except _KUBELET_REJECTIONS as error:
@@ -145,6 +145,11 @@ def is_kubeconfig(data: bytes) -> bool:
     except InputError:
         return False
     return any(isinstance(body, dict) and body.get("kind") == _KUBECONFIG_KIND for body in bodies)
+
+
+def is_read_as_json(data: bytes) -> bool:
+    """Return whether kubelet decodes a file as JSON, whatever its name. It does not try YAML."""
+    return data.lstrip().startswith(b"{")
 
 
 def mentions_header(data: bytes) -> bool:

@@ -323,11 +323,13 @@ def test_undo_on_bottlerocket_has_its_hint_and_its_names() -> None:
 def test_lines_for_a_json_file_are_members_of_an_object(file: str) -> None:
     fields = {"memoryManagerPolicy": "Static", "reservedMemory": reserved_memory("1Gi")}
     undo = Undo(introduction="Restore these settings", fields=fields, steps=(), follow_up="")
-    site = Site(static_node().resolved.config, files=ConfigFiles(file, content=None))
+    config = with_source(static_node().resolved.config, is_json_by_file={file: True})
+    site = Site(config, files=ConfigFiles(file, content=None))
 
     advice = place_undo(evolve(fix(str(undo)), undo=undo), site)
 
-    assert json.loads("{" + "".join(restored(advice)) + "}") == fields
+    pasted = "{" + "".join(restored(advice)) + '"maxPods": 9}'
+    assert json.loads(pasted) == fields | {"maxPods": 9}
 
 
 def test_malformed_cpu_list_is_corrected_before_any_undo_or_drain() -> None:
