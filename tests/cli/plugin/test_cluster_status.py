@@ -10,6 +10,7 @@ from memqos.errors import InputError, NodeRequestError
 from memqos.manifests.node import NodeFacts
 from memqos.memory_qos.cluster import cluster_status
 from memqos.memory_qos.cluster_results import ClusterStatus, Proposal
+from memqos.memory_qos.plan.usage import NodeUsage, Usage
 from memqos.reporting.report import Status
 from memqos_cli.output.memory_qos.cluster import STATUS_HINTS, status_screen
 from memqos_cli.output.model import Output
@@ -220,6 +221,33 @@ def test_upgrade_drops_only_a_factor_that_may_be_the_default(
     assert ("assumed to be the old default" in status.report.notes[-1].message) == (
         expected is None
     )
+
+
+@pytest.mark.parametrize(
+    ("used_gib", "patch", "expected"),
+    [
+        (7.9, {}, Status.UNKNOWN),
+        (7.9, {"memoryThrottlingFactor": 0.9}, Status.FAIL),
+        (7.9, {"memoryThrottlingFactor": None}, Status.OK),
+        (6, {}, Status.OK),
+    ],
+)
+def test_upgrade_is_unknown_only_if_an_explicit_default_factor_would_stall_a_container(
+    used_gib: float, patch: dict[str, Any], expected: Status
+) -> None:
+    pod = pod_object("batch/db", "a", "6Gi", "8Gi")  # The factor 0.9 puts memory.high at 7.8Gi.
+    pod["metadata"]["uid"] = "1"
+    used = Usage(int(used_gib * GIB), int(used_gib * GIB))
+
+    status = cluster_status(
+        [evolve(NODE, kubelet_version="v1.36.3")],
+        {"a": {"kubeletconfig": {"memoryThrottlingFactor": 0.9}}},
+        [pod],
+        proposal=Proposal(patch=patch, minor_version=37),
+        usage={"a": NodeUsage(readings={("1", "app"): used, ("1", None): used})},
+    )
+
+    assert status.report.status() == expected
 
 
 def test_patch_removes_null_fields_and_keeps_the_others() -> None:

@@ -747,6 +747,31 @@ def test_status_previews_the_usage_in_a_real_summary(
     assert "validate-checkpoint --kubelet-version 1.37" in plugin("status --diff-version 1.37").out
 
 
+@pytest.mark.parametrize(("factor", "exit_code"), [("0.9", 1), ("null", 0)])
+def test_hint_settles_whether_the_old_default_factor_is_set(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, factor: str, exit_code: int
+) -> None:
+    pod = pod_object("batch/db", "node-1", "1Gi", "2Gi")
+    pod["metadata"]["uid"] = "1"
+    memory = {"usageBytes": 2000 << 20, "rssBytes": 2000 << 20}  # above the planned memory.high
+    usage = {"podRef": {"uid": "1"}, "containers": [{"name": "app", "memory": memory}]}
+    objects = {"nodes": [node_object("node-1", "v1.36.3")], "pods": [pod]}
+    api = Mock(APIClient)
+    api.list.side_effect = lambda resource, **_: objects[resource]
+    api.fetch_configz.return_value = [
+        ("node-1", {"kubeletconfig": {"memoryThrottlingFactor": 0.9}})
+    ]
+    api.fetch_summaries.return_value = [("node-1", {"pods": [usage]})]
+    monkeypatch.setattr("memqos_cli.plugin.status.open_proxy", lambda _: nullcontext(api))
+
+    preview = plugin("status --diff-version 1.37")
+    lines = re.findall(r"'(\w+: \S+)'", " ".join(preview.out.split()))
+    (tmp_path / "factor.yaml").write_text("\n".join(lines).replace("0.9", factor))
+
+    assert preview.code == 3
+    assert plugin(f"status --diff-version 1.37 --diff {tmp_path}/factor.yaml").code == exit_code
+
+
 @pytest.mark.parametrize(
     ("upgrade", "checks"),
     [
