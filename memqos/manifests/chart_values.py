@@ -8,7 +8,7 @@ of keys in their actions, such as ``Values.resources.limit`` or, inside a ``with
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from attrs import evolve
@@ -37,21 +37,52 @@ class References(NamedTuple):
 
     used: NamedPaths
     with_unit: NamedPaths  # those in an action that adds a unit
+    subchart_values: NamedPaths  # those that start at a subchart's own values, without "Values."
+
+
+class _Action(NamedTuple):
+    code: str
+    is_before_unit: bool
+    is_in_subchart: bool
 
 
 def find_references(templates: Iterable[tuple[str, bool]]) -> References:
     """Collect the references, given each template's text and whether it is in a subchart."""
+    actions = {
+        _Action(match["code"], bool(match["unit"]), is_in_subchart)
+        for text, is_in_subchart in templates
+        for match in _ACTION.finditer(_COMMENT.sub("", text))
+    }
+    arguments = {name for action in actions for name in _argument_names(action.code)}
+
     used: set[str] = set()
     with_unit: set[str] = set()
-    for text, is_in_subchart in templates:
-        for action in _ACTION.finditer(_COMMENT.sub("", text)):
-            chains = {key or chain for key, chain in _REFERENCE.findall(action["code"])}
-            if is_in_subchart:  # Its values are below its name or alias in those of its parent.
-                chains = {chain.removeprefix(f"{_ROOT}.") for chain in chains}
-            used |= chains
-            if action["unit"] or _UNIT_FORMAT.search(action["code"]):
-                with_unit |= chains
-    return References(NamedPaths(sorted(used)), NamedPaths(sorted(with_unit)))
+    subchart_values: set[str] = set()
+    for code, is_before_unit, is_in_subchart in actions:
+        chains = set(_chains(code, arguments))
+        if is_in_subchart:  # Its values are below its name or alias in those of its parent.
+            from_root = {chain for chain in chains if chain.startswith(f"{_ROOT}.")}
+            below_name = {chain.removeprefix(f"{_ROOT}.") for chain in from_root}
+            subchart_values |= below_name
+            chains = (chains - from_root) | below_name
+        used |= chains
+        if is_before_unit or _UNIT_FORMAT.search(code):
+            with_unit |= chains
+    return References(*(NamedPaths(sorted(paths)) for paths in (used, with_unit, subchart_values)))
+
+
+def _argument_names(code: str) -> list[str]:
+    """Return ``context`` for ``include "pod" (dict "context" $)``."""
+    return [key for key, _ in _REFERENCE.findall(code.partition("dict ")[2]) if key]
+
+
+def _chains(code: str, arguments: Container[str]) -> Iterator[str]:
+    """Yield the references in an action. ``.context.Values.db`` is also ``Values.db``."""
+    for key, chain in _REFERENCE.findall(code):
+        yield key or chain
+        first, _, rest = chain.partition(".")
+        if rest and first != _ROOT and first in arguments:
+            yield rest
 
 
 def may_be_chart_convention(block: ResourcesBlock) -> bool:
@@ -69,9 +100,7 @@ def as_read_by_chart(
         references: The chart's references.
         rendered: The blocks in the chart's output, or None if it did not render.
     """
-    wrong_keys = tuple(
-        key for key in block.wrong_keys if not _is_read(block, key, references.used)
-    )
+    wrong_keys = tuple(key for key in block.wrong_keys if not _is_read(block, key, references))
     amounts = {}
     for (side, resource), amount in block.amounts.items():
         paths = list(_spellings(block, f".{side}.{resource}"))
@@ -85,17 +114,29 @@ def as_read_by_chart(
     return evolve(block, wrong_keys=wrong_keys, amounts=amounts)
 
 
-def _is_read(block: ResourcesBlock, key: WrongKey, used: NamedPaths) -> bool:
+def _is_read(block: ResourcesBlock, key: WrongKey, references: References) -> bool:
     """Return whether a template probably reads a key where it is."""
+    used = references.used
     *longer_paths, name = _spellings(block, key.path)
     if any(map(used.reaches, longer_paths)):
         return True
+    if not used.reaches(name):
+        return False
+    # A template can read the key by its name alone only after taking something above it as a
+    # whole. The name in $rule.resource, for example, can belong to other data.
     if key.mistake in (Mistake.MISSPELLED, Mistake.MISSPELLED_MEMORY):
-        return used.reaches(name)
+        sections = (section for path in longer_paths for section in _sections_above(path))
+        return references.subchart_values.reaches(name) or any(map(used.includes, sections))
     # A misplaced key has a usual name. The .memory in "with .Values.resources.limits" does not
-    # read resources.memory, so some template must also take the key's parent as a whole.
+    # read resources.memory, so only the key's parent counts.
     parents = (path.rpartition(".")[0] for path in longer_paths)
-    return used.reaches(name) and any(map(used.includes, parents))
+    return any(map(used.includes, parents))
+
+
+def _sections_above(path: str) -> Iterator[str]:
+    """Yield ``Values.db`` and ``Values`` for ``Values.db.limit``."""
+    while path := path.rpartition(".")[0]:
+        yield path
 
 
 def _may_get_unit(

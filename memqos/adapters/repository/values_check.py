@@ -99,7 +99,8 @@ class ValuesCheck:
     ) -> tuple[dict[str, ManifestSet], list[Finding]]:
         """Return the targets with the lines of each release's sizes, and then the findings.
 
-        `blocks` are those in all source files.
+        `blocks` are those in all source files as written. Those of `targets` must already be as
+        their charts read them.
         """
         targets = dict(targets)
         written = WrittenSizes(blocks, lru_cache(maxsize=16)(_read_text))
@@ -121,7 +122,8 @@ class ValuesCheck:
                 release = ReleaseValues.from_sources(fallback, sources)
                 targets[chart.name] = targets[chart.name].with_release(release)
             uses.append(ValuesUse(subject, fallback, sources, probe.unread))
-        return targets, list(unread_findings(uses, self._inventory.is_left_out))
+        judged = [block for target in targets.values() for block in target.amounts]
+        return targets, list(unread_findings(uses, judged, self._inventory.is_left_out))
 
     def _whereabouts(self, probe: _Probe) -> Whereabouts:
         chart, name_of = probe.chart, self._inventory.name_of

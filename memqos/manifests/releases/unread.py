@@ -32,9 +32,13 @@ class ValuesUse(NamedTuple):
 
 
 def unread_findings(
-    uses: Sequence[ValuesUse], is_excluded: Callable[[str], bool]
+    uses: Sequence[ValuesUse], judged: Sequence[ResourcesBlock], is_excluded: Callable[[str], bool]
 ) -> Iterator[Finding]:
-    """Yield a finding for each written block that has no effect on any chart that gets it."""
+    """Yield a finding for each written block that has no effect on any chart that gets it.
+
+    `judged` are all blocks, with only the wrong keys that no chart's templates seem to read.
+    """
+    with_wrong_key = {(block.source, block.line) for block in judged if block.wrong_keys}
     # Several charts can share a file of values, of which each reads only its own part.
     settled: set[tuple[ResourcesBlock, Path]] = set()
     for use in uses:
@@ -47,7 +51,7 @@ def unread_findings(
             sources = use.sources[block.path]
             if sources and all((source, block.path) in settled for source in sources):
                 continue
-            if any(source.wrong_keys for source in sources):
+            if any((source.source, source.line) in with_wrong_key for source in sources):
                 continue  # The misspelled or misplaced key has a finding of its own.
             settled.update((source, block.path) for source in sources)
             location = Location(sources[0].source, sources[0].line) if sources else use.fallback

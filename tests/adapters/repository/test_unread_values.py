@@ -73,6 +73,15 @@ def test_cautions_follow_the_sizes_that_the_pod_would_get(sides, cautions):
     assert unread(result)["resources"]["advice"]["sideEffects"] == cautions
 
 
+def test_misspelled_block_is_open_although_a_template_has_its_name_for_other_data():
+    rules = "{{ range $rule := .Values.rules }}{{ $rule.resource }}{{ end }}"
+    files = OPAQUE | {"templates/_b.tpl": '{{ define "b" }}' + rules + "{{ end }}"}
+
+    result = check({"web": {"resource": BLOCK}}, files)
+
+    assert (result.code, list(unread(result))) == (3, ["web.resource"])
+
+
 GET = '(get .Values "extra").resources.limits.memory'
 
 
