@@ -23,6 +23,9 @@ CI = EXAMPLES / "ci"
 HOOKS = EXAMPLES.parent / ".pre-commit-hooks.yaml"
 (ACTION,) = documents(EXAMPLES.parent / ".github/actions/plan-cgroups/action.yaml")
 SCRIPTS = {step["id"]: step["run"] for step in ACTION["runs"]["steps"]}
+(HOOK,) = yaml.safe_load(HOOKS.read_text(encoding="utf-8"))
+#: What the action and the hook run without any setting.
+UNCHANGED = (SCRIPTS["check"], shlex.join([*shlex.split(HOOK["entry"]), *HOOK["args"]]))
 PLAIN = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nmaxPods: 110\n"
 THROTTLING = PLAIN + "memoryThrottlingFactor: 0.9\n"
 MEMORY_QOS = THROTTLING + "memoryReservationPolicy: TieredReservation\n"
@@ -387,8 +390,6 @@ def test_action_and_hook_pass_after_either_step_of_the_first_run(step: str, work
             "shop/values.yaml": "resources: {limits: {memory: 512Mi}}",
         }
     )
-    (hook,) = yaml.safe_load(HOOKS.read_text(encoding="utf-8"))
-    commands = (SCRIPTS["check"], shlex.join([*shlex.split(hook["entry"]), *hook["args"]]))
     screen = run_shell(SCRIPTS["check"], work_tree, {}, 3)
     lines = [line.strip() for line in screen.splitlines()]
     (setting,) = (line for line in lines if line.startswith(step))
@@ -399,20 +400,37 @@ def test_action_and_hook_pass_after_either_step_of_the_first_run(step: str, work
     else:
         write_files({".memqos.yaml": f"charts:\n{setting}"})
 
-    assert [verdicts(run_shell(command, work_tree)) for command in commands] == [["OK"], ["OK"]]
+    assert [verdicts(run_shell(command, work_tree)) for command in UNCHANGED] == [["OK"], ["OK"]]
+
+
+@pytest.mark.tools
+def test_action_and_hook_pass_on_a_clone_after_a_dependency_is_committed_as_advised(
+    chart_repository: str, work_tree: Path, tmp_path_factory: pytest.TempPathFactory
+):
+    write_files({"shop/Chart.yaml": wrapper_chart("shop", cache=chart_repository)})
+    write_files({".gitignore": "*.tgz"})
+    run_shell("git init -q; helm dependency update shop; rm -r shop/charts", work_tree)
+    (finding,) = memqos("plan-cgroups", ".", "-o", "json").json["findings"]
+    steps = re.findall(r"'((?:helm|git) .*?)'", finding["advice"]["alternative"]["description"])
+
+    script = "\n".join(steps).replace("NAME URL", f"cache {chart_repository}")
+    run_shell(script, work_tree / "shop")
+    clone = tmp_path_factory.mktemp("clone")
+    run_shell(f"git add .; git checkout-index --all --prefix='{clone}/'", work_tree)
+
+    assert [verdicts(run_shell(command, clone)) for command in UNCHANGED] == [["OK"], ["OK"]]
 
 
 def test_pre_commit_hook_plans_the_working_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (hook,) = yaml.safe_load(HOOKS.read_text(encoding="utf-8"))
-    entry = shlex.split(hook["entry"])
+    entry = shlex.split(HOOK["entry"])
 
-    assert (hook["id"], hook["language"], entry[0]) == ("memqos-plan-cgroups", "python", "memqos")
-    assert hook["pass_filenames"] is False
-    assert hook["always_run"] is True
+    assert (HOOK["id"], HOOK["language"], entry[0]) == ("memqos-plan-cgroups", "python", "memqos")
+    assert HOOK["pass_filenames"] is False
+    assert HOOK["always_run"] is True
     shutil.copy(CI / "pods.yaml", tmp_path)
     monkeypatch.chdir(tmp_path)
-    result = memqos(*entry[1:], *hook["args"])
+    result = memqos(*entry[1:], *HOOK["args"])
     assert result.code == 0
     assert "shop/db" in result.out

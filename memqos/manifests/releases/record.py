@@ -121,32 +121,32 @@ def _not_rendered(release: Declaration, error: MemqosError, *, verbose: bool) ->
     diagnosis = str(error)
     if isinstance(error, MissingChartError):
         reason, problem = "missing-chart", "its chart was not downloaded"
-        explanation = f"{DOWNLOAD_AGAIN}."
+        advice = fix(f"{DOWNLOAD_AGAIN}.")
     elif isinstance(error, RenderError) and error.cause is Cause.DEPENDENCY:
         reason, problem = Cause.DEPENDENCY, "a dependency of its chart is missing"
-        explanation = supply_dependency(error)
+        advice = supply_dependency(error)
     elif isinstance(error, (RenderError, ToolError)) and quotes_helm:
         reason, problem = Cause.HELM, "Helm rejected its chart or its values"
         diagnosis = f"Helm reports: {error.tool_message}" if verbose else problem
-        explanation = f"Correct {'the error' if verbose else 'the error that -v shows'}."
+        advice = fix(f"Correct {'the error' if verbose else 'the error that -v shows'}.")
     else:
         reason, problem = INVALID_RELEASE, "of an error in it or in its output"
-        explanation = "Correct that error."
+        advice = fix("Correct that error.")
     message = f"This release was not rendered because {problem}, so its pods were not checked."
     if isinstance(error, InvalidOutputError):
         message = "The chart of this release renders an invalid object, which was not checked."
-        explanation = "Correct the values or the template for that object."
+        advice = fix("Correct the values or the template for that object.")
     if reason in (INVALID_RELEASE, Cause.HELM) and "templates" in release.file.split("/"):
-        explanation += (
-            " A chart generates this release. If that chart needs values, list it with its values "
-            "files under charts in .memqos.yaml."
+        advice = fix(
+            f"{advice.explanation} A chart generates this release. If that chart needs values, "
+            "list it with its values files under charts in .memqos.yaml."
         )
     return Finding(
         rule=NOT_RENDERED,
         message=message,
         summary=f"a release {NOT_RENDERED.predicate}",
         predicate=NOT_RENDERED.predicate,
-        advice=fix(explanation),
+        advice=advice,
         pod=release.subject,
         location=Location(release.file, release.line),
         evidence={
