@@ -9,21 +9,27 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from memqos.errors import InputError
+from memqos.errors import InputError, YAMLSyntaxError
 from memqos.formats.fields import MAX_DEPTH, SIZE_HINT, is_field_name, split_path
 
 
+COMMENT_STARTS = ("//", "/*")
 # The most values that are decoded at once. Each takes about 80 bytes.
 _MAX_VALUES = 20_000_000
 _MIN_READ_LENGTH = 1 << 18
 # The decoder reports an incomplete token, such as a pair of \u escapes, at its start.
 _MAX_TOKEN_LENGTH = 12
 _WHITESPACE = re.compile(r"[ \t\r\n]*")
+_HAS_COMMENT = "JSON does not allow a comment; remove it"
 _TRUNCATED = "the JSON is truncated; check that the command that wrote it succeeded"
 
 
 class JSONError(InputError):
     """The text is not JSON, repeats a key, or is nested too deeply. It may still be YAML."""
+
+
+class JSONCommentError(JSONError, YAMLSyntaxError):
+    """The text has a comment of JavaScript. As YAML, that would merge with the key after it."""
 
 
 class JSONValue(NamedTuple):
@@ -111,6 +117,8 @@ class JSONStream:
                 return _DECODER.raw_decode(self._text, self._position)
             except json.JSONDecodeError as error:
                 line = self.line + self._text.count("\n", self._position, error.pos)
+                if self._text.startswith(COMMENT_STARTS, error.pos):
+                    raise JSONCommentError(_HAS_COMMENT, line=line) from None
                 is_at_end = len(self._text) - error.pos <= _MAX_TOKEN_LENGTH
                 if not is_at_end and not error.msg.startswith("Unterminated string"):
                     problem = error.msg.lower().removesuffix(" at")

@@ -280,6 +280,43 @@ def test_invalid_input_raises_with_a_description(text: str, message: str) -> Non
     assert message in str(caught.value)
 
 
+@pytest.mark.parametrize(
+    ("text", "line"),
+    [
+        ('// From the first node\n{"kubeletconfig": {"maxPods": 10}}', 1),
+        ('{ /* Edited */ "kubeletconfig": {"maxPods": 10}}', 1),
+        ('{"kubeletconfig": {"maxPods": 10,\n// Edited\n"memoryThrottlingFactor": 90}}', 2),
+        ('{"kubeletconfig": {"maxPods": 10}}\n\n//Edited', 3),
+    ],
+)
+def test_comment_in_json_is_refused_at_its_line(text, line):
+    with pytest.raises(InputError, match="comment") as caught:
+        parse_fragment(text.encode(), "f")
+
+    assert (caught.value.source, caught.value.line) == ("f", line)
+
+
+def test_slashes_in_a_json_string_are_no_comment():
+    text = json.dumps({"kubeletconfig": {"maxPods": 10, "providerID": "a // /* b"}})
+
+    assert parse_fragment(text.encode(), "f").fields["maxPods"] == 10
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "# Flags\n--memory-manager-policy=Static\n--kube-reserved=memory=1Gi\n",
+        "kubelet \\\n  --memory-manager-policy=Static \\\n  --kube-reserved=memory=1Gi\n",
+        "# Flags\nKUBELET_A=--memory-manager-policy=Static\nOPTS=--kube-reserved=memory=1Gi\n",
+    ],
+)
+def test_flags_can_have_lines_that_end_in_a_bare_carriage_return(text):
+    config = parse_kubelet(text.replace("\n", "\r"))
+
+    assert config.memory_manager_policy == "Static"
+    assert same_settings(config, parse_kubelet(text))
+
+
 def test_error_in_a_nested_config_has_the_line_of_the_file() -> None:
     text = "kind: KubeletConfig\nspec:\n  kubeletConfig:\n    evictionHard: 5\n"
     with pytest.raises(InputError, match=r"^f: line 4: \$\.evictionHard: "):
