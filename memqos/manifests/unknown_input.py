@@ -26,8 +26,8 @@ from memqos.reporting.findings import Location, Note
 _MAX_LISTED_FIELDS = 5
 _MAX_QUOTED_CHARACTERS = 80
 _NON_WORKLOAD_KINDS = ("LimitRange", "Node", "RuntimeClass")
-# A key, or a part of a flag such as "feature-gates=MemoryQoS=true".
-_MEMORY_QOS = re.compile("MemoryQoS|memoryThrottlingFactor|memoryReservationPolicy")
+# A key such as reservedMemory, or a part of a flag such as "system-reserved=memory=1Gi".
+_MEMORY_SETTING = re.compile("[mM]emory")
 _CONFIG_KINDS = {
     "InitConfiguration": FileKind.KUBELET_CONFIG,
     "JoinConfiguration": FileKind.KUBELET_CONFIG,
@@ -93,11 +93,13 @@ class KubeletObject(NamedTuple):
 
 
 def is_kubelet_config_without_kind(data: object) -> bool:
-    """Return whether a document is a saved /configz, or sets Memory QoS for Talos, k3s or RKE2."""
+    """Return whether a document is a saved /configz, or a distribution's memory settings."""
     if not isinstance(data, Mapping) or "kind" in data:
         return False
-    settings = [lookup(data, "machine", "kubelet"), data.get("kubelet-arg")]
-    return list(data) == ["kubeletconfig"] or any(map(_MEMORY_QOS.search, strings_in(settings)))
+    talos = [lookup(data, "machine", "kubelet", key) for key in ("extraConfig", "extraArgs")]
+    rancher = [data.get(key) for key in ("kubelet-arg", "kubelet-arg+")]
+    sets_memory = any(map(_MEMORY_SETTING.search, strings_in([*talos, *rancher])))
+    return sets_memory or list(data) == ["kubeletconfig"]
 
 
 class SkippedObjects:

@@ -48,18 +48,18 @@ def _configurations(objects: Sequence[KubeletObject]) -> list[Sequence[KubeletOb
 def _check(
     objects: Sequence[KubeletObject], minor_version: int | None, *, has_config: bool
 ) -> Iterator[Finding]:
-    location = objects[0].location
-    # A kubelet already runs with a saved /configz, and a patch cannot be judged by itself.
-    if "kind" not in objects[0].body:
+    body, location = objects[0].body, objects[0].location
+    if "kubeletconfig" in body:  # A kubelet already runs with a saved /configz.
         if not has_config:
             yield _not_used(location)
         return
 
-    listing = {"kind": "List", "items": [item.body for item in objects]}
+    if "kind" in body:
+        body = {"kind": "List", "items": [item.body for item in objects]}
     try:
-        if extract_settings([wrap_mapping(listing, location.file)]) is None:
+        if extract_settings([wrap_mapping(body, location.file)]) is None:
             return  # For example, an OpenShift KubeletConfig has only a log level.
-        config = as_config(listing)
+        config = as_config(body)
         plan = draft_plan(config, NodeFacts(), (), kubelet_version=minor_version)
     except InputError as error:
         yield _inconclusive(location, error.message)

@@ -8,6 +8,7 @@ import pytest
 from memqos import NodeFacts, Status, plan_cgroups
 from memqos.adapters import PlanOptions, plan_repository
 from memqos.errors import InputError
+from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
 
 
@@ -80,18 +81,41 @@ def test_saved_configz_leaves_the_result_open_until_the_plan_has_a_configuration
 @pytest.mark.parametrize(
     ("text", "is_open"),
     [
-        ("machine: {kubelet: {extraConfig: {memoryThrottlingFactor: 90}}}", True),
+        ("machine: {kubelet: {extraConfig: {memoryThrottlingFactor: 0.9}}}", True),
         ("kubelet-arg: [feature-gates=MemoryQoS=true]", True),
+        ("machine: {kubelet: {extraConfig: {systemReserved: {memory: 1Gi}}}}", True),
+        ("machine: {kubelet: {extraArgs: {memory-manager-policy: Static}}}", True),
+        ("kubelet-arg+: [kube-reserved=memory=1Gi]", True),
+        ("kubelet-arg: [kube-reserved=cpu=1]", False),
         ("machine: {kubelet: {extraConfig: {maxPods: 200}}}", False),
         ("notes: MemoryQoS", False),
     ],
 )
-def test_unused_file_of_a_distribution_is_open_only_if_it_sets_memory_qos(text, is_open):
+def test_unused_file_of_a_distribution_is_open_only_if_it_has_a_memory_setting(text, is_open):
     Path("patch.yaml").write_text(text)
 
     findings = plan_repository(".", PlanOptions(isolated=True)).report.open_findings
 
     assert ("patch.yaml" in {finding.pod for finding in findings}) == is_open
+
+
+@pytest.mark.parametrize(
+    ("text", "status"),
+    [
+        ("machine: {kubelet: {extraConfig: {memoryThrottlingFactor: 0.9}}}", Status.OK),
+        ("machine: {kubelet: {extraConfig: {memoryThrottlingFactor: 90}}}", Status.FAIL),
+        ("machine: {kubelet: {extraConfig: {memoryThrottlingFactor: '${A}'}}}", Status.UNKNOWN),
+        ("kubelet-arg: [system-reserved=memory=1GB]", Status.FAIL),
+    ],
+)
+def test_file_of_a_distribution_for_another_pool_is_checked_by_itself(text, status):
+    Path("pool").mkdir()
+    Path("pool/patch.yaml").write_text(text)
+    options = PlanOptions(
+        kubelet_config=[EXAMPLES / "ci/kubelet.yaml"], allow_empty=True, isolated=True
+    )
+
+    assert plan_repository("pool", options).status is status
 
 
 def test_setting_cannot_name_a_file_outside_the_repository():
