@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from memqos.base.wording import sentence
 from memqos.errors import InputError
 from memqos.formats.documents import wrap_mapping
 from memqos.kubelet.config import FIELDS
@@ -103,7 +104,7 @@ def _not_used(location: Location) -> Finding:
 def _inconclusive(location: Location, reason: str) -> Finding:
     return Finding(
         rule=NOT_CHECKED,
-        message=f"This kubelet configuration was not checked: {reason.removesuffix('.')}.",
+        message=sentence(f"This kubelet configuration was not checked: {reason}"),
         summary="a kubelet configuration among the manifests could not be checked",
         predicate="has kubelet settings that could not be checked",
         advice=fix(

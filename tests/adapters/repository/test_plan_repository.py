@@ -105,7 +105,8 @@ def test_unused_file_of_a_distribution_is_open_only_if_it_has_a_memory_setting(t
         ("machine: {kubelet: {extraConfig: {memoryThrottlingFactor: 0.9}}}", Status.OK),
         ("machine: {kubelet: {extraConfig: {memoryThrottlingFactor: 90}}}", Status.FAIL),
         ("machine: {kubelet: {extraConfig: {memoryThrottlingFactor: '${A}'}}}", Status.UNKNOWN),
-        ("kubelet-arg: [system-reserved=memory=1GB]", Status.FAIL),
+        ("kubelet-arg: [system-reserved=memory=1GB]", Status.UNKNOWN),
+        ("kubelet-arg: [memory-manager-policy=static]", Status.FAIL),
     ],
 )
 def test_file_of_a_distribution_for_another_pool_is_checked_by_itself(text, status):
