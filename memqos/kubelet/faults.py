@@ -222,7 +222,7 @@ class NextStart:
         may_need_reload: Whether that command differs, so that systemd may not have loaded it.
         edits: The flags that are known to differ.
         missing_file: A required environment file that was not found.
-        unread_file: A file that could not be read.
+        unread_file: A file that is private, or hidden from memqos, and that can set any flag.
         rejected_file: A file with a second ``ExecStart``, for which systemd refuses the unit.
         masking_file: The file that masks the unit.
         rival_file: The enabled unit of another installer, which may start kubelet instead.
@@ -247,6 +247,11 @@ class NextStart:
     replacing_file: str = ""
     text_faults: tuple[TextFault, ...] = ()
     computes_flags: bool = False
+
+    @property
+    def may_lack_flags(self) -> bool:
+        """Whether the checks may lack some flags, because no process shows them."""
+        return self.computes_flags or (self.checks_file_flags and bool(self.unread_file))
 
     @property
     def is_uncertain(self) -> bool:

@@ -71,9 +71,9 @@ def report_next_start(start: NextStart, checks: Report) -> Report:
         lost_config = _LOST_CONFIG if _is_drop_in(start.replacing_file) else _LOST_DROP_IN
         findings.append(evolve(lost_config, location=Location(start.replacing_file)))
 
-    if not start.checks_file_flags:
-        # The files may not show the full command, so the checks did not use their flags. kubelet
-        # may reject any of the edits, so warn about each one.
+    if not start.checks_file_flags or start.unread_file:
+        # The files may not show the full command, so the checks did not use all of their flags.
+        # kubelet may reject any of the edits, so warn about each one.
         problem = "memqos could not read this file, which can set kubelet's flags"
         return Report(
             findings=[*map(_edit_warning, start.edits), *findings],

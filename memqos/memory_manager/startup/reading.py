@@ -90,11 +90,11 @@ def has_numa_sizes(inputs: ValidationInput) -> bool:
 
 
 def without_incomplete_config(inputs: ValidationInput) -> ValidationInput:
-    """Treat a failing configuration as unknown if flags that a shell computes can correct it."""
+    """Treat a failing configuration as unknown if flags that memqos did not see can correct it."""
     if inputs.config is None:
         return inputs
     source = inputs.config.source
-    if source.next_start is None or not source.next_start.computes_flags:
+    if source.next_start is None or not source.next_start.may_lack_flags:
         return inputs
     # `flag_faults` cannot decide this, because it also lists flags that a later version removes.
     has_rejected_flag = bool(decode_errors(inputs.config, inputs.minor_version).findings)
@@ -103,10 +103,10 @@ def without_incomplete_config(inputs: ValidationInput) -> ValidationInput:
     result = evaluate(inputs)
     if not (result.memory_failures or result.other_failures):
         return inputs
-    gap = Note(
-        f"a shell computes flags in kubelet's unit, so memqos needs {WHOLE_COMMAND}",
-        MissingInput.KUBELET_CONFIG,
-    )
+    cause = "a shell computes flags in kubelet's unit"
+    if not source.next_start.computes_flags:
+        cause = f"{source.next_start.unread_file} can set kubelet's flags and cannot be read here"
+    gap = Note(f"{cause}, so memqos needs {WHOLE_COMMAND}", MissingInput.KUBELET_CONFIG)
     return with_coverage(evolve(inputs, config=None), config_gap=gap, own_config=None)
 
 

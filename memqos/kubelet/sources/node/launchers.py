@@ -47,6 +47,9 @@ class Service(NamedTuple):
         sees_files: Whether every file that the command depends on was read.
         unset_variables: The variables in its command that none of those files sets.
         unreadable_files: The files that exist but could not be read, relative to the node's root.
+        unseen_part: A unit file, drop-in or directory of drop-ins that systemd may see and memqos
+            cannot, or an empty string. `unit` can then lack any setting.
+        unseen_environment: Such an environment file, or an empty string.
         missing_file: A required environment file that was not found, or an empty string.
         replacing_file: The file that makes it lose kubeadm's ``--config``, or an empty string.
         masking_file: The file that masks it, or an empty string. `texts` has what that hides.
@@ -62,6 +65,8 @@ class Service(NamedTuple):
     sees_files: bool = False
     unset_variables: frozenset[str] = frozenset()
     unreadable_files: tuple[str, ...] = ()
+    unseen_part: str = ""
+    unseen_environment: str = ""
     missing_file: str = ""
     replacing_file: str = ""
     masking_file: str = ""
@@ -78,7 +83,7 @@ class Service(NamedTuple):
     @property
     def is_installed(self) -> bool:
         """Whether the node has the service, even if its files cannot be read."""
-        return self.unit is not None or self.error is not None
+        return self.unit is not None or self.error is not None or bool(self.unseen_part)
 
 
 def find_launcher(program: str, running: Flags, unit: Unit | None = None) -> str:

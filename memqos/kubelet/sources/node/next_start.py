@@ -55,7 +55,7 @@ def _predict_for_stopped_kubelet(service: Service) -> NextStart | None:
     if service.unit and service.unit.substitutes_command:
         return evolve(start, checks_file_flags=False, computes_flags=True)
     has_mistake = start.is_uncertain or start.text_faults
-    if not has_mistake:
+    if not has_mistake and not start.unread_file:
         return None
     # There are no running flags to fall back on, even if the files do not show the full command.
     return evolve(start, checks_file_flags=True)
@@ -70,7 +70,7 @@ def _predict_for_running_kubelet(installation: Installation) -> NextStart:
     if service.unit and service.unit.broken_line_end and not shows_every_flag:
         start = evolve(start, malformed_file=last_file_that_sets("ExecStart", service.texts))
     if running is None:  # This is a k3s whose process shows no flags to compare with.
-        return evolve(start, checks_file_flags=shows_every_flag)
+        return evolve(start, checks_file_flags=shows_every_flag or bool(start.unread_file))
     if _has_other_kubeconfig(command, running):
         return NextStart()  # The unit is left over from another installation.
 
@@ -92,10 +92,13 @@ def _find_unit_mistakes(service: Service) -> NextStart:
     exec_start_file = last_file_that_sets("ExecStart", service.texts)
     start = NextStart(
         missing_file=service.missing_file,
+        unread_file=service.unseen_part or service.unseen_environment,
         masking_file=service.masking_file,
         rival_file=service.rival_file,
         text_faults=service.text_faults,
     )
+    if service.unseen_part:  # It can set the command, or clear one.
+        return start
     if unit and unit.repeats_command:
         start = evolve(start, rejected_file=exec_start_file)
     if not unit or not unit.words:
