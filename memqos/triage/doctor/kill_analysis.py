@@ -15,7 +15,7 @@ from attrs import evolve
 from memqos.base.distributions import Distribution
 from memqos.kubelet.config import may_be_static
 from memqos.memory_qos.audit.headroom.node_memory import NodeMemory
-from memqos.memory_qos.audit.kill_checks import pods_killed_from_outside
+from memqos.memory_qos.audit.kill_checks import pods_killed_from_outside, reached_pods_limit
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups, node_of
 from memqos.placement.site import Site, site_of
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
@@ -163,6 +163,7 @@ def _known_node(
         container_names=names_in_logs.containers,
         running_pods=running_uids,
         killed_from_outside=pods_killed_from_outside(tree) if tree else (),
+        reached_pods_limit=reached_pods_limit(tree) if tree else None,
         capacity_bytes=memory.capacity_bytes,
         allocatable_bytes=memory.allocatable_bytes,
         above_request=memory.above_request,
