@@ -17,6 +17,7 @@ from memqos.triage.doctor.kill_times import ReadTime
 from memqos.triage.postmortem.coverage import covers, with_boot_time
 from memqos.triage.postmortem.exits import unchecked_exits, unread_kills_note
 from memqos.triage.postmortem.explanations import KillExplanation
+from memqos.triage.postmortem.parsing.log_period import UPTIME
 from memqos.triage.postmortem.parsing.parser import ParsedLog
 
 
@@ -43,7 +44,9 @@ class NodeLog(NamedTuple):
         # The status of a pod that was evicted for its storage never has a time.
         if not read_time.lacks_age_of(kill) or (event.eviction and not event.when):
             return None
-        if read_time.since_epoch is None or parse_log_time(event.when) is not None:
+        is_from_unknown_boot = read_time.since_boot is None and UPTIME.fullmatch(event.when)
+        is_after_snapshot = parse_log_time(event.when) is not None and not is_from_unknown_boot
+        if read_time.since_epoch is None or is_after_snapshot:
             return "take a new snapshot of the node, and save its kernel log at the same time"
         is_logged = not (event.termination or event.node_event_reason or event.source)
         if not is_logged and self._covers_recent_time(read_time):

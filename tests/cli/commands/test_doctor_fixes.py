@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 
+from memqos.adapters.fs.roots import open_host
+from memqos.adapters.node.capture_time import read_capture_time, read_uptime
 from memqos.triage.doctor.fixes import ROLLOUT_NEEDS_ROOM
 from tests.support.cases import CASES, case_directories, load_case
 from tests.support.program import memqos
@@ -26,6 +28,14 @@ DOCTOR_CASES = [
     for directory in case_directories()
     if any(step.run[0] == "doctor" for step in load_case(directory).steps)
 ]
+
+
+def read_boot_time(directory: Path) -> int:
+    host = open_host(directory / "node.tar.gz")
+    now, uptime = read_capture_time(host), read_uptime(host)
+    assert now
+    assert uptime
+    return int(now - uptime)
 
 
 def diagnose(directory: Path, *options: str | Path) -> list[Any]:
@@ -78,6 +88,7 @@ def test_only_a_recent_victim_of_the_full_node_gets_the_fix_for_the_tmpfs(
     start = "Out" if constraint == NODE_WIDE else "Memory cgroup out"
     log = tmp_path / "dmesg.txt"
     log.write_text(
+        f"btime {read_boot_time(HOST_TMPFS)}\n"
         f"[{when}] oom-kill:constraint={constraint},task_memcg={cgroup},task=dd,pid=7,uid=0\n"
         f"[{when}] {start} of memory: Killed process 7 (dd) total-vm:2000000kB, "
         f"anon-rss:{mebibytes * 1024}kB, file-rss:0kB, shmem-rss:0kB\n"

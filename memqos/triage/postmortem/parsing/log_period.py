@@ -7,7 +7,7 @@ before its first kernel message, so a report needs to know when that was.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from memqos.formats.long_logs import ORDER_SAMPLE_SIZE
 from memqos.formats.timestamps import parse_timestamp
@@ -80,6 +80,14 @@ def kernel_starts(lines: Sequence[LogLine]) -> dict[str, str]:
             if not line.has_prefix and (boot := _BOOT_TIME.fullmatch(line.text)):
                 dated[""] = f"{float(boot[1]) + float(start):.6f}"
     return starts | dated
+
+
+def boot_time_of(lines: Sequence[LogLine], starts: Mapping[str, str]) -> float | None:
+    """Return the epoch time from which a log counts its seconds, if `kernel_starts` dated it."""
+    first = next(filter(is_from_kernel, lines), None)
+    if first is None or not UPTIME.fullmatch(first.when) or starts[first.node] == first.when:
+        return None
+    return float(starts[first.node]) - float(first.when)
 
 
 def starts_at_boot(lines: Sequence[LogLine]) -> bool:
