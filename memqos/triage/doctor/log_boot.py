@@ -11,6 +11,10 @@ from collections.abc import Collection
 from memqos.cgroup.paths import find_pod, parent_of
 from memqos.cgroup.tree import CgroupTree
 from memqos.memory_qos.audit.kill_checks import count_own_kills
+from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
+from memqos.triage.doctor.kill_analysis import KillRecords
+from memqos.triage.doctor.kill_times import ReadTime
+from memqos.triage.postmortem.parsing.log_period import UPTIME
 from memqos.triage.postmortem.parsing.parser import ParsedLog
 
 
@@ -19,25 +23,46 @@ _CLOCK_TOLERANCE_SECONDS = 300
 
 
 def is_from_current_boot(
-    log: ParsedLog, boot_time: float | None, tree: CgroupTree | None, pod_uids: Collection[str]
+    records: KillRecords, read_time: ReadTime, tree: CgroupTree | None, names: CgroupNames | None
 ) -> bool:
     """Return whether the log's boot time, or one of its victims, ties it to the node.
 
     Args:
-        log: The log.
-        boot_time: When the node booted, in seconds since the epoch; None if unknown.
+        records: The log, and the node's directories of pod logs.
+        read_time: When the node was read.
         tree: The node's cgroups, whose counters start at 0 at each boot; None if not read.
-        pod_uids: The pods that are known to be on the node.
+        names: The names of those cgroups.
     """
+    log, (now, uptime) = records.log, read_time
+    if log is None or uptime is None:
+        return False
     victims = [event.cgroup or event.limited_cgroup or "" for event in log.events]
     counters = count_own_kills(tree) if tree else {}
     counted_at = [path for victim in victims if (path := _nearest_counter(victim, counters))]
     if any(map(find_pod, counted_at)):  # This holds even if the clock was wrong during the boot.
         return True
-    if log.boot_time is not None and boot_time is not None:
-        return abs(log.boot_time - boot_time) <= _CLOCK_TOLERANCE_SECONDS
-    pods = filter(None, map(find_pod, victims))
-    return bool(counted_at) or any(pod.uid in pod_uids for pod in pods)
+    if log.boot_time is not None and now is not None:
+        return abs(log.boot_time - (now - uptime)) <= _CLOCK_TOLERANCE_SECONDS
+
+    # A log is often saved after the snapshot, which cannot know a later victim. Such a kill never
+    # counts as old.
+    times = kill_uptimes(log)
+    if times and min(times) > uptime:
+        return not records.is_live
+    pods = {pod.uid for pod in map(find_pod, victims) if pod}
+    return bool(counted_at or pods & _pods_of_node(records, names))
+
+
+def kill_uptimes(log: ParsedLog) -> list[float]:
+    """Return the times of the kills that the log gives in seconds since boot."""
+    return [float(event.when) for event in log.events if UPTIME.fullmatch(event.when)]
+
+
+def _pods_of_node(records: KillRecords, names: CgroupNames | None) -> set[str]:
+    uids = set(name_cgroups((), logs=records.log_names).pods)
+    if names:
+        uids.update(item.uid for item in names.identities.values() if item.uid)
+    return uids
 
 
 def _nearest_counter(path: str, counters: Collection[str]) -> str:

@@ -74,6 +74,14 @@ def test_uptime_dates_only_a_log_of_the_current_boot(
 
     (kill,) = (item for item in report["findings"] if "ageSeconds" in item["evidence"])
     assert kill["evidence"]["ageSeconds"] == (age if is_dated else None)
+    assert (report["status"] == "UNKNOWN") is not is_dated
+
+
+def test_kill_of_a_new_pod_shortly_after_the_snapshot_fails(tmp_path: Path) -> None:
+    root, log = write_node(tmp_path / "node", KILLED_AT - 60), tmp_path / "dmesg.txt"
+    log.write_text(log_text(cgroup_report(OTHER_POD), f"[ {KILLED_AT}.000000] "))
+
+    assert diagnose(root, "--kernel-log", log)["status"] == "FAIL"
 
 
 def test_step_for_the_log_of_another_machine_settles_the_result(tmp_path: Path) -> None:
