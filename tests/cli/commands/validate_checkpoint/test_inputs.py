@@ -35,7 +35,7 @@ def test_percentage_threshold_is_replaced_by_an_absolute_value() -> None:
     assert "5% depends on MemTotal" in message
     assert "match the current reservedMemory" in message
     # 6296096408 of reservedMemory less 2829Mi of kubeReserved
-    assert 'evictionHard: {"memory.available": "3329674904"' in message
+    assert '"evictionHard": {"memory.available": "3329674904"' in message
 
 
 @pytest.mark.parametrize(
