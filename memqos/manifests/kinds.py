@@ -122,8 +122,12 @@ def nearest_kind(kind: str, group: str | None) -> str | None:
     return known[similar] if similar else None
 
 
-def resembles_manifest(content: bytes) -> bool:
+def resembles_manifest(content: bytes, name: str) -> bool:
     """Return whether an unparsable file looks like a Kubernetes manifest."""
+    if name.endswith(".json"):
+        # Many tools allow comments in JSON, and Azure's templates have these keys too. So it needs
+        # a version of Kubernetes' own form, as in "apiVersion": "apps/v1".
+        return re.search(rb"""apiVersion["']? *: *["']?(?:[\w.-]+/)?v\d""", content) is not None
     # It has a line such as "kind: Pod" that is not commented out.
     return (
         re.search(rb"""(?m)^(?![ \t]*#).*?\b(?:apiVersion|kind|containers)["']?[ \t]*:""", content)

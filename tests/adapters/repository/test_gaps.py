@@ -36,6 +36,13 @@ def chart(template, values=""):
         ("a/compose.yaml.j2", SIZES, None),
         ("a/values.yaml", f"{SIZES}\n a: b", "unparsed-file"),
         ("a/values.yaml", f"a: [\n# {SIZES}", None),
+        ("a/values.json", '{// Sizes\n"limits": {"memory": "1Gi"}}', "unparsed-file"),
+        ("a/devcontainer.json", '{// Host\n"hostRequirements": {"memory": "8gb"}}', None),
+        (
+            "a/azure.json",
+            '{// Disk\n"a": [{"apiVersion": "2021-01-01", "kind": "Storage"}]}',
+            None,
+        ),
         (".idea/snippet.yaml", f"{WORKER}kind: Deployment", "unusable-file"),
         (".github/form.yaml", "kind: bug\n a: b: c", None),
         ("team/.memqos.yaml", "capacity: 1Gi", "unused-settings"),
