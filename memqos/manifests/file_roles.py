@@ -23,6 +23,8 @@ _TEMPLATE_NAME = re.compile(
     r"|ya?ml|ya?ml\.in|json\.in)$",
     re.IGNORECASE,
 )
+# The name of a template for documentation, such as the "README.md.gotmpl" of helm-docs.
+_DOCUMENT_NAME = re.compile(r"\.(?:md|adoc|rst|html)\.[^./]+$", re.IGNORECASE)
 # A line with the key of a pod's containers, or of a kind, that is not commented out.
 _CONTAINERS_LINE = re.compile(r"""(?m)^[ \t-]*["']?containers["']? *:""")
 _KIND_LINE = re.compile(r"""(?m)^[ \t-]*["']?kind["']? *:""")
@@ -84,7 +86,10 @@ def error_may_hide_pods(error: MemqosError, *, in_chart: bool) -> bool:
 def has_template_name(path: str) -> bool:
     """Return whether a file that a search does not read is named like a manifest's template."""
     # In a Compose file, 512m means 512Mi, and there are no pods.
-    return bool(_TEMPLATE_NAME.search(path)) and "compose" not in posixpath.basename(path).lower()
+    is_for_compose = "compose" in posixpath.basename(path).lower()
+    return bool(_TEMPLATE_NAME.search(path)) and not (
+        is_for_compose or _DOCUMENT_NAME.search(path)
+    )
 
 
 def template_affects_memory(text: str) -> bool:

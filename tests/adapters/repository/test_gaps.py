@@ -34,6 +34,7 @@ def chart(template, values=""):
         ("a/POD.YAML", WORKER, "other-extension"),
         ("a/pod.yaml.bak", WORKER, None),
         ("a/compose.yaml.j2", SIZES, None),
+        ("a/README.md.gotmpl", SIZES, None),
         ("a/values.yaml", f"{SIZES}\n a: b", "unparsed-file"),
         ("a/values.yaml", f"a: [\n# {SIZES}", None),
         ("a/values.json", '{// Sizes\n"limits": {"memory": "1Gi"}}', "unparsed-file"),
