@@ -28,6 +28,9 @@ _DOCUMENT_NAME = re.compile(r"\.(?:md|adoc|rst|html)\.[^./]+$", re.IGNORECASE)
 # A line with the key of a pod's containers, or of a kind, that is not commented out.
 _CONTAINERS_LINE = re.compile(r"""(?m)^[ \t-]*["']?containers["']? *:""")
 _KIND_LINE = re.compile(r"""(?m)^[ \t-]*["']?kind["']? *:""")
+_KUBELET_KIND = re.compile(r"""(?m)^[^#\n]{0,8}kind["']? *: *["']?KubeletConfiguration\b""")
+# A line such as "memoryThrottlingFactor: 0.9" or "  memory: 1Gi" that is not commented out.
+_MEMORY_LINE = re.compile(r"(?m)^[^#\n]*?[mM]emory")
 
 
 class FileRole(Enum):
@@ -93,9 +96,14 @@ def has_template_name(path: str) -> bool:
 
 
 def template_affects_memory(text: str) -> bool:
-    """Return whether a template defines a pod, or states a memory request or limit."""
+    """Return whether a template has a pod, a memory request or limit, or kubelet's settings."""
     has_pod = _CONTAINERS_LINE.search(text) and _KIND_LINE.search(text)
-    return bool(has_pod) or seems_to_have_block(text)
+    return bool(has_pod) or seems_to_have_block(text) or has_kubelet_memory_settings(text)
+
+
+def has_kubelet_memory_settings(text: str) -> bool:
+    """Return whether text is a KubeletConfiguration that mentions memory."""
+    return bool(_KUBELET_KIND.search(text) and _MEMORY_LINE.search(text))
 
 
 def is_kustomization_file(path: str) -> bool:

@@ -56,7 +56,7 @@ def unusable_hidden_file(file: str, error: MemqosError) -> Finding:
 
 
 def other_extension(file: str) -> Finding:
-    """Return the gap for a file such as ``pod.yaml.j2``, which has pods or sizes."""
+    """Return the gap for a file such as ``pod.yaml.j2``, which has pods, sizes or settings."""
     return _file_gap(
         file,
         "other-extension",

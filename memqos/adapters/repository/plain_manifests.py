@@ -15,6 +15,7 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.manifests import cannot_render_pods, found_entries, named_entries
 from memqos.adapters.repository.boundary import require_inside
 from memqos.adapters.repository.discovery import Inventory
+from memqos.adapters.repository.unread_files import kubelet_drop_ins
 from memqos.errors import InputError, MemqosError
 from memqos.formats.fields import lookup
 from memqos.manifests.file_roles import FileRole
@@ -55,6 +56,10 @@ class PlainReader:
                 continue  # The same file is already reported under another name.
             elif not inventory.is_output(name):  # A file that this command will write is no input.
                 yield from named_entries(name, self._options, allow_empty=allow_empty)
+
+        for file in list(kubelet_drop_ins(inventory)):
+            inventory.files[file] = inventory.other_files.pop(file)
+            self._record.omissions.files.remove(file)
 
         # A file can also be found through links. Now that all of them are known, choose the one
         # name under which it is reported.

@@ -16,7 +16,14 @@ from memqos.adapters.repository.discovery import Inventory
 from memqos.adapters.repository.helm import CHART_FILE
 from memqos.adapters.repository.settings import SETTINGS_FILE
 from memqos.errors import MemqosError
-from memqos.manifests.file_roles import has_template_name, parents_of, template_affects_memory
+from memqos.formats.text_encoding import decode_text
+from memqos.kubelet.sources.settings.overrides import DROP_IN_SUFFIX
+from memqos.manifests.file_roles import (
+    has_kubelet_memory_settings,
+    has_template_name,
+    parents_of,
+    template_affects_memory,
+)
 from memqos.manifests.gaps import other_extension, packaged_chart, unused_settings
 from memqos.reporting.findings import Finding
 
@@ -33,9 +40,16 @@ def unread_files(inventory: Inventory) -> Iterator[Finding]:
             if _is_separate_chart(file, root) and not inventory.is_ignored_by_git(file, root):
                 yield packaged_chart(file)
         elif has_template_name(file):
-            text = _read_start(file, root).decode("utf-8", "replace")
+            text = _read_text(file, root)
             if template_affects_memory(text) and not _is_part_of_target(file, inventory):
                 yield other_extension(file)
+
+
+def kubelet_drop_ins(inventory: Inventory) -> Iterator[str]:
+    """Yield the ``*.conf`` files with kubelet's memory settings. Most others are not even YAML."""
+    for file, root in inventory.other_files.items():
+        if file.endswith(DROP_IN_SUFFIX) and has_kubelet_memory_settings(_read_text(file, root)):
+            yield file
 
 
 def unread_settings(inventory: Inventory, named_paths: Iterable[str]) -> Iterator[Finding]:
@@ -74,6 +88,10 @@ def _is_separate_chart(archive: str, root: str) -> bool:
         )
         return f"/{CHART_FILE}\0".encode() in content  # the end of a name in a tar header
     return False
+
+
+def _read_text(file: str, root: str) -> str:
+    return decode_text(_read_start(file, root))
 
 
 def _read_start(file: str, root: str) -> bytes:

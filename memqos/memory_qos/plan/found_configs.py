@@ -12,10 +12,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from memqos.base.wording import sentence
 from memqos.errors import InputError
 from memqos.formats.documents import wrap_mapping
-from memqos.kubelet.config import FIELDS
+from memqos.kubelet.config import FIELDS, with_source
 from memqos.kubelet.sources.files.loader import as_config
 from memqos.kubelet.sources.files.objects import extract_settings
 from memqos.kubelet.sources.settings.fragment import KUBEADM_KINDS
+from memqos.kubelet.sources.settings.overrides import is_drop_in
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.unknown_input import KubeletObject
@@ -61,6 +62,8 @@ def _check(
         if extract_settings([wrap_mapping(body, location.file)]) is None:
             return  # For example, an OpenShift KubeletConfig has only a log level.
         config = as_config(body)
+        if is_drop_in(location.file, ()):  # Another file can supply what it lacks.
+            config = with_source(config, is_partial=True)
         plan = draft_plan(config, NodeFacts(), (), kubelet_version=minor_version)
     except InputError as error:
         yield _inconclusive(location, error.message)

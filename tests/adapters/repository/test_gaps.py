@@ -15,6 +15,7 @@ pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers
 
 SIZES = "resources: {requests: {memory: 4Gi}}"
 WORKER = deployment("512m", "worker")
+KUBELET = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
 
 
 def chart(template, values=""):
@@ -34,6 +35,10 @@ def chart(template, values=""):
         ("a/POD.YAML", WORKER, "other-extension"),
         ("a/pod.yaml.bak", WORKER, None),
         ("a/compose.yaml.j2", SIZES, None),
+        ("a/config.yaml.j2", KUBELET + "memoryThrottlingFactor: {{ a }}", "other-extension"),
+        ("a/config.yaml.j2", KUBELET + "maxPods: {{ a }}  # Each needs memory.", None),
+        ("a/20-qos.conf", KUBELET + "memoryThrottlingFactor: 0.9", "unused-kubelet-config"),
+        ("a/nginx.conf", "limits: memory: 1", None),
         ("a/README.md.gotmpl", SIZES, None),
         ("a/values.yaml", f"{SIZES}\n a: b", "unparsed-file"),
         ("a/values.yaml", f"a: [\n# {SIZES}", None),
@@ -64,6 +69,28 @@ def test_settings_of_another_folder_are_open_unless_the_run_is_isolated(path):
 
     assert memqos("plan-cgroups", path).code == 3
     assert memqos("plan-cgroups", path, "--isolated").code == 0
+
+
+@pytest.mark.parametrize(
+    ("setting", "code"),
+    [
+        ("memoryThrottlingFactor: 0.9", 0),
+        ("memoryThrottlingFactor: 1.8", 1),
+        ("memoryManagerPolicy: Static", 3),  # Another file can have its reservedMemory.
+    ],
+)
+def test_drop_in_of_another_pool_is_checked_as_a_part_of_a_configuration(setting, code):
+    write_files({"web.yaml": deployment(), "a.yaml": KUBELET, "b.d/1.conf": KUBELET + setting})
+
+    assert plan("--kubelet-config", "a.yaml").code == code
+
+
+def test_drop_in_is_no_gap_once_its_directory_is_passed():
+    reserved = "reservedMemory: [{numaNode: 0, limits: {memory: 100Mi}}]"
+    drop_in = KUBELET + "memoryManagerPolicy: Static"
+    write_files({"web.yaml": deployment(), "a.yaml": KUBELET + reserved, "a.d/1.conf": drop_in})
+
+    assert plan("--kubelet-config", "a.yaml", "--kubelet-config", "a.d").code == 0
 
 
 def test_gitignore_hides_only_what_is_not_committed():
