@@ -2,10 +2,10 @@
 
 Helm ignores a value that no template reads, so a valid ``resources`` block under a wrong key
 leaves the pod at the chart's defaults. A *block* is a mapping with ``requests.memory`` or
-``limits.memory``. It is a *suspect* if the chart does not expect it there, and nothing above it is
-turned off. Only suspects cost another rendering, in which each of their sizes is a *marker*: a
-number that nothing else has. A block that may have slipped into a section that is off is tried
-with that section turned on.
+``limits.memory``, or a ``resources.memory`` that has no such side. It is a *suspect* if the chart
+does not expect it there, and nothing above it is turned off. Only suspects cost another rendering,
+in which each of their sizes is a *marker*: a number that nothing else has. A block that may have
+slipped into a section that is off is tried with that section turned on.
 """
 
 from __future__ import annotations
@@ -52,15 +52,29 @@ class UnreadBlock(NamedTuple):
 def memory_blocks(values: Mapping[str, Any]) -> Iterator[Path]:
     """Yield the path of each block."""
     for path, value in walk(values):
-        if isinstance(value, dict) and any(_sizes(value)):
+        if not isinstance(value, dict):
+            continue
+        if any(_sizes(value)):
             yield path
+        elif path[-1:] == ("resources",) and _has_only_loose_size(value):
+            yield (*path, "memory")
+
+
+def _has_only_loose_size(resources: Mapping[str, Any]) -> bool:
+    """Return whether ``memory`` has no side. Beside one, it is reported as a misplaced key."""
+    return _is_size(resources.get("memory")) and resources.keys().isdisjoint(SIDES)
+
+
+def _is_size(value: object) -> bool:
+    """Return whether a value is a size. A placeholder or a template is not one."""
+    return isinstance(value, (str, int, float)) and bool(re.fullmatch(_SIZE, str(value)))
 
 
 def _sizes(block: object) -> Iterator[Path]:
-    """Yield the path in a block of each size. A placeholder or a template is not one."""
-    for side in SIDES:
-        if re.fullmatch(_SIZE, str(value_at(block, (side, "memory")))):
-            yield side, "memory"
+    """Yield the path in a block of each size. It is empty if the block is a size itself."""
+    for path in (*((side, "memory") for side in SIDES), ()):
+        if _is_size(value_at(block, path)):
+            yield path
 
 
 def unread_blocks(
@@ -142,8 +156,8 @@ def _declared_key(block: Path, values: Mapping[str, Any]) -> Path:
     """Return ``db.resources`` for that block, but ``db.limits`` for the block ``db``."""
     if is_for_resources(block):
         return block
-    side, _ = next(_sizes(value_at(values, block)))
-    return (*block, side)
+    size = next(_sizes(value_at(values, block)))
+    return (*block, *size[:1])
 
 
 def _without_effect(

@@ -65,7 +65,9 @@ def _finding(
     field = spell(block.path)
     path = f".Values.{field}".removesuffix(".")
     explanation = UNREAD_VALUE.fix
-    if block.read_paths:
+    if block.path[-2:] == ("resources", "memory"):
+        explanation = "Move memory under requests or limits."
+    elif block.read_paths:
         read_paths = join_words([f".Values.{item}" for item in block.read_paths])
         explanation += f" It reads {read_paths}."
     return Finding(

@@ -73,6 +73,20 @@ def test_cautions_follow_the_sizes_that_the_pod_would_get(sides, cautions):
     assert unread(result)["resources"]["advice"]["sideEffects"] == cautions
 
 
+@pytest.mark.parametrize(
+    ("size", "fields"), [("limits.memory", ["extra.resources.memory"]), ("memory", [])]
+)
+def test_memory_without_a_side_is_open_unless_the_chart_reads_it(size, fields):
+    files = config(
+        f"data:\n  a: {{{{ with .Values.extra.resources }}}}x{{{{ .{size} }}}}{{{{ end }}}}"
+    )
+    files["values.yaml"] = SHOP["values.yaml"] + "extra: {resources: {limits: {memory: 1Gi}}}"
+
+    result = check({"extra": {"resources": {"memory": "4Gi"}}}, files)
+
+    assert (result.code, list(unread(result))) == (3 if fields else 0, fields)
+
+
 def test_misspelled_block_is_open_although_a_template_has_its_name_for_other_data():
     rules = "{{ range $rule := .Values.rules }}{{ $rule.resource }}{{ end }}"
     files = OPAQUE | {"templates/_b.tpl": '{{ define "b" }}' + rules + "{{ end }}"}
