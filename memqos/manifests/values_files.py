@@ -80,6 +80,14 @@ class ChartKeys:
         parents = (".".join(["Values", *keys[:end]]) for end in range(1, len(keys)))
         return self._used.reaches(keys[-1]) and any(map(self._used.includes, parents))
 
+    def removes_or_misplaces_size(self, values: Mapping[str, object]) -> bool:
+        """Return whether values set a default size to null, or have ``resources.memory``."""
+        for keys, value in _leaves(values):
+            is_removal = value is None and "resources" in keys and lookup(self._defaults, *keys)
+            if is_removal or keys[-2:] == ("resources", "memory"):
+                return True
+        return False
+
     def may_change_pods(self, values: Mapping[str, object]) -> bool:
         """Return whether values without sizes are worth rendering, unlike a new image tag."""
         for keys, value in _leaves(values):

@@ -68,8 +68,12 @@ class UnappliedValues:
             if blocks_by_file[file]:
                 if chart := self._chart_for_blocks(file, blocks_by_file[file]):
                     yield unapplied_values(file, chart.directory)
-            elif chart := self._chart_to_try(file):
-                trials.append(evolve(chart, values=(*chart.values, file)))
+            elif chart := self._chart_for_keys(file):
+                keys, values = self._keys_of(chart), chart.read_values(file)
+                if keys.removes_or_misplaces_size(values):
+                    yield unapplied_values(file, chart.directory)
+                elif keys.may_change_pods(values):
+                    trials.append(evolve(chart, values=(*chart.values, file)))
         with render_all(trials, settings) as outputs:
             for trial, get_output in outputs:
                 if self._has_new_sizes(trial, get_output):
@@ -104,20 +108,16 @@ class UnappliedValues:
         ]
         return self._best_match(file, readers)
 
-    def _chart_to_try(self, file: str) -> Chart | None:
-        """Return the chart whose pods a file without sizes may change."""
+    def _chart_for_keys(self, file: str) -> Chart | None:
+        """Return the chart that a file without blocks is beside, or that knows all of its keys."""
         chart = self._chart_beside(file)
-        if chart is None and not _VALUES_PATH.search(file):
-            return None
+        if chart or not _VALUES_PATH.search(file):
+            return chart
         values = self._charts[0].read_values(file)
-        if chart is None:
-            matches = [
-                item
-                for item in self._candidates(file)
-                if all(map(self._keys_of(item).knows, values))
-            ]
-            chart = self._best_match(file, matches)
-        return chart if chart and self._keys_of(chart).may_change_pods(values) else None
+        matches = [
+            item for item in self._candidates(file) if all(map(self._keys_of(item).knows, values))
+        ]
+        return self._best_match(file, matches)
 
     def _chart_beside(self, file: str) -> Chart | None:
         return next((chart for chart in self._charts if chart.may_take_values_from(file)), None)

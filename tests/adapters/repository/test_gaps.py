@@ -134,6 +134,24 @@ def test_values_without_sizes_are_open_if_they_add_a_size(file, values, is_open)
     assert list(gaps(plan())) == [file] * is_open
 
 
+@pytest.mark.parametrize(
+    ("values", "is_open"),
+    [
+        ("resources: {limits: null}", True),
+        ("resources:", True),
+        ("resources: {memory: 4Gi}", True),
+        ("resources: {requests: null}", False),
+        ("resources: {}", False),
+    ],
+)
+def test_values_are_open_if_they_remove_or_misplace_a_size(values, is_open):
+    template = deployment(None, "worker").replace("{}", "{{ toJson .Values.resources }}")
+    files = chart(template, "resources: {limits: {memory: 1Gi}}")
+    write_files({**files, "shop/prod.yaml": values})
+
+    assert list(gaps(plan())) == ["shop/prod.yaml"] * is_open
+
+
 def test_values_for_a_block_that_the_chart_reads_in_a_loop_are_open():
     template = "{{ range .Values.services }}{{ toYaml .resources }}{{ end }}"
     write_files({**chart(template), "a.yaml": f"services: {{api: {{{SIZES}}}}}", "b.yaml": SIZES})
