@@ -141,11 +141,11 @@ def unapplied_patch(source: DeployedSource) -> Finding:
         explanation = "Set the requests and limits in the release's values instead."
     else:
         explanation = "Move the patch or component to a kustomization.yaml, and deploy its folder."
+    place = "the root of the repository" if source.path == "." else source.path or "its chart"
     return Finding(
         rule=NOT_CHECKED,
-        message=f"This {source.deployer} patches requests or limits in "
-        f"{source.path or 'its chart'}. memqos does not apply its patches and components, so it "
-        "has not checked the resulting pods.",
+        message=f"This {source.deployer} patches requests or limits in {place}. memqos does not "
+        "apply its patches and components, so it has not checked the resulting pods.",
         summary="a patch of Flux or Argo CD was not applied",
         predicate="has a patch that memqos does not apply",
         advice=fix(explanation),

@@ -23,24 +23,40 @@ from memqos.formats.fields import lookup
 from memqos.manifests.definitions import without_distant_policies
 from memqos.manifests.file_roles import parents_of
 from memqos.manifests.gaps import unapplied_patch
-from memqos.manifests.gitops import DeployedSource, DeployerPatch, read_patch, unknown_patch
+from memqos.manifests.gitops import (
+    DeployedSource,
+    DeployerPatch,
+    has_parameters,
+    is_override_file,
+    matching_folders,
+    overriding_source,
+    own_repositories,
+    read_patch,
+    unknown_patch,
+)
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.releases.values import parse_values
+
+
+_Sources = tuple[DeployedSource, ...]
 
 
 def with_deployers(
     targets: Mapping[str, ManifestSet], inventory: Inventory, plain_name: str
 ) -> dict[str, ManifestSet]:
     """Locate the sources of each target's deployers, and report the patches that set a size."""
-    if not any(target.deployed_sources for target in targets.values()):
+    declared = {name: target.deployed_sources for name, target in targets.items()}
+    declared[plain_name] += tuple(_overriding_sources(inventory))
+    if not any(declared.values()):
         return dict(targets)
-    folders = _Folders(inventory)
+    located = _located(declared, _Folders(inventory))
     names = {item.pod.name for target in targets.values() for item in target.definitions.values()}
     releases = {
         Subject.parse(name).object_path for name, target in targets.items() if target.release
     }
     results = {}
     for name, target in targets.items():
-        sources = tuple(map(folders.locate, target.deployed_sources))
+        sources = located[name]
         gaps = (
             unapplied_patch(item)
             for item in sources
@@ -59,6 +75,31 @@ def with_deployers(
     return results
 
 
+def _overriding_sources(inventory: Inventory) -> Iterator[DeployedSource]:
+    """Yield the override files that patch a kustomization. Its Application can be elsewhere."""
+    for file in filter(is_override_file, inventory.files):
+        root, folder = inventory.files[file], os.path.realpath(os.path.dirname(file))
+        if folder in inventory.kustomizations and is_file_inside(file, root):
+            with suppress(MemqosError):  # With an invalid file, Argo CD deploys nothing.
+                content = parse_values(read_file(file), file)
+                source = overriding_source(content, file, os.path.relpath(folder, root))
+                if source.patches or source.components:
+                    yield source
+
+
+def _located(declared: Mapping[str, _Sources], folders: _Folders) -> dict[str, _Sources]:
+    """Locate the sources of each target. One source can show whose root another deploys."""
+    located = {name: tuple(map(folders.locate, sources)) for name, sources in declared.items()}
+    own = own_repositories(item for sources in located.values() for item in sources)
+    return {
+        name: tuple(
+            evolve(item, is_local=True) if item.folder and item.repository in own else item
+            for item in sources
+        )
+        for name, sources in located.items()
+    }
+
+
 class _Folders:
     """The real paths of the folders in which a search has found files."""
 
@@ -74,28 +115,37 @@ class _Folders:
 
     def locate(self, source: DeployedSource) -> DeployedSource:
         """Return a source with its folder, and with the patches of its components."""
-        folder = self._folder_of(source)
+        folders = self._folders_of(source)
         patches, directories = list(source.patches), []
         for path in source.components:
-            directory = os.path.normpath(os.path.join(folder, path)) if folder else ""
-            if component := self._components.get(directory):
+            found = {
+                directory
+                for folder in folders
+                for directory in matching_folders(folder, path, self._components)
+            }
+            for directory in sorted(found):
                 directories.append(directory)
-                patches += _patches_of(component)
-            else:
+                patches += _patches_of(self._components[directory])
+            if not found or has_parameters(path):
                 patches.append(unknown_patch())
-        return evolve(source, folder=folder, patches=tuple(patches), components=tuple(directories))
+        return evolve(
+            source,
+            folder=folders[0] if folders and not has_parameters(source.path or "") else None,
+            is_local=source.is_local or (bool(folders) and source.path != "."),
+            patches=tuple(patches),
+            components=tuple(directories),
+        )
 
-    def _folder_of(self, source: DeployedSource) -> str | None:
+    def _folders_of(self, source: DeployedSource) -> list[str]:
         """Resolve a path from the root, or else from a subfolder that is a repository's copy."""
         root = _innermost(self._roots, source.location.file)
         if root is None or source.path is None:
-            return None
+            return []
         parents = parents_of(os.path.realpath(source.location.file))
         for start in sorted(item for item in parents if is_inside(item, root)):
-            folder = os.path.normpath(os.path.join(start, source.path))
-            if folder in self._all:
-                return folder
-        return None
+            if folders := matching_folders(start, source.path, self._all):
+                return folders
+        return []
 
 
 def _patches_of(component: Kustomization) -> Iterator[DeployerPatch]:

@@ -35,9 +35,14 @@ def argo(**source):
     return deployer("argoproj.io/v1alpha1", "Application", {"sources": [source]})
 
 
-def argo_set(**source):
-    template = {"spec": {"source": source}}
-    return deployer("argoproj.io/v1alpha1", "ApplicationSet", {"template": template})
+def argo_set(generator_source=None, **source):
+    generator = {"list": {"template": {"spec": {"source": generator_source}}}}
+    spec = {"generators": [generator], "template": {"spec": {"source": source}}}
+    return deployer("argoproj.io/v1alpha1", "ApplicationSet", spec)
+
+
+def git(name):
+    return {"kind": "GitRepository", "name": name}
 
 
 def release(values):
@@ -48,6 +53,18 @@ def release(values):
 
 def component(patch):
     return json.dumps({"kind": "Component", "patches": [patch]})
+
+
+def write_repository(files):
+    write_files(
+        {
+            "web/kustomization.yaml": "resources: [web.yaml]",
+            "web/web.yaml": deployment("1Gi"),
+            "removal/kustomization.yaml": component(REMOVAL),
+            "label/kustomization.yaml": component(LABEL),
+            **files,
+        }
+    )
 
 
 def protect():
@@ -65,20 +82,82 @@ def protect():
         (argo(path="web", kustomize={"patches": [REMOVAL]}), 3, 3),
         (argo(path="web", kustomize={"components": ["../removal"]}), 3, 3),
         (argo_set(path="web", kustomize={"patches": [REMOVAL]}), 3, 3),
+        (argo_set(path="w{{app}}", kustomize={"patches": [REMOVAL]}), 3, 3),
+        (argo_set(path="{{.path.path}}", kustomize={"patches": [REMOVAL]}), 3, 3),
+        (argo_set(path="{{if .a}}web{{else}}db{{end}}", kustomize={"patches": [REMOVAL]}), 3, 3),
+        (argo_set(path="{{path}}", kustomize={"components": ["../removal"]}), 3, 3),
+        (argo_set(path="{{path}}", kustomize={"components": ["../label"]}), 0, 0),
+        (argo_set(path="web", kustomize={"components": ["../{{extra}}"]}), 3, 3),
+        (argo_set(path="elsewhere/{{app}}", kustomize={"patches": [REMOVAL]}), 0, 3),
+        (argo_set({"path": "", "kustomize": {"patches": [REMOVAL]}}, path="web"), 3, 3),
+        (argo_set({"path": "web"}, kustomize={"patches": [REMOVAL]}), 3, 3),
+        (flux(path="./${APP}", patches=[REMOVAL]), 3, 3),
+        (flux(path="./", sourceRef=git("flux-system"), patches=[REMOVAL]), 3, 3),
+        (flux(sourceRef=git("flux-system"), components=["removal"]), 3, 3),
+        (flux(path="./", sourceRef=git("flux-system"), patches=[LABEL]), 0, 0),
+        (flux(path="elsewhere", sourceRef=git("flux-system"), patches=[REMOVAL]), 0, 3),
+        (flux(path="./", sourceRef=git("addon"), patches=[REMOVAL]), 0, 3),
     ],
 )
 def test_patch_that_can_remove_a_limit_leaves_the_result_open(text, plan_code, protect_code):
-    write_files(
+    write_repository({"sync.yaml": text})
+
+    assert (plan(".").code, protect().code) == (plan_code, protect_code)
+
+
+@pytest.mark.parametrize(
+    ("other", "code"),
+    [
+        (flux(path="web", sourceRef=git("fleet")), 3),
+        (flux(path="web", sourceRef=git("other")), 0),
+        (flux(path="elsewhere", sourceRef=git("fleet")), 0),
+        (flux(path="${APP}", sourceRef=git("fleet")), 0),
+        (argo(path="web", repoURL="https://git.example/fleet.git"), 3),
+        (argo(path="web", repoURL="https://git.example/other.git"), 0),
+    ],
+)
+def test_root_is_local_if_its_source_also_supplies_a_local_folder(other, code):
+    write_repository(
         {
-            "sync.yaml": text,
-            "web/kustomization.yaml": "resources: [web.yaml]",
-            "web/web.yaml": deployment("1Gi"),
-            "removal/kustomization.yaml": component(REMOVAL),
-            "label/kustomization.yaml": component(LABEL),
+            "flux.yaml": flux(path="./", sourceRef=git("fleet"), patches=[REMOVAL]),
+            "argo.yaml": argo(
+                path=".", repoURL="https://git.example/fleet", kustomize={"patches": [REMOVAL]}
+            ),
+            "other/sync.yaml": other,
         }
     )
 
-    assert (plan(".").code, protect().code) == (plan_code, protect_code)
+    assert plan(".").code == code
+
+
+@pytest.mark.parametrize(
+    ("file", "kustomize", "code"),
+    [
+        ("web/.argocd-source.yaml", {"patches": [REMOVAL]}, 3),
+        ("web/.argocd-source-a.yaml", {"patches": [REMOVAL]}, 3),
+        ("web/.argocd-source.yaml", {"components": ["../removal"]}, 3),
+        ("web/.argocd-source.yaml", {"components": ["../label"], "patches": [LABEL]}, 0),
+        ("web/.argocd-source-a.yaml", {"images": ["web:2"]}, 0),
+        ("web/.argocd-source.yml", {"patches": [REMOVAL]}, 0),
+        ("docs/.argocd-source.yaml", {"patches": [REMOVAL]}, 0),
+    ],
+)
+def test_override_file_counts_like_its_application(file, kustomize, code):
+    write_repository({file: json.dumps({"kustomize": kustomize})})
+
+    result = plan(".")
+
+    assert (result.code, protect().code) == (code, code)
+    files = [item["location"]["file"] for item in result.json["findings"]]
+    assert files == ([file] if code else [])
+
+
+def test_override_file_counts_at_the_root_of_the_scan():
+    write_repository(
+        {"web/.argocd-source.yaml": json.dumps({"kustomize": {"patches": [REMOVAL]}})}
+    )
+
+    assert plan("web").code == 3
 
 
 @pytest.mark.parametrize(
