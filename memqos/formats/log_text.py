@@ -9,8 +9,8 @@ from memqos.formats.k0s_logs import unwrap_k0s
 from memqos.formats.terminal import strip_colors
 
 
-# Tickets and emails keep the columns of a table with these.
-_NO_BREAK_SPACES = "\N{NO-BREAK SPACE}\N{FIGURE SPACE}\N{NARROW NO-BREAK SPACE}"
+# Unicode's other space separators. Tickets and emails keep the columns of a table with these.
+_OTHER_SPACES = "\xa0\u1680\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
 # A line break in UTF-16. A pod cannot imitate it, because its further lines are indented. The
 # zeros that a crash leaves in a file do not match either.
 _UTF16_LINE_BREAK = re.compile(r"[^\0]\0\n\0")
@@ -32,7 +32,7 @@ def as_plain_text(piece: str) -> str:
         )
     if "\r" in piece:
         piece = piece.replace("\r\n", "\n")
-    for space in _NO_BREAK_SPACES:
+    for space in _OTHER_SPACES:
         if space in piece:
             piece = piece.replace(space, " ")
     if _SERVER_SENT_EVENT.match(piece):

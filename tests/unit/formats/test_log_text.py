@@ -2,6 +2,7 @@
 
 import re
 from pathlib import Path
+from unicodedata import category, name
 
 import pytest
 
@@ -14,9 +15,10 @@ from tests.benchmarks._large_inputs import as_json
 DMESG = (Path(__file__).parents[3] / "examples/dmesg.txt").read_text()
 UPTIME = re.compile(r"^\[ *[0-9.]+\] ", re.MULTILINE)
 RECORDS = list(as_json([UPTIME.sub("Mar 11 08:00:00 w7 kernel: ", DMESG)]))
+SPACES = [chr(code) for code in range(0x80, 0x10000) if category(chr(code)) == "Zs"]
 FORMS = {
     "cr": DMESG.replace("\n", "\r"),
-    "no-break-spaces": DMESG.replace(" ", "\xa0"),
+    **{name(space): DMESG.replace(" ", space) for space in SPACES},
     "tabs": re.sub(r"(?<=\S)  +", "\t", DMESG),
     "zeros-after-a-crash": DMESG + "\0" * 100 + "\n\0\0",
     "dmesg-delta": UPTIME.sub("[<    0.000004>] ", DMESG),
