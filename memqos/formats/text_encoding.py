@@ -5,10 +5,15 @@ Only a byte order mark selects another encoding than UTF-8, so nothing is guesse
 
 from __future__ import annotations
 
+import re
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 
 
 UTF16_MARKS = (BOM_UTF16_LE, BOM_UTF16_BE)
+_LINE_END_BYTES = 32
+# The end of a line in UTF-8, such as ``pgtables:92kB oom_score_adj:1000`` and a line feed. In
+# UTF-16, a zero is beside each of these bytes. The line feed comes first, for a fast search.
+_UTF8_LINE_END = re.compile(rb"\n(?<=[ -~\t\r\x1b]{%d}\n)(?!\0)" % _LINE_END_BYTES)
 
 
 def decode_text(data: bytes) -> str:
@@ -23,3 +28,11 @@ def as_utf8(data: bytes) -> bytes:
     """
     has_mark = data.startswith((BOM_UTF8, *UTF16_MARKS))
     return decode_text(data).encode() if has_mark else data
+
+
+def is_utf16_with_utf8_lines(data: bytes) -> bool:
+    """Return whether a file in UTF-16 also has lines in UTF-8, which `decode_text` garbles."""
+    if not data.startswith(UTF16_MARKS):
+        return False
+    last_line_end = data[-_LINE_END_BYTES:] + b"\n"  # The last line may lack its line feed.
+    return any(map(_UTF8_LINE_END.search, (data, last_line_end)))

@@ -14,7 +14,7 @@ from memqos.adapters.fs.stdin import standard_input
 from memqos.errors import HostIOError
 from memqos.formats.compression import GZIP_MAGIC
 from memqos.formats.journal import indent_binary_fields, is_export
-from memqos.formats.text_encoding import UTF16_MARKS, as_utf8
+from memqos.formats.text_encoding import UTF16_MARKS, as_utf8, is_utf16_with_utf8_lines
 
 
 #: Logs can be much larger than documents.
@@ -44,10 +44,25 @@ def decode_input(data: bytes, name: str, *, limit: int) -> bytes:
     """Decompress gzip, convert UTF-16 to UTF-8, and remove a byte order mark.
 
     Raises:
-        HostIOError: The data is corrupt, or decompresses to more than `limit` bytes.
+        HostIOError: The data is corrupt, mixes encodings, or expands to more than `limit` bytes.
     """
     if data.startswith(GZIP_MAGIC):
         data = _decompress(data, name, limit)
+    return convert_to_utf8(data, name)
+
+
+def convert_to_utf8(data: bytes, name: str) -> bytes:
+    """Apply `as_utf8` to the whole content of a file.
+
+    Raises:
+        HostIOError: The file mixes encodings, so that some of its lines would be missed.
+    """
+    if is_utf16_with_utf8_lines(data):
+        raise HostIOError(
+            "standard input" if name == "-" else name,
+            "the text starts in UTF-16, but has lines in UTF-8 that were appended to it; save "
+            "each part as UTF-8 before you join them",
+        )
     return as_utf8(data)
 
 

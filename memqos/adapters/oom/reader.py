@@ -16,6 +16,7 @@ from attrs import frozen
 
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error, open_file
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.inputs import convert_to_utf8
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.fs.stdin import standard_input
 from memqos.adapters.node.cgroup.mount import CGROUP_MOUNT
@@ -275,7 +276,7 @@ def _read_whole(file: _Stream, name: str, noun: str) -> bytes:
         raise HostIOError(name, f"the file is truncated or corrupt: {error}") from None
     if len(data) > MAX_INPUT_BYTES:
         raise HostIOError(name, f"{noun} is larger than {MAX_INPUT_BYTES} bytes")
-    return as_utf8(data)
+    return convert_to_utf8(data, name)
 
 
 def _read_actions(file: _Stream, name: str) -> tuple[ActionRecord, ...]:
