@@ -30,7 +30,8 @@ API_TYPES = {{
 SERVED_TYPES = {
     "api.core.v1": "Container EphemeralContainer LimitRange LimitRangeItem LimitRangeSpec Node "
     "Pod PodSpec PodTemplate PodTemplateSpec ReplicationController ReplicationControllerSpec "
-    "ResourceRequirements",
+    "ResourceQuota ResourceQuotaSpec ResourceRequirements ScopeSelector "
+    "ScopedResourceSelectorRequirement",
     "api.apps.v1": "DaemonSet DaemonSetSpec Deployment DeploymentSpec ReplicaSet ReplicaSetSpec "
     "StatefulSet StatefulSetSpec",
     "api.batch.v1": "CronJob CronJobSpec Job JobSpec JobTemplateSpec",

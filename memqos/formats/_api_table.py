@@ -137,11 +137,23 @@ apiVersion kind metadata:ObjectMeta spec:ReplicationControllerSpec status
     "ReplicationControllerSpec": """
 minReadySeconds replicas selector template:PodTemplateSpec
 """,
+    "ResourceQuota": """
+apiVersion kind metadata:ObjectMeta spec:ResourceQuotaSpec status
+""",
+    "ResourceQuotaSpec": """
+hard scopeSelector:ScopeSelector scopes
+""",
     "ResourceRequirements": """
 claims limits requests
 """,
     "RuntimeClass": """
 apiVersion handler kind metadata:ObjectMeta overhead:Overhead scheduling
+""",
+    "ScopeSelector": """
+matchExpressions:ScopedResourceSelectorRequirement
+""",
+    "ScopedResourceSelectorRequirement": """
+operator scopeName values
 """,
     "StatefulSet": """
 apiVersion kind metadata:ObjectMeta spec:StatefulSetSpec status

@@ -6,20 +6,24 @@ maximum for each single pod, because manifests do not show what else runs in the
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.base.quantity import NANO
+from memqos.errors import InputError
 from memqos.formats import fields
+from memqos.formats.documents import Document
 from memqos.manifests.admission import QUOTA, parse_limit_range
 from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import LimitRangeItem
 from memqos.manifests.pod_spec import namespace_of
+from memqos.manifests.policy_names import wrong_names
 from memqos.manifests.workload import Workload
 from memqos.reporting.findings import Finding, Location
-from memqos.reporting.rules.manifests import INVALID_WORKLOAD
+from memqos.reporting.rules import Rule, Severity
+from memqos.reporting.rules.manifests import INVALID_WORKLOAD, UNKNOWN_RESOURCES_FIELD
 
 
 # The keys of a quota's ``hard``, each with what it restricts.
@@ -144,3 +148,39 @@ def why_invalid(policy: Policy) -> Iterator[str]:
 def invalid_policy(reason: str, subject: str, location: Location) -> Finding:
     """Return the finding for a result of `why_invalid`."""
     return Finding(rule=INVALID_WORKLOAD, message=reason, pod=subject, location=location)
+
+
+def misspellings(
+    item: APIObject,
+    unknown_fields: Iterable[InputError],
+    document: Document,
+    subject: str,
+    location: Location,
+) -> Iterator[Finding]:
+    """Yield a finding for each unknown field and each wrong name in the policy at `location`."""
+
+    def finding_at(path: str, rule: Rule, problem: str) -> Finding:
+        field = path.removeprefix(f"{item.path}.")
+        # Rendered output has no line, because its lines are not those of a template.
+        line = location.line and (document.locate(path) or location.line)
+        return Finding(
+            rule=rule,
+            message=f"{field}: {problem}" if problem.endswith("?") else f"{field}: {problem}.",
+            pod=subject,
+            location=Location(location.file, line),
+            evidence={"field": field},
+        )
+
+    # What an API server has stored can have the fields and names of a later version.
+    is_stored = "uid" in item.metadata
+    for error in unknown_fields:
+        finding = finding_at(error.path or item.path, UNKNOWN_RESOURCES_FIELD, error.message)
+        yield (
+            evolve(finding, severity=Severity.WARNING, leaves_open=False) if is_stored else finding
+        )
+    for name in () if is_stored else wrong_names(item):
+        if name.is_rejected:
+            yield finding_at(name.path, INVALID_WORKLOAD, name.problem)
+        else:
+            finding = finding_at(name.path, UNKNOWN_RESOURCES_FIELD, name.problem)
+            yield evolve(finding, severity=Severity.WARNING)

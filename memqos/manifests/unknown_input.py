@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from memqos.base.wording import counted
+from memqos.base.wording import counted, nearest
 from memqos.errors import FileKind, InputError
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
 from memqos.formats.documents import Document
@@ -25,7 +25,8 @@ from memqos.reporting.findings import Location, Note
 
 _MAX_LISTED_FIELDS = 5
 _MAX_QUOTED_CHARACTERS = 80
-_NON_WORKLOAD_KINDS = ("LimitRange", "Node", "RuntimeClass")
+_POLICY_KINDS = ("LimitRange", "ResourceQuota")
+_KINDS_WITHOUT_RESOURCES = ("Node", "RuntimeClass")
 # A key such as reservedMemory, or a part of a flag such as "system-reserved=memory=1Gi".
 _MEMORY_SETTING = re.compile("[mM]emory")
 _CONFIG_KINDS = {
@@ -46,7 +47,7 @@ class UnknownFields:
         self._unlisted_count = 0
 
     def check(self, item: APIObject, source: str, document: Document) -> tuple[InputError, ...]:
-        """Return a workload's unknown fields that concern resources, and keep others for `notes`.
+        """Return an object's unknown fields that concern resources, and keep others for `notes`.
 
         Raises:
             InputError: No field of the object is known, or validation is strict and one is not.
@@ -62,7 +63,7 @@ class UnknownFields:
             if self._validation is FieldValidation.STRICT:
                 raise error
             path = error.path or item.path
-            if item.kind not in _NON_WORKLOAD_KINDS and _is_about_resources(path):
+            if _is_about_resources(item, path):
                 about_resources.append(error.locate(line=document.locate(path)))
             elif len(self._listed) < _MAX_LISTED_FIELDS:
                 located = error.locate(source=source, line=document.locate(path))
@@ -79,8 +80,14 @@ class UnknownFields:
         return (*self._listed, Note(f"ignored {counted(count, noun)}", skipped=(count, noun)))
 
 
-def _is_about_resources(path: str) -> bool:
+def _is_about_resources(item: APIObject, path: str) -> bool:
     """Return whether a JSON path is like ``$.spec.resources.limit`` or ``$.spec.resorces``."""
+    if item.kind in _KINDS_WITHOUT_RESOURCES:
+        return False
+    if item.kind in _POLICY_KINDS:
+        # Its whole spec concerns resources, and so does one that is misspelled or not indented.
+        key = path.removeprefix(f"{item.path}.").partition(".")[0]
+        return nearest(key.lower(), ("spec", "limits", "hard"), 0.75) is not None
     parent, _, _ = path.rpartition(".")
     return parent.endswith(".resources") or resembles_resources(path)
 

@@ -9,7 +9,7 @@ from memqos.errors import InputError
 from memqos.formats.api_fields import _TYPES, FieldValidation, unknown_fields
 from memqos.formats.documents import Document
 from memqos.manifests.reader import Entry, ReadOptions, read_argument, read_manifests
-from memqos.manifests.resolve import admit
+from memqos.manifests.resolve import admit, admit_valid
 from tests.support.kubernetes import FILE
 
 
@@ -60,3 +60,12 @@ def test_object_without_any_known_field_raises(kind: str) -> None:
     for fields in ({}, {"a": 1, "b": {"spec": {"containers": []}}, "c": [{"name": "a"}]}):
         with pytest.raises(InputError):
             read_argument({"kind": kind, **fields}, "-")
+
+
+def test_unknown_field_of_a_limit_range_is_a_note_where_manifests_are_not_judged() -> None:
+    spec = {"limits": [{"type": "Container", "defaults": {"memory": "1Gi"}}]}
+    manifests = read_argument({"kind": "LimitRange", "metadata": {"name": "a"}, "spec": spec}, "-")
+
+    assert any(
+        "limits[0].defaults" in note.message for note in admit_valid(manifests).report.notes
+    )

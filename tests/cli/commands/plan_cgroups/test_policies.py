@@ -4,7 +4,9 @@ import json
 
 import pytest
 
-from tests.support.repositories import plan, write_files
+from tests.support.policies import CORRECT, UNKNOWN_FIELDS, WITHOUT_EFFECT, WRONG_NAMES
+from tests.support.program import memqos
+from tests.support.repositories import errors, plan, write_files
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")
@@ -111,3 +113,46 @@ def test_limit_range_without_a_namespace_stays_in_its_deployed_folder(path, file
     assert outcome() == expected
     skipped = [item["check"] for item in plan(".").json["skippedChecks"]]
     assert ("limit-ranges" in skipped) == (expected == ACCEPTED)
+
+
+@pytest.mark.parametrize(
+    ("policy", "expected"),
+    [
+        *((policy, ACCEPTED) for policy in CORRECT),
+        *((policy, REJECTED) for policy in WRONG_NAMES),
+        *((policy, (1, ["unknown-resources-field"])) for policy in UNKNOWN_FIELDS),
+        *((policy, (3, ["unknown-resources-field"])) for policy in WITHOUT_EFFECT),
+    ],
+)
+def test_names_in_a_policy_are_checked(policy, expected):
+    write_files({"policy.yaml": json.dumps(policy), "pod.yaml": pod()})
+
+    assert outcome() == expected
+
+
+def test_each_misspelling_is_reported_at_its_line():
+    quota = """\
+apiVersion: v1
+kind: ResourceQuota
+metadata: {name: sizes}
+spec:
+  scope: [Terminating]
+  hard:
+    ${RESOURCE}: 1
+    limit.memory: 1Gi
+"""
+    write_files({"quota.yaml": quota, "pod.yaml": pod()})
+
+    assert sorted(errors(plan())) == [
+        ("invalid-workload", "quota.yaml", 8),
+        ("unknown-resources-field", "quota.yaml", 5),
+    ]
+
+
+def test_stored_quota_can_have_the_names_of_a_later_version():
+    quota = json.loads(manifest("ResourceQuota", {"hard": {"limits.swap": "1Gi"}, "soft": {}}))
+    quota["metadata"]["uid"] = "1"
+
+    result = memqos("plan-cgroups", "-f", "-", stdin=f"{json.dumps(quota)}\n{pod()}".encode())
+
+    assert result.code == 0
