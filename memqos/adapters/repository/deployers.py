@@ -26,15 +26,14 @@ from memqos.manifests.gaps import unapplied_patch
 from memqos.manifests.gitops import (
     DeployedSource,
     DeployerPatch,
-    has_parameters,
     is_override_file,
-    matching_folders,
     overriding_source,
     own_repositories,
     read_patch,
     unknown_patch,
 )
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.releases.source_paths import has_parameters, matching_folders
 from memqos.manifests.releases.values import parse_values
 
 
