@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import glob
 import posixpath
 import re
 from collections.abc import Collection
@@ -17,6 +16,7 @@ from memqos.manifests.releases.placeholders import (
 
 # The end of a condition or a loop in a Go template.
 _END_OF_BLOCK = re.compile(r"\{\{-?\s*end\b")
+_WILDCARD = re.compile(r"[*?\[]")  # In brackets, each stands for itself.
 
 
 def has_parameters(path: str) -> bool:
@@ -35,7 +35,7 @@ def matching_folders(start: str, path: str, folders: Collection[str]) -> list[st
     folder = posixpath.normpath(posixpath.join(start, marked))
     if marked == path:
         return [folder] if folder in folders else []
-    pattern = glob.escape(folder).replace(PLACEHOLDER, "*")
+    pattern = _WILDCARD.sub(r"[\g<0>]", folder).replace(PLACEHOLDER, "*")
     return sorted(item for item in folders if fnmatchcase(item, pattern))
 
 

@@ -88,6 +88,7 @@ def protect():
         (argo_set(path="{{path}}", kustomize={"components": ["../removal"]}), 3, 3),
         (argo_set(path="{{path}}", kustomize={"components": ["../label"]}), 0, 0),
         (argo_set(path="web", kustomize={"components": ["../{{extra}}"]}), 3, 3),
+        (argo_set(path="[w]?{{app}}", kustomize={"patches": [REMOVAL]}), 0, 3),
         (argo_set(path="elsewhere/{{app}}", kustomize={"patches": [REMOVAL]}), 0, 3),
         (argo_set({"path": "", "kustomize": {"patches": [REMOVAL]}}, path="web"), 3, 3),
         (argo_set({"path": "web"}, kustomize={"patches": [REMOVAL]}), 3, 3),
