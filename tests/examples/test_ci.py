@@ -266,7 +266,7 @@ def test_action_script_passes_shellcheck(step: str) -> None:
 
 
 def test_action_input_replaces_the_list_in_the_settings(work_tree: Path) -> None:
-    settings = "kubelet-config: [kubelet.yaml, invalid.conf]"
+    settings = "{kubelet-config: [kubelet.yaml, invalid.conf], exclude: [invalid.conf]}"
     write_files({".memqos.yaml": settings, "kubelet.yaml": PLAIN, "invalid.conf": INVALID})
     shutil.copy(CI / "pods.yaml", work_tree)
 

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from tests.support.cases import CASES
 from tests.support.nodes import copy_node
@@ -153,13 +154,13 @@ def test_reset_for_a_reservation_that_the_file_has_needs_no_edit(tmp_path: Path)
     assert any((step["command"] or "").startswith("mv ") for step in steps)
 
 
-@pytest.mark.parametrize("name", ["kubelet.json", "kubelet.yaml"])
-def test_edit_of_a_json_file_must_be_converted(name: str, misconfigured: Path) -> None:
-    config = misconfigured / name
-    config.write_bytes((misconfigured / "var/lib/kubelet/config.yaml").read_bytes())
-
+@pytest.mark.parametrize("dump", [json.dumps, yaml.safe_dump])
+def test_edit_has_the_syntax_of_the_file(dump, misconfigured: Path) -> None:
+    config = misconfigured / "kubelet.json"
+    settings = yaml.safe_load((misconfigured / "var/lib/kubelet/config.yaml").read_bytes())
+    config.write_text(dump(settings))
     for node in (("--root", str(misconfigured)), ("--numa-node", "0")):
         text = memqos("reserve-memory", *node, "--kubelet-config", config).out
 
         assert "Set in" in text
-        assert ("JSON" in text) is name.endswith(".json")
+        assert ('"reservedMemory":' in text) is (dump is json.dumps)
