@@ -7,6 +7,8 @@ import re
 from memqos.base.wording import nearest
 
 
+#: The kinds that restrict the requests and limits of the pods in their namespace.
+POLICY_KINDS = ("LimitRange", "ResourceQuota")
 _CORE = ""
 _SUPPORTED_KINDS = {
     "Pod": (_CORE,),

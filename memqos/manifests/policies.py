@@ -12,6 +12,7 @@ from typing import NamedTuple
 from attrs import evolve, frozen
 
 from memqos.base.quantity import NANO
+from memqos.base.wording import sentence
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import Document
@@ -165,7 +166,7 @@ def misspellings(
         line = location.line and (document.locate(path) or location.line)
         return Finding(
             rule=rule,
-            message=f"{field}: {problem}" if problem.endswith("?") else f"{field}: {problem}.",
+            message=sentence(f"{field}: {problem}"),
             pod=subject,
             location=Location(location.file, line),
             evidence={"field": field},

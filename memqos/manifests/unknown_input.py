@@ -18,14 +18,13 @@ from memqos.formats.api_fields import FieldValidation, has_known_field, has_type
 from memqos.formats.documents import Document
 from memqos.formats.fields import lookup, strings_in
 from memqos.manifests.amounts import resembles_resources
-from memqos.manifests.kinds import creates_no_pods, nearest_kind
+from memqos.manifests.kinds import POLICY_KINDS, creates_no_pods, nearest_kind
 from memqos.manifests.objects import APIObject
 from memqos.reporting.findings import Location, Note
 
 
 _MAX_LISTED_FIELDS = 5
 _MAX_QUOTED_CHARACTERS = 80
-_POLICY_KINDS = ("LimitRange", "ResourceQuota")
 _KINDS_WITHOUT_RESOURCES = ("Node", "RuntimeClass")
 # A key such as reservedMemory, or a part of a flag such as "system-reserved=memory=1Gi".
 _MEMORY_SETTING = re.compile("[mM]emory")
@@ -84,7 +83,7 @@ def _is_about_resources(item: APIObject, path: str) -> bool:
     """Return whether a JSON path is like ``$.spec.resources.limit`` or ``$.spec.resorces``."""
     if item.kind in _KINDS_WITHOUT_RESOURCES:
         return False
-    if item.kind in _POLICY_KINDS:
+    if item.kind in POLICY_KINDS:
         # Its whole spec concerns resources, and so does one that is misspelled or not indented.
         key = path.removeprefix(f"{item.path}.").partition(".")[0]
         return nearest(key.lower(), ("spec", "limits", "hard"), 0.75) is not None
