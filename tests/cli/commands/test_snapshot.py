@@ -16,6 +16,7 @@ from unittest.mock import patch
 
 import pytest
 
+from memqos.adapters.node.records import CAPTURE_TIME_RECORD
 from memqos.reporting.report import Report
 from tests.support.cgroups import MOUNTS, make_cgroup_host, write_tree
 from tests.support.permissions import unreadable
@@ -238,6 +239,16 @@ def test_cgroup_commands_exit_3_on_cgroup_v1(change: Change, tmp_path: Path) -> 
             f"memqos: {root}/sys/fs/cgroup: "
             "a cgroup v1 hybrid hierarchy is not supported; use cgroup v2\n"
         )
+
+
+def test_snapshot_of_a_node_with_cgroup_v1_records_its_time(tmp_path: Path) -> None:
+    root = make_cgroup_host(tmp_path / "host")
+    with_v1(root)
+    write_tree(root, {"proc": {"stat": "btime 1000\n", "uptime": "50.00 40.00\n"}})
+
+    assert memqos("snapshot", "--root", root, tmp_path / "saved").code == 0
+
+    assert float((tmp_path / "saved" / CAPTURE_TIME_RECORD).read_text()) == 1050
 
 
 def test_snapshot_omits_secrets_logs_and_processes(tmp_path: Path) -> None:
