@@ -78,7 +78,8 @@ def test_stopped_kubelet_does_not_fail_and_is_repaired(name: str, tmp_path: Path
         ("../../../../root/start.conf", []),
         ("/tmp/start.conf", []),  # noqa: S108 - only the target of a link
         ("/srv/link-to-home/start.conf", []),
-        ("/home/visible/deleted.conf", ["unit-invalid"]),
+        ("/var/home/visible/deleted.conf", ["unit-invalid"]),
+        ("/var/home/deleted/start.conf", ["unit-invalid"]),
         ("/opt/deleted/start.conf", ["unit-invalid"]),
         ("/dev/null", ["unit-invalid"]),
     ],
@@ -87,7 +88,7 @@ def test_only_a_hidden_drop_in_can_supply_the_command(
     commands: list[str], target: str, codes: list[str], tmp_path: Path
 ) -> None:
     root = write_node(tmp_path, nodes.eks, HEALTHY)
-    files = {f"{UNIT}.d/start.conf": "", "home/visible/other": "", "srv/other": ""}
+    files = {f"{UNIT}.d/start.conf": "", "var/home/visible/other": "", "srv/other": ""}
     write_files(root, {UNIT: service("Restart=always", *commands), **files})
     (root / "srv/link-to-home").symlink_to("/home/admin")
     hide(root, f"{UNIT}.d/start.conf", target)
@@ -95,6 +96,15 @@ def test_only_a_hidden_drop_in_can_supply_the_command(
     found = [item["code"] for item in check(root)["findings"] if item["severity"] == "error"]
 
     assert found[:1] == codes
+
+
+def test_hidden_drop_in_does_not_hide_a_missing_environment_file(tmp_path: Path) -> None:
+    root = write_node(tmp_path, nodes.eks, HEALTHY)
+    drop_in = "[Service]\nEnvironmentFile=/etc/missing.env\n"
+    write_files(root, {f"{UNIT}.d/a.conf": "", f"{UNIT}.d/b.conf": drop_in})
+    hide(root, f"{UNIT}.d/a.conf")
+
+    assert check(root)["status"] == "UNKNOWN"
 
 
 def test_wildcard_does_not_skip_a_hidden_environment_file(tmp_path: Path) -> None:
