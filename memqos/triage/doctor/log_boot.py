@@ -13,7 +13,7 @@ from memqos.cgroup.tree import CgroupTree
 from memqos.memory_qos.audit.kill_checks import count_own_kills
 from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
 from memqos.triage.doctor.kill_analysis import KillRecords
-from memqos.triage.doctor.kill_times import ReadTime
+from memqos.triage.doctor.kill_times import RECENT_SECONDS, ReadTime
 from memqos.triage.postmortem.parsing.log_period import UPTIME
 from memqos.triage.postmortem.parsing.parser import ParsedLog
 
@@ -39,14 +39,17 @@ def is_from_current_boot(
     victims = [event.cgroup or event.limited_cgroup or "" for event in log.events]
     counters = count_own_kills(tree) if tree else {}
     counted_at = [path for victim in victims if (path := _nearest_counter(victim, counters))]
-    if any(map(find_pod, counted_at)):  # This holds even if the clock was wrong during the boot.
+    times = kill_uptimes(log)
+    # The clock can be wrong during a boot. A pod's own counter proves more than the boot time, and
+    # any other counter is enough for a kill that the uptime does not excuse as old.
+    is_recent = any(0 <= uptime - time <= RECENT_SECONDS for time in times)
+    if any(map(find_pod, counted_at)) or (counted_at and is_recent):
         return True
     if log.boot_time is not None and now is not None:
         return abs(log.boot_time - (now - uptime)) <= _CLOCK_TOLERANCE_SECONDS
 
     # A log is often saved after the snapshot, which cannot know a later victim. Such a kill never
     # counts as old.
-    times = kill_uptimes(log)
     if times and min(times) > uptime:
         return not records.is_live
     pods = {pod.uid for pod in map(find_pod, victims) if pod}

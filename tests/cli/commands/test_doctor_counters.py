@@ -42,7 +42,7 @@ def write_node(root: Path, uptime: int) -> Path:
     [
         (OTHER_POD, "", None, False),
         (OTHER_POD, "", OWN_POD, False),
-        (OTHER_POD, OTHER_BOOT, "/kubepods", False),
+        (OTHER_POD, OTHER_BOOT, None, False),
         (OWN_POD, OTHER_BOOT, None, False),
         (OTHER_POD, SAME_BOOT, None, True),
         (OTHER_POD, CLOCK, None, True),
@@ -75,6 +75,20 @@ def test_uptime_dates_only_a_log_of_the_current_boot(
     (kill,) = (item for item in report["findings"] if "ageSeconds" in item["evidence"])
     assert kill["evidence"]["ageSeconds"] == (age if is_dated else None)
     assert (report["status"] == "UNKNOWN") is not is_dated
+
+
+@pytest.mark.parametrize(("age", "is_dated"), [(60, True), (90000, False)])
+def test_counter_of_deleted_pods_outweighs_the_boot_time_only_for_a_recent_kill(
+    age: int, is_dated: bool, tmp_path: Path
+) -> None:
+    root, log = write_node(tmp_path / "node", KILLED_AT + age), tmp_path / "dmesg.txt"
+    (root / KUBEPODS / "memory.events").write_text("oom_kill 1\n")
+    log.write_text(OTHER_BOOT + log_text(cgroup_report(OTHER_POD), f"[ {KILLED_AT}.000000] "))
+
+    report = diagnose(root, "--kernel-log", log)
+
+    (kill,) = (item for item in report["findings"] if "ageSeconds" in item["evidence"])
+    assert kill["evidence"]["ageSeconds"] == (age if is_dated else None)
 
 
 def test_kill_of_a_new_pod_shortly_after_the_snapshot_fails(tmp_path: Path) -> None:
