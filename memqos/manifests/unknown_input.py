@@ -26,8 +26,15 @@ from memqos.reporting.findings import Location, Note
 _MAX_LISTED_FIELDS = 5
 _MAX_QUOTED_CHARACTERS = 80
 _KINDS_WITHOUT_RESOURCES = ("Node", "RuntimeClass")
-# A key such as reservedMemory, or a part of a flag such as "system-reserved=memory=1Gi".
-_MEMORY_SETTING = re.compile("[mM]emory")
+# Part of a setting, unlike the label in "node-labels=pool=high-memory".
+_MEMORY_SETTING = re.compile(
+    r"""
+    [mM]emory(?:[A-Z]|-manager|\.available)  # MemoryQoS, memory-manager-policy
+    | reserved-?[mM]emory
+    | ^memory$ | \bmemory=[\d$]              # {memory: 1Gi}, system-reserved=memory=1Gi
+    """,
+    re.VERBOSE,
+)
 _CONFIG_KINDS = {
     "InitConfiguration": FileKind.KUBELET_CONFIG,
     "JoinConfiguration": FileKind.KUBELET_CONFIG,

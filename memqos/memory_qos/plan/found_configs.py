@@ -62,8 +62,9 @@ def _check(
         if extract_settings([wrap_mapping(body, location.file)]) is None:
             return  # For example, an OpenShift KubeletConfig has only a log level.
         config = as_config(body)
-        if is_drop_in(location.file, ()):  # Another file can supply what it lacks.
-            config = with_source(config, is_partial=True)
+        # Another file can supply what a drop-in, or a file of Talos, k3s or RKE2, lacks.
+        if "kind" not in body or is_drop_in(location.file, ()):
+            config = with_source(config, is_partial=True, is_pool=False)
         plan = draft_plan(config, NodeFacts(), (), kubelet_version=minor_version)
     except InputError as error:
         yield _inconclusive(location, error.message)

@@ -87,6 +87,7 @@ def test_saved_configz_leaves_the_result_open_until_the_plan_has_a_configuration
         ("machine: {kubelet: {extraArgs: {memory-manager-policy: Static}}}", True),
         ("kubelet-arg+: [kube-reserved=memory=1Gi]", True),
         ("kubelet-arg: [kube-reserved=cpu=1]", False),
+        ("kubelet-arg: [node-labels=pool=high-memory]", False),
         ("machine: {kubelet: {extraConfig: {maxPods: 200}}}", False),
         ("notes: MemoryQoS", False),
     ],
@@ -107,6 +108,7 @@ def test_unused_file_of_a_distribution_is_open_only_if_it_has_a_memory_setting(t
         ("machine: {kubelet: {extraConfig: {memoryThrottlingFactor: '${A}'}}}", Status.UNKNOWN),
         ("kubelet-arg: [system-reserved=memory=1GB]", Status.UNKNOWN),
         ("kubelet-arg: [memory-manager-policy=static]", Status.FAIL),
+        ("kubelet-arg: [memory-manager-policy=Static]", Status.UNKNOWN),
     ],
 )
 def test_file_of_a_distribution_for_another_pool_is_checked_by_itself(text, status):
