@@ -11,7 +11,7 @@ from bisect import bisect
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
 
-from memqos.formats.fields import lookup, split_path
+from memqos.formats.fields import lookup, split_path, strings_in
 from memqos.manifests.amounts import ResourcesBlock
 from memqos.manifests.chart_values import find_references
 from memqos.manifests.manifest_set import ManifestSet
@@ -81,10 +81,12 @@ class ChartKeys:
         return self._used.reaches(keys[-1]) and any(map(self._used.includes, parents))
 
     def removes_or_misplaces_size(self, values: Mapping[str, object]) -> bool:
-        """Return whether values set a default size to null, or have ``resources.memory``."""
+        """Return whether values set a default's memory to null, or have ``resources.memory``."""
         for keys, value in _leaves(values):
-            is_removal = value is None and "resources" in keys and lookup(self._defaults, *keys)
-            if is_removal or keys[-2:] == ("resources", "memory"):
+            if keys[-2:] == ("resources", "memory"):
+                return True
+            default = lookup(self._defaults, *keys) if "resources" in keys else None
+            if value is None and default and "memory" in (keys[-1], *strings_in(default)):
                 return True
         return False
 

@@ -140,13 +140,15 @@ def test_values_without_sizes_are_open_if_they_add_a_size(file, values, is_open)
         ("resources: {limits: null}", True),
         ("resources:", True),
         ("resources: {memory: 4Gi}", True),
+        ("resources: {limits: {memory: null}}", True),
+        ("resources: {limits: {cpu: null}}", False),
         ("resources: {requests: null}", False),
         ("resources: {}", False),
     ],
 )
 def test_values_are_open_if_they_remove_or_misplace_a_size(values, is_open):
     template = deployment(None, "worker").replace("{}", "{{ toJson .Values.resources }}")
-    files = chart(template, "resources: {limits: {memory: 1Gi}}")
+    files = chart(template, "resources: {limits: {memory: 1Gi, cpu: 1}}")
     write_files({**files, "shop/prod.yaml": values})
 
     assert list(gaps(plan())) == ["shop/prod.yaml"] * is_open
