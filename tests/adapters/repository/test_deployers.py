@@ -106,6 +106,20 @@ def test_patch_that_can_remove_a_limit_leaves_the_result_open(text, plan_code, p
     assert (plan(".").code, protect().code) == (plan_code, protect_code)
 
 
+@pytest.mark.parametrize("path", ["{{path}}", "{{ .path.path }}"])
+@pytest.mark.parametrize(("pattern", "code"), [("w*", 3), ("web", 3), ("vendor/*", 0)])
+def test_generated_path_is_local_only_if_its_generator_matches_a_folder(path, pattern, code):
+    directories = [{"path": pattern}, {"path": "*", "exclude": True}]
+    source = {"path": path, "kustomize": {"patches": [REMOVAL]}}
+    spec = {
+        "generators": [{"git": {"directories": directories}}],
+        "template": {"spec": {"source": source}},
+    }
+    write_repository({"sync.yaml": deployer("argoproj.io/v1alpha1", "ApplicationSet", spec)})
+
+    assert plan(".").code == code
+
+
 @pytest.mark.parametrize(
     ("other", "code"),
     [
