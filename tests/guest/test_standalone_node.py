@@ -446,8 +446,8 @@ def test_undo_of_a_lost_policy_starts_kubelet_and_keeps_the_pinning(node: Standa
 
     screen = node.shell("memqos validate-checkpoint || true")
     undo, _, _ = screen.partition("If you meant the change")
-    (policy,) = re.findall(r"memoryManagerPolicy: (.*)", undo)
-    (reserved,) = re.findall(r"reservedMemory: (.*)", undo)
+    (policy,) = re.findall(r'"memoryManagerPolicy": (.*),', undo)  # The guest's file is JSON.
+    (reserved,) = re.findall(r'"reservedMemory": (.*),', undo)
     (total_mib,) = re.findall(r"(\d+)Mi\s+in\s+total", undo)
     node.start_kubelet(
         memoryManagerPolicy=json.loads(policy),
