@@ -124,9 +124,9 @@ def nearest_kind(kind: str, group: str | None) -> str | None:
     return known[similar] if similar else None
 
 
-def resembles_manifest(content: bytes, name: str) -> bool:
+def resembles_manifest(content: bytes, *, has_json_comment: bool = False) -> bool:
     """Return whether an unparsable file looks like a Kubernetes manifest."""
-    if name.endswith(".json"):
+    if has_json_comment:
         # Many tools allow comments in JSON, and Azure's templates have these keys too. So it needs
         # a version of Kubernetes' own form, as in "apiVersion": "apps/v1".
         return re.search(rb"""apiVersion["']? *: *["']?(?:[\w.-]+/)?v\d""", content) is not None

@@ -93,6 +93,14 @@ def test_drop_in_is_no_gap_once_its_directory_is_passed():
     assert plan("--kubelet-config", "a.yaml", "--kubelet-config", "a.d").code == 0
 
 
+@pytest.mark.parametrize("start", ['"apiVersion" "v1"', '// Note\n"apiVersion": "v1"'])
+def test_broken_json_manifest_is_not_taken_for_a_tools_file(start):
+    pod = f'{{{start}, "kind": "Pod", "spec": {{"containers": []}}}}'
+    write_files({"web.yaml": deployment(), "pod.json": pod})
+
+    assert plan().code == 3
+
+
 def test_gitignore_hides_only_what_is_not_committed():
     git = shutil.which("git") or pytest.skip("git is not installed")
     write_files(
