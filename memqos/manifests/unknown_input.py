@@ -35,6 +35,9 @@ _MEMORY_SETTING = re.compile(
     """,
     re.VERBOSE,
 )
+# The key under which Talos, k3s, RKE2 or a saved /configz has kubelet's settings.
+_KUBELET_SECTION = re.compile(r"""\b(?:kubelet|kubelet-arg\+?|kubeletconfig)["']? *:""")
+_COMMENT = re.compile(r"(?<!\S)#.*")
 _CONFIG_KINDS = {
     "InitConfiguration": FileKind.KUBELET_CONFIG,
     "JoinConfiguration": FileKind.KUBELET_CONFIG,
@@ -113,6 +116,12 @@ def is_kubelet_config_without_kind(data: object) -> bool:
     rancher = [data.get(key) for key in ("kubelet-arg", "kubelet-arg+")]
     sets_memory = any(map(_MEMORY_SETTING.search, strings_in([*talos, *rancher])))
     return sets_memory or list(data) == ["kubeletconfig"]
+
+
+def seems_to_configure_kubelet(text: str) -> bool:
+    """Return whether text that cannot be parsed has a kubelet section, and a memory setting."""
+    content = _COMMENT.sub("", text)
+    return bool(_KUBELET_SECTION.search(content) and _MEMORY_SETTING.search(content))
 
 
 class SkippedObjects:
