@@ -17,10 +17,10 @@ from memqos.manifests.reader import Entry, read_manifests
 from memqos.manifests.rendering import RenderError, is_template_error
 
 
-# The name of a template, as in "pod.yaml.j2" or "pod.tpl", or of a manifest such as "POD.YAML".
+# The name of a template, as in "pod.yaml.j2" or "main.jsonnet", or of a manifest like "POD.YAML".
 _TEMPLATE_NAME = re.compile(
     r"\.(?:j2|jinja2?|tpl|tmpl|templ|template|gotmpl|tftpl|envsubst|erb|ejs|mustache|hbs|liquid"
-    r"|ya?ml|ya?ml\.in|json\.in)$",
+    r"|jsonnet|libsonnet|cue|ya?ml|ya?ml\.in|json\.in)$",
     re.IGNORECASE,
 )
 # The name of a template for documentation, such as the "README.md.gotmpl" of helm-docs.
@@ -31,6 +31,16 @@ _KIND_LINE = re.compile(r"""(?m)^[ \t-]*["']?kind["']? *:""")
 _KUBELET_KIND = re.compile(r"""(?m)^[^#\n]{0,8}kind["']? *: *["']?KubeletConfiguration\b""")
 # A line such as "memoryThrottlingFactor: 0.9" or "  memory: 1Gi" that is not commented out.
 _MEMORY_LINE = re.compile(r"(?m)^[^#\n]*?[mM]emory")
+# Jsonnet often builds a pod with the functions of a library, so it has no kind and no amount.
+_COMPUTED_CONTAINER = re.compile(
+    r"""(?mx) ^ (?! [ \t]* (?:\#|//) ) .*? (?:
+        \b container\.new\(                            # container.new('web', image)
+      | \b resources(?:Requests|Limits)(?:Mixin)?\(    # k.util.resourcesLimits('1', '1Gi')
+      | (?: \b with(?:Requests|Limits)(?:Mixin)?\(     # withLimits({ memory: size })
+          | \b (?:requests|limits) \+? ::?             # limits+: { cpu: '1', memory: size }
+        ) \s* \{ [^{}]{0,200} \b memory \b
+    )"""
+)
 
 
 class FileRole(Enum):
@@ -98,7 +108,9 @@ def has_template_name(path: str) -> bool:
 def template_affects_memory(text: str) -> bool:
     """Return whether a template has a pod, a memory request or limit, or kubelet's settings."""
     has_pod = _CONTAINERS_LINE.search(text) and _KIND_LINE.search(text)
-    return bool(has_pod) or seems_to_have_block(text) or has_kubelet_memory_settings(text)
+    if has_pod or _COMPUTED_CONTAINER.search(text):
+        return True
+    return seems_to_have_block(text) or has_kubelet_memory_settings(text)
 
 
 def has_kubelet_memory_settings(text: str) -> bool:

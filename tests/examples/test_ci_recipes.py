@@ -74,6 +74,20 @@ def test_jsonnet_recipe_checks_a_map_of_objects(monkeypatch: pytest.MonkeyPatch)
     check_recipe("jsonnet", "main.jsonnet", JSONNET)
 
 
+def test_jsonnet_file_is_open_until_its_output_is_committed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    for name, value in tool_environment("jsonnet").items():
+        monkeypatch.setenv(name, value)
+    write_files({"web.yaml": deployment(), "main.jsonnet": JSONNET.replace("LIMIT", "512m")})
+    assert "warning[not-checked]" in run_step("memqos plan-cgroups .", 3)
+
+    write_files({".memqos.yaml": 'exclude: ["*.jsonnet", "*.libsonnet"]'})
+    run_step("jsonnet main.jsonnet > main.json", 0)
+
+    assert "error[limit-below-page]" in run_step("memqos plan-cgroups .", 1)
+
+
 def test_kustomize_recipe_checks_the_pod_of_a_chart(chart_repository: str) -> None:
     template = KUSTOMIZATION.replace("URL", chart_repository)
 

@@ -42,7 +42,7 @@ def _no_tools(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -
         monkeypatch.setenv("PATH", os.devnull)
 
 
-@pytest.mark.parametrize("name", [".cache", "vendor", "node_modules", "pkg/testdata"])
+@pytest.mark.parametrize("name", [".cache", "vendor", "cue.mod", "node_modules", "pkg/testdata"])
 def test_skipped_directory_is_read_only_if_it_is_named(name: str) -> None:
     write_files({"web.yaml": deployment(), f"{name}/db.yaml": deployment("512m", "db")})
 
