@@ -22,11 +22,11 @@ from memqos.reporting.rules.manifests import NOT_CHECKED
 
 
 def unparsed_file(file: str, error: MemqosError | None) -> Finding:
-    """Return the gap for a file that seems to state an amount of memory, but is not YAML.
+    """Return the gap for a file that seems to state a memory size or setting, but is not YAML.
 
     There is no `error` if the file has template syntax.
     """
-    message = "This file cannot be parsed, so its memory requests and limits were not checked."
+    message = "This file cannot be parsed, so its memory sizes and settings were not checked."
     line = None
     if isinstance(error, InputError):
         message += f" {sentence(redact_urls(error.message))}"
@@ -34,7 +34,7 @@ def unparsed_file(file: str, error: MemqosError | None) -> Finding:
     gap = _file_gap(
         file,
         "unparsed-file",
-        summary="a file with requests or limits cannot be parsed",
+        summary="a file with memory sizes or settings cannot be parsed",
         predicate="cannot be parsed",
         message=message,
         step="Correct the file's syntax. If it is a template, save its output in the repository, "
