@@ -14,6 +14,7 @@ from memqos.errors import InputError
 from memqos.formats.fields import lookup
 from memqos.manifests.amounts import MEMORY_KEY
 from memqos.manifests.kustomization import KUSTOMIZATIONS
+from memqos.manifests.releases.markers import memory_blocks
 from memqos.manifests.releases.model import (
     Declaration,
     Layer,
@@ -28,7 +29,8 @@ from memqos.manifests.releases.model import (
     text_at,
 )
 from memqos.manifests.releases.placeholders import PLACEHOLDER, has_placeholder, without_parameters
-from memqos.manifests.releases.values import Parameter, merge, parse_values
+from memqos.manifests.releases.value_fields import ARGO_FIELDS, require_values_in_place
+from memqos.manifests.releases.values import Parameter, merge, parse_values, spell
 
 
 # With one of these keys, Argo CD does not use Helm, even for a directory that has a chart.
@@ -72,7 +74,7 @@ def read_helm_source(
 
     Raises:
         OutOfScopeError: The repository does not show its chart or its values files.
-        InputError: A file that overrides it is invalid.
+        InputError: A file that overrides it is invalid, or Argo CD would drop some of its values.
     """
     application = application_of(item)
     application_name = text_at(application, "metadata", "name")
@@ -83,6 +85,10 @@ def read_helm_source(
     override_files = _override_files(chart, application_name, files)
     for path in override_files:
         source = merge(source, parse_values(files.read(path), path))
+    # Each item of "sources" has the fields of "source".
+    require_values_in_place(
+        {**application["spec"], "source": source, "sources": None}, ARGO_FIELDS
+    )
     helm = source.get("helm")
     layers: list[Layer] = [
         _values_file(_expand(str(path), variables), chart, helm, files)
@@ -151,6 +157,7 @@ def _inline_values(helm: object) -> Layer:
     """Return ``valuesObject``, or else ``values``. Argo CD does not merge the two."""
     values = lookup(helm, "valuesObject")
     if isinstance(values, dict):
+        _require_no_lost_sizes(text_at(helm, "values"), values)
         return values
     inline = ValuesText(text_at(helm, "values") or text_at(helm, "valuesObject"), "its values")
     # A loop or a condition of an ApplicationSet leaves no valid YAML.
@@ -160,6 +167,19 @@ def _inline_values(helm: object) -> Layer:
         except InputError:
             raise OutOfScopeError("parameters generate the values") from None
     return inline
+
+
+def _require_no_lost_sizes(ignored_text: str, values_object: Mapping[str, Any]) -> None:
+    """Raise InputError if ``values`` has a block that ``valuesObject`` does not replace."""
+    if not MEMORY_KEY.search(ignored_text):
+        return
+    replaced = set(memory_blocks(values_object))
+    for path in memory_blocks(ValuesText(ignored_text, "its values").parse()):
+        if path not in replaced:
+            raise InputError(
+                f"Argo CD ignores values beside valuesObject, so no pod gets {spell(path)}. "
+                "Move it to valuesObject"
+            )
 
 
 def _parameters(helm: object, variables: Mapping[str, str]) -> Iterator[Parameter]:

@@ -7,11 +7,13 @@ helm-controller, and the chart builders of source-controller.
 from __future__ import annotations
 
 import posixpath
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from hashlib import sha256
 from typing import Any
 
+from memqos.errors import InputError
 from memqos.formats.fields import lookup
 from memqos.manifests.releases.model import (
     Declaration,
@@ -31,11 +33,14 @@ from memqos.manifests.releases.placeholders import (
     without_variables,
     yaml_without_variables,
 )
+from memqos.manifests.releases.value_fields import FLUX_FIELDS, require_values_in_place
 from memqos.manifests.releases.values import Parameter
 
 
 _MAX_NAME_LENGTH = 53
 _HASH_LENGTH = 12
+# The name of a ConfigMap that Kustomize has generated, as in "web-values-7c2f9m4hd5".
+_GENERATED_NAME = re.compile(r"(?P<name>.+)-[2456789bcdfghkmt]{10}")
 
 
 class References:
@@ -43,10 +48,17 @@ class References:
 
     def __init__(self) -> None:
         self._by_kind_and_name: dict[tuple[str, str], list[Declaration]] = defaultdict(list)
+        self._generated: set[tuple[str, str]] = set()  # each source, and a name without its hash
 
     def add(self, item: Declaration) -> None:
         """Add a source or a ConfigMap."""
         self._by_kind_and_name[item.kind, item.name].append(item)
+        if item.kind == "ConfigMap" and (match := _GENERATED_NAME.fullmatch(item.name)):
+            self._generated.add((item.source, match["name"]))
+
+    def has_renamed(self, config_map: str, referrer: Declaration) -> bool:
+        """Return whether the referrer's kustomization has added a hash to a ConfigMap's name."""
+        return (referrer.source, config_map) in self._generated
 
     def find(self, reference: object, referrer: Declaration) -> Declaration | None:
         """Return the object for a kind, name and namespace, or None if there is none.
@@ -91,8 +103,10 @@ def read_helm_release(
 
     Raises:
         OutOfScopeError: Its chart is neither in the repository nor in a chart repository.
+        InputError: Flux would not find some of its values.
     """
     spec = item.body.get("spec")
+    require_values_in_place(spec, FLUX_FIELDS)
     referrer, template = _chart_template(item, references)
     chart = _chart(template, referrer, references, files)
     values_files = [
@@ -105,7 +119,7 @@ def read_helm_release(
     ]
     target_namespace = without_variables(text_at(spec, "targetNamespace"))
     name = text_at(spec, "releaseName") or "-".join(filter(None, (target_namespace, item.name)))
-    config_maps = [references.find(entry, item) for entry in list_at(spec, "valuesFrom")]
+    config_maps = [_config_map(entry, item, references) for entry in list_at(spec, "valuesFrom")]
     return Release(
         name=_shorten(without_variables(name)),
         namespace=target_namespace or without_variables(item.namespace) or "default",
@@ -158,6 +172,27 @@ def _require(reference: object, referrer: Declaration, references: References) -
     raise OutOfScopeError("the chart's source is not among the manifests")
 
 
+def _config_map(entry: object, item: Declaration, references: References) -> Declaration | None:
+    """Return the ConfigMap for an item of ``valuesFrom``, or None if only the cluster has it."""
+    if text_at(entry, "kind") != "ConfigMap":
+        return None
+    name, config_map = text_at(entry, "name"), references.find(entry, item)
+    if config_map is None and references.has_renamed(name, item):
+        raise InputError(
+            f"Kustomize adds a hash to the name of the ConfigMap {name}, but not to the name in "
+            "valuesFrom. Set disableNameSuffixHash to true in the options of that generator"
+        )
+    # Something in the cluster can fill an empty ConfigMap.
+    has_data = config_map is not None and bool(config_map.body.get("data"))
+    is_required = lookup(entry, "optional") is not True
+    if has_data and is_required and _referenced_text(entry, config_map) is None:
+        raise InputError(
+            f"the ConfigMap {name} has no text under {_values_key(entry)}. Set valuesKey to the "
+            "key that has the values"
+        )
+    return config_map
+
+
 def _value_layers(spec: object, config_maps: Sequence[Declaration | None]) -> Iterator[Layer]:
     """Yield the layers, given the object for each item of ``valuesFrom`` that is a ConfigMap."""
     values = lookup(spec, "values")
@@ -181,9 +216,12 @@ def _value_layers(spec: object, config_maps: Sequence[Declaration | None]) -> It
 
 def _referenced_text(entry: object, config_map: Declaration | None) -> str | None:
     """Return the text for an item of ``valuesFrom``, or None if only the cluster has it."""
-    key = text_at(entry, "valuesKey") or "values.yaml"
-    text = lookup(config_map.body, "data", key) if config_map else None
+    text = lookup(config_map.body, "data", _values_key(entry)) if config_map else None
     return text if isinstance(text, str) else None
+
+
+def _values_key(entry: object) -> str:
+    return text_at(entry, "valuesKey") or "values.yaml"
 
 
 def _parameter(path: str, text: str, entry: Mapping[str, Any]) -> Parameter:

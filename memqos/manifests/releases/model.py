@@ -151,7 +151,8 @@ class Release:
                 if files.exists(layer.path):
                     values = merge(values, parse_values(files.read(layer.path), layer.path))
                 elif not layer.is_optional:
-                    raise InputError(f"its values file {layer.path} does not exist")
+                    place = "the chart" if layer.is_in_remote_chart else "the repository"
+                    raise InputError(f"its values file {layer.path} does not exist in {place}")
         return values
 
     @property

@@ -150,7 +150,8 @@ PARAMETER = [{"name": "web.resources.limits.memory", "value": "150Mi"}]
         ({"valueFiles": ["../../envs/b.yaml", "a.yaml"]}, 110),
         ({"valueFiles": ["a.yaml", "none.yaml"], "ignoreMissingValueFiles": True}, 110),
         ({"valueFiles": ["a.yaml"], "values": to_yaml(limit("130Mi"))}, 130),
-        ({"values": to_yaml(limit("130Mi")), "valuesObject": {"other": 1}}, 100),
+        ({"values": to_yaml(limit("130Mi")), "valuesObject": limit("140Mi")}, 140),
+        ({"values": "web: {resources: null}", "valuesObject": {"other": 1}}, 100),
         ({"valuesObject": limit("140Mi"), "parameters": PARAMETER}, 150),
         ({"valuesObject": limit(None)}, None),
     ],
@@ -254,6 +255,18 @@ def test_other_variables_do_not_hide_a_pod():
         (application(valueFiles=["none.yaml"]), "invalid-release"),
         (application(valueFiles=["../../../outside.yaml"]), "invalid-release"),
         (application(parameters=[{"name": "a[999999]", "value": "1"}]), "invalid-release"),
+        (helm_release(value=limit("200Mi")), "invalid-release"),
+        (helm_release(values=None, **limit("200Mi")), "invalid-release"),
+        (helm_release(values=to_yaml(limit("200Mi"))), "invalid-release"),
+        (helm_release(valuesFiles=["values.yaml"]), "invalid-release"),
+        (helm_release(valuesFrom={"kind": "Secret", "name": "web"}), "invalid-release"),
+        (helm_release(chart={"spec": {"values": {"replicas": 2}}}), "invalid-release"),
+        (application(valuesFiles=["values.yaml"]), "invalid-release"),
+        (application(valueFiles="values.yaml"), "invalid-release"),
+        (application(values=limit("200Mi")), "invalid-release"),
+        (application(values=to_yaml(limit("200Mi")), valuesObject={"a": 1}), "invalid-release"),
+        (application("web", {"path": "charts/shop", "parameters": PARAMETER}), "invalid-release"),
+        (application("web", {"path": "charts/shop", "hlem": {"values": "a"}}), "invalid-release"),
     ],
 )
 def test_release_that_does_not_render_is_open_until_it_is_accepted(release, reason):
@@ -265,6 +278,52 @@ def test_release_that_does_not_render_is_open_until_it_is_accepted(release, reas
 
     assert (result.code, list(unrendered(result).values())) == (3, [reason])
     assert plan("--baseline", "accepted.json").code == 0
+
+
+@pytest.mark.parametrize(
+    "release",
+    [
+        helm_release(values=None, valuesFrom=[], upgrade={"preserveValues": True}),
+        helm_release(values="${VALUES}"),
+        application(valuesObject=to_yaml(limit("100Mi")), passCredentials=True),
+        application("web", {"path": "charts/shop", "name": "values", "ref": "values"}),
+    ],
+)
+def test_valid_fields_of_a_release_are_not_taken_for_misplaced_values(release):
+    deploy(release)
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (0, {"web": 100})
+
+
+@pytest.mark.parametrize(
+    ("key", "options", "entry", "expected"),
+    [
+        ("values.yaml", {}, {}, None),
+        ("values.yaml", {"disableNameSuffixHash": True}, {}, 200),
+        ("web.yaml", {"disableNameSuffixHash": True}, {}, None),
+        ("web.yaml", {"disableNameSuffixHash": True}, {"valuesKey": "web.yaml"}, 200),
+        ("web.yaml", {"disableNameSuffixHash": True}, {"optional": True}, 100),
+    ],
+)
+def test_release_is_open_unless_flux_finds_the_values_in_its_config_map(
+    key, options, entry, expected
+):
+    deploy(helm_release(valuesFrom=[{"kind": "ConfigMap", "name": "sizes", **entry}]))
+    generator = {"name": "sizes", "files": [f"{key}=sizes.yaml"], "options": options}
+    kustomization = {"resources": ["all.yaml"], "configMapGenerator": [generator]}
+    write_files(
+        {
+            "apps/kustomization.yaml": to_yaml(kustomization),
+            "apps/sizes.yaml": to_yaml(limit("200Mi")),
+        }
+    )
+
+    result = plan()
+
+    assert list(unrendered(result).values()) == ([] if expected else ["invalid-release"])
+    assert limits(result).get("web") == expected
 
 
 @pytest.mark.parametrize("other_files", [{}, {"broken/kustomization.yaml": "resources: [a.yaml]"}])
