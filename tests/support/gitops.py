@@ -3,8 +3,8 @@
 import yaml
 
 from memqos.manifests.releases.declarations import RELEASE_KINDS, read_releases
-from memqos.manifests.releases.flux import References
 from memqos.manifests.releases.model import Declaration
+from memqos.manifests.releases.references import References
 
 
 SHOP = {

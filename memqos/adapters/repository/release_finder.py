@@ -32,9 +32,9 @@ from memqos.manifests.releases.declarations import (
     may_concern_releases,
     read_releases,
 )
-from memqos.manifests.releases.flux import References
 from memqos.manifests.releases.model import Declaration, OutOfScopeError, Release, RemoteChart
 from memqos.manifests.releases.record import MissingChartError, ReleaseRecord
+from memqos.manifests.releases.references import References
 
 
 # A chart can generate Applications, even one for itself with other values each time.

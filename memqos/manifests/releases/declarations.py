@@ -10,8 +10,9 @@ from memqos.formats.documents import Document
 from memqos.formats.fields import lookup
 from memqos.manifests.gitops import HELM_RELEASE
 from memqos.manifests.releases.argo import application_of, helm_sources, read_helm_source
-from memqos.manifests.releases.flux import References, read_helm_release
+from memqos.manifests.releases.flux import read_helm_release
 from memqos.manifests.releases.model import Declaration, Release, RepositoryFiles
+from memqos.manifests.releases.references import References
 
 
 RELEASE_KINDS = (HELM_RELEASE, "Application.argoproj.io", "ApplicationSet.argoproj.io")

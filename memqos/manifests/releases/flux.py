@@ -6,9 +6,6 @@ helm-controller, and the chart builders of source-controller.
 
 from __future__ import annotations
 
-import posixpath
-import re
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from hashlib import sha256
 from typing import Any
@@ -33,67 +30,13 @@ from memqos.manifests.releases.placeholders import (
     without_variables,
     yaml_without_variables,
 )
+from memqos.manifests.releases.references import References
 from memqos.manifests.releases.value_fields import FLUX_FIELDS, require_values_in_place
 from memqos.manifests.releases.values import Parameter
 
 
 _MAX_NAME_LENGTH = 53
 _HASH_LENGTH = 12
-# The name of a ConfigMap that Kustomize has generated, as in "web-values-7c2f9m4hd5".
-_GENERATED_NAME = re.compile(r"(?P<name>.+)-[2456789bcdfghkmt]{10}")
-
-
-class References:
-    """The objects that a HelmRelease can name."""
-
-    def __init__(self) -> None:
-        self._by_kind_and_name: dict[tuple[str, str], list[Declaration]] = defaultdict(list)
-        self._generated: set[tuple[str, str]] = set()  # each source, and a name without its hash
-
-    def add(self, item: Declaration) -> None:
-        """Add a source or a ConfigMap."""
-        self._by_kind_and_name[item.kind, item.name].append(item)
-        if item.kind == "ConfigMap" and (match := _GENERATED_NAME.fullmatch(item.name)):
-            self._generated.add((item.source, match["name"]))
-
-    def has_renamed(self, config_map: str, referrer: Declaration) -> bool:
-        """Return whether the referrer's kustomization has added a hash to a ConfigMap's name."""
-        return (referrer.source, config_map) in self._generated
-
-    def find(self, reference: object, referrer: Declaration) -> Declaration | None:
-        """Return the object for a kind, name and namespace, or None if there is none.
-
-        Raises:
-            OutOfScopeError: Several objects differ, and are equally likely to be meant.
-        """
-        kind, name = text_at(reference, "kind"), text_at(reference, "name")
-        namespace = text_at(reference, "namespace") or referrer.namespace
-        # A Flux Kustomization can supply the namespace of either object.
-        candidates = [
-            item
-            for item in self._by_kind_and_name.get((kind, name), ())
-            if item.namespace == namespace or not (item.namespace and namespace)
-        ]
-
-        # Each cluster of a repository can have its own object of this name.
-        def closeness(item: Declaration) -> tuple[bool, int]:
-            return item.source == referrer.source, _shared_depth(item.source, referrer.source)
-
-        best = max(map(closeness, candidates), default=None)
-        closest = [item for item in candidates if closeness(item) == best]
-        if any(_content(item) != _content(closest[0]) for item in closest):
-            raise OutOfScopeError(f"the repository has several {kind} objects of the same name")
-        return closest[0] if closest else None
-
-
-def _shared_depth(path: str, other: str) -> int:
-    return len(posixpath.commonprefix([path.split("/"), other.split("/")]))
-
-
-def _content(item: Declaration) -> list[object]:
-    """Return the fields that decide what an object contributes to a release."""
-    fields = (lookup(item.body, "spec", key) for key in ("url", "ref", "chart", "version"))
-    return [item.body.get("data"), *fields]
 
 
 def read_helm_release(
