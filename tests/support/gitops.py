@@ -52,6 +52,11 @@ def flux_source(kind, name, **spec):
     return _object("source.toolkit.fluxcd.io/v1", kind, name, spec=spec)
 
 
+def flux_kustomization(name, path, **post_build):
+    spec = {"path": path, "postBuild": post_build}
+    return _object("kustomize.toolkit.fluxcd.io/v1", "Kustomization", name, spec=spec)
+
+
 def config_map(name, **data):
     return _object("v1", "ConfigMap", name, data=data)
 

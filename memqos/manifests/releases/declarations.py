@@ -13,6 +13,7 @@ from memqos.manifests.releases.argo import application_of, helm_sources, read_he
 from memqos.manifests.releases.flux import read_helm_release
 from memqos.manifests.releases.model import Declaration, Release, RepositoryFiles
 from memqos.manifests.releases.references import References
+from memqos.manifests.releases.substitution import size_variables
 
 
 RELEASE_KINDS = (HELM_RELEASE, "Application.argoproj.io", "ApplicationSet.argoproj.io")
@@ -20,6 +21,7 @@ REFERENCED_KINDS = (
     "ConfigMap",
     "HelmChart.source.toolkit.fluxcd.io",
     "HelmRepository.source.toolkit.fluxcd.io",
+    "Kustomization.kustomize.toolkit.fluxcd.io",
     "OCIRepository.source.toolkit.fluxcd.io",
 )
 _NAMES = {kind.partition(".")[0] for kind in (*RELEASE_KINDS, *REFERENCED_KINDS)}
@@ -39,10 +41,13 @@ def read_releases(
 ) -> list[Callable[[], Release]]:
     """Return a function that reads each release of an object, so that each can fail by itself.
 
-    An Application can have several, or none.
+    An Application can have several, or none. A HelmRelease has one for each set of its sizes.
     """
     if item.kind == "HelmRelease":
-        return [partial(read_helm_release, item, references, files)]
+        return [
+            partial(read_helm_release, item, references, files, variables)
+            for variables in size_variables(item, references)
+        ]
     sources = helm_sources(application_of(item), files)
     return [partial(read_helm_source, item, source, files) for source in sources]
 

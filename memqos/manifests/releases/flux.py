@@ -27,6 +27,7 @@ from memqos.manifests.releases.model import (
 )
 from memqos.manifests.releases.placeholders import (
     PLACEHOLDER,
+    with_variables,
     without_variables,
     yaml_without_variables,
 )
@@ -40,15 +41,15 @@ _HASH_LENGTH = 12
 
 
 def read_helm_release(
-    item: Declaration, references: References, files: RepositoryFiles
+    item: Declaration, references: References, files: RepositoryFiles, variables: Mapping[str, str]
 ) -> Release:
-    """Return what a HelmRelease declares.
+    """Return what a HelmRelease declares, once Flux has substituted some of its variables.
 
     Raises:
         OutOfScopeError: Its chart is neither in the repository nor in a chart repository.
         InputError: Flux would not find some of its values.
     """
-    spec = item.body.get("spec")
+    spec = with_variables(item.body.get("spec"), variables)
     require_values_in_place(spec, FLUX_FIELDS)
     referrer, template = _chart_template(item, references)
     chart = _chart(template, referrer, references, files)
@@ -67,7 +68,7 @@ def read_helm_release(
         name=_shorten(without_variables(name)),
         namespace=target_namespace or without_variables(item.namespace) or "default",
         chart=chart,
-        layers=(*values_files, *_value_layers(spec, config_maps)),
+        layers=(*values_files, *_value_layers(spec, config_maps, variables)),
         replaces_defaults=bool(values_files),
         config_maps=tuple(filter(None, config_maps)),
         lacks_values=None in config_maps,
@@ -136,13 +137,15 @@ def _config_map(entry: object, item: Declaration, references: References) -> Dec
     return config_map
 
 
-def _value_layers(spec: object, config_maps: Sequence[Declaration | None]) -> Iterator[Layer]:
+def _value_layers(
+    spec: object, config_maps: Sequence[Declaration | None], variables: Mapping[str, str]
+) -> Iterator[Layer]:
     """Yield the layers, given the object for each item of ``valuesFrom`` that is a ConfigMap."""
     values = lookup(spec, "values")
     inline = without_variables(values, keeps_defaults=True) if isinstance(values, dict) else {}
     has_applied_inline = False
     for entry, config_map in zip(list_at(spec, "valuesFrom"), config_maps):
-        text = _referenced_text(entry, config_map)
+        text = with_variables(_referenced_text(entry, config_map), variables)
         target_path = text_at(entry, "targetPath")
         if target_path:
             if text is None and lookup(entry, "optional") is True:

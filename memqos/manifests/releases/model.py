@@ -22,7 +22,7 @@ class Declaration(NamedTuple):
         file: The file that defines it, before any rendering.
         source: The name of the target that rendered it, or else `file`.
         line: Its line in `file`, if that is known.
-        number: Which release of this `subject` is meant, since an Application can have several.
+        number: Which release of this `subject` is meant, since an object can have several.
     """
 
     body: Mapping[str, Any]

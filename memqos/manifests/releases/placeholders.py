@@ -7,20 +7,41 @@ The word is not a real value, so no finding may rest on it.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 from memqos.formats.fields import strings_in
 from memqos.manifests.kustomization import iterate_containers
-from memqos.manifests.releases.values import typed
+from memqos.manifests.releases.values import typed, walk
 
 
 PLACEHOLDER = "anyvalue"  # Real names can contain a common word, as in "node-placeholder".
 _SIZE_KEYS = ("memory", "cpu")
 # ${DOMAIN} or ${REPLICAS:=2}, but not the escaped $${HOME}
 _VARIABLE = re.compile(r"(?<!\$)\$\{[A-Za-z_]\w*(?::?[=-](?P<default>[^${}]*))?[^{}]*\}")
+# The same, but without an operation on the value, such as ${NAME/a/b}
+_PLAIN_VARIABLE = re.compile(r"(?<!\$)\$\{(?P<name>[A-Za-z_]\w*)(?::?[=-][^${}]*)?\}")
 # {{ .cluster.name }}, or {{path.basename}} without goTemplate
 _PARAMETER = re.compile(r"\{\{[^{}]*\}\}")
+
+
+def variables_in_sizes(values: list[object]) -> set[str]:
+    """Return the names of the variables that state a size in values, or in YAML in a string."""
+    names: set[str] = set()
+    for path, value in walk(values):
+        for line in value.split("\n") if isinstance(value, str) else ():
+            if path[-1] in _SIZE_KEYS or _has_size_key(line):
+                names.update(_PLAIN_VARIABLE.findall(line))
+    return names
+
+
+def with_variables(value: Any, variables: Mapping[str, str]) -> Any:
+    """Substitute the variables whose values are known, and leave the others."""
+    if not variables:
+        return value
+    substitute = partial(_PLAIN_VARIABLE.sub, lambda match: variables.get(match["name"], match[0]))
+    return _map_strings(value, substitute)
 
 
 def without_variables(value: Any, *, keeps_defaults: bool = False) -> Any:
@@ -50,11 +71,15 @@ def yaml_without_variables(text: str) -> str:
     """Like `without_variables` with defaults, for text that may be YAML only afterward."""
     lines = []
     for line in text.split("\n"):
-        if any(f"{key}:" in line for key in _SIZE_KEYS):
+        if _has_size_key(line):
             lines.append(without_variables(line))
         else:
             lines.append(_VARIABLE.sub(lambda match: match["default"] or PLACEHOLDER, line))
     return "\n".join(lines)
+
+
+def _has_size_key(line: str) -> bool:
+    return any(f"{key}:" in line for key in _SIZE_KEYS)
 
 
 def without_parameters(value: Any) -> Any:

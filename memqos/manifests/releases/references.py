@@ -1,4 +1,4 @@
-"""Find the sources and ConfigMaps that an object of Flux refers to."""
+"""Find the objects of Flux that a HelmRelease depends on."""
 
 from __future__ import annotations
 
@@ -15,17 +15,31 @@ _GENERATED_NAME = re.compile(r"(?P<name>.+)-[2456789bcdfghkmt]{10}")
 
 
 class References:
-    """The objects that a HelmRelease can name."""
+    """The objects that a HelmRelease can name, and the Flux Kustomizations that can deploy it."""
 
     def __init__(self) -> None:
         self._by_kind_and_name: dict[tuple[str, str], list[Declaration]] = defaultdict(list)
         self._generated: set[tuple[str, str]] = set()  # each source, and a name without its hash
+        self._deployers_by_path: dict[str, list[Declaration]] = defaultdict(list)
 
     def add(self, item: Declaration) -> None:
-        """Add a source or a ConfigMap."""
+        """Add a source, a ConfigMap or a Flux Kustomization."""
         self._by_kind_and_name[item.kind, item.name].append(item)
         if item.kind == "ConfigMap" and (match := _GENERATED_NAME.fullmatch(item.name)):
             self._generated.add((item.source, match["name"]))
+        if item.kind == "Kustomization":
+            path = posixpath.normpath(text_at(item.body, "spec", "path").lstrip("/"))
+            self._deployers_by_path[path].append(item)
+
+    def deployers_of(self, item: Declaration) -> list[Declaration]:
+        """Return the Flux Kustomizations for the innermost folder around an object's source."""
+        parts = item.source.split("/")
+        for end in range(len(parts), 0, -1):
+            # The root of the repository can be below the working directory.
+            for start in range(end):
+                if deployers := self._deployers_by_path.get("/".join(parts[start:end])):
+                    return deployers
+        return self._deployers_by_path.get(".", [])
 
     def has_renamed(self, config_map: str, referrer: Declaration) -> bool:
         """Return whether the referrer's kustomization has added a hash to a ConfigMap's name."""

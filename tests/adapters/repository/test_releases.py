@@ -14,6 +14,7 @@ from tests.support.gitops import (
     application_set,
     chart_at,
     config_map,
+    flux_kustomization,
     flux_source,
     helm_release,
     limit,
@@ -235,6 +236,49 @@ def test_size_that_is_a_variable_gives_no_finding(release):
     result = plan("--fail-on", "warning")
 
     assert (result.code, limits(result), needs(result)) == (0, {"api": 100}, {"rendered-releases"})
+
+
+FROM_SETTINGS = [{"kind": "ConfigMap", "name": "settings"}, {"kind": "Secret", "name": "settings"}]
+
+
+@pytest.mark.parametrize(
+    ("path", "post_build", "expected"),
+    [
+        ("./apps", {"substitute": {"LIMIT": "200Mi"}}, 200),
+        ("./", {"substitute": {"LIMIT": "200Mi"}}, 200),
+        ("./apps", {"substituteFrom": FROM_SETTINGS}, 300),
+        ("./apps", {"substitute": {"LIMIT": "200Mi"}, "substituteFrom": FROM_SETTINGS}, 200),
+        ("./apps", {"substitute": {"LIMIT": "ENC[AES256_GCM,data:YQ==]"}}, None),
+        ("./apps", {"substitute": {"OTHER": "200Mi"}}, None),
+        ("./other", {"substitute": {"LIMIT": "200Mi"}}, None),
+    ],
+)
+@pytest.mark.parametrize(
+    "spec",
+    [{"values": limit("${LIMIT:=1m}")}, {"valuesFrom": [{"kind": "ConfigMap", "name": "web"}]}],
+)
+def test_size_gets_the_value_that_the_repository_substitutes(spec, path, post_build, expected):
+    deploy(
+        helm_release(**spec),
+        config_map("web", **{"values.yaml": to_yaml(limit("${LIMIT}"))}),
+        config_map("settings", LIMIT="300Mi"),
+        flux_kustomization("apps", path, **post_build),
+    )
+
+    result = plan()
+
+    assert (result.code, limits(result).get("web")) == (0, expected)
+
+
+def test_wrong_size_of_one_cluster_fails():
+    deploy(helm_release(values=limit("${LIMIT}")))
+    for cluster, size in (("a", "512Mi"), ("b", "512m"), ("c", "512Mi")):
+        deployer = flux_kustomization("apps", "./apps", substitute={"LIMIT": size})
+        write_files({f"clusters/{cluster}.yaml": to_yaml(deployer)})
+
+    result = plan()
+
+    assert (result.code, [code for code, *_ in errors(result)]) == (1, ["limit-below-page"])
 
 
 def test_other_variables_do_not_hide_a_pod():
