@@ -8,7 +8,12 @@ spec:
   valuesFrom:
   - {kind: ConfigMap, name: sizes}
   - {kind: ConfigMap, name: sizes, valuesKey: size, targetPath: "a[1].limits.memory", optional: true}
-  values: {resources: {limits: {memory: 1Gi}}, replicas: "${REPLICAS:=2}"}
+  values: {resources: {limits: {memory: 1Gi}, requests: {memory: "${size}"}}, replicas: "${REPLICAS:=2}"}
+---
+apiVersion: kustomize.toolkit.fluxcd.io/v1
+kind: Kustomization
+metadata: {name: apps}
+spec: {path: ./, postBuild: {substitute: {size: 512Mi}, substituteFrom: [{kind: ConfigMap, name: sizes}]}}
 ---
 apiVersion: v1
 kind: ConfigMap
