@@ -37,8 +37,8 @@ _COMPUTED_CONTAINER = re.compile(
         \b container\.new\(                            # container.new('web', image)
       | \b resources(?:Requests|Limits)(?:Mixin)?\(    # k.util.resourcesLimits('1', '1Gi')
       | (?: \b with(?:Requests|Limits)(?:Mixin)?\(     # withLimits({ memory: size })
-          | \b (?:requests|limits) \+? ::?             # limits+: { cpu: '1', memory: size }
-        ) \s* \{ [^{}]{0,200} \b memory \b
+          | \b (?:requests|limits) ["']? \+? ::?       # limits+: { cpu: '1', memory: size }
+        ) \s* (?: \{ [^{}]{0,200} )? \b memory ["']? :
     )"""
 )
 
