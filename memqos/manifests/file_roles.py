@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
 from enum import Enum, auto
 
 from memqos.errors import MemqosError, YAMLSyntaxError
 from memqos.formats.documents import Document
 from memqos.manifests.amounts import seems_to_have_block
+from memqos.manifests.folders import is_below
 from memqos.manifests.kustomization import KUSTOMIZATIONS, is_leftover_patch
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.reader import Entry, read_manifests
@@ -121,15 +121,3 @@ def has_kubelet_memory_settings(text: str) -> bool:
 def is_kustomization_file(path: str) -> bool:
     """Return whether a file has one of the names that Kustomize looks for."""
     return posixpath.basename(path) in KUSTOMIZATIONS
-
-
-def is_below(path: str, directories: AbstractSet[str]) -> bool:
-    """Return whether one of the directories contains a path. All paths must be normalized."""
-    return not directories.isdisjoint(parents_of(path))
-
-
-def parents_of(path: str) -> Iterator[str]:
-    """Yield the directories that contain a normalized path, from the innermost one."""
-    while (parent := posixpath.dirname(path)) != path:
-        yield parent
-        path = parent

@@ -21,7 +21,7 @@ from memqos.base.subjects import Subject
 from memqos.errors import MemqosError
 from memqos.formats.fields import lookup
 from memqos.manifests.definitions import without_distant_policies
-from memqos.manifests.file_roles import parents_of
+from memqos.manifests.folders import parents_of
 from memqos.manifests.gaps import unapplied_patch
 from memqos.manifests.gitops import (
     DeployedSource,

@@ -21,9 +21,9 @@ from memqos.kubelet.sources.settings.overrides import DROP_IN_SUFFIX
 from memqos.manifests.file_roles import (
     has_kubelet_memory_settings,
     has_template_name,
-    parents_of,
     template_affects_memory,
 )
+from memqos.manifests.folders import parents_of
 from memqos.manifests.gaps import other_extension, packaged_chart, unused_settings
 from memqos.reporting.findings import Finding
 

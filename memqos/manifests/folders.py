@@ -1,0 +1,19 @@
+"""Relate a path in a repository to the folders that contain it."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterator
+from collections.abc import Set as AbstractSet
+
+
+def is_below(path: str, directories: AbstractSet[str]) -> bool:
+    """Return whether one of the directories contains a path. All paths must be normalized."""
+    return not directories.isdisjoint(parents_of(path))
+
+
+def parents_of(path: str) -> Iterator[str]:
+    """Yield the directories that contain a normalized path, from the innermost one."""
+    while (parent := posixpath.dirname(path)) != path:
+        yield parent
+        path = parent
