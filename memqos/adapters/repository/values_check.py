@@ -28,7 +28,7 @@ from memqos.manifests.releases.markers import (
 )
 from memqos.manifests.releases.origins import Whereabouts, WrittenSizes
 from memqos.manifests.releases.tracing import ReleaseValues
-from memqos.manifests.releases.unread import ValuesUse, unread_findings
+from memqos.manifests.releases.unread import ValuesUse, ignored_size, unread_findings
 from memqos.manifests.releases.values import merge, parse_values
 from memqos.manifests.rendering import RenderError
 from memqos.manifests.scan_record import Failure, ScanRecord
@@ -105,6 +105,7 @@ class ValuesCheck:
         targets = dict(targets)
         written = WrittenSizes(blocks, lru_cache(maxsize=16)(_read_text))
         uses = []
+        findings: list[Finding] = []
         for probe in self._probes:
             place = self._whereabouts(probe)
             sources = {
@@ -121,9 +122,12 @@ class ValuesCheck:
                 fallback = Location(chart.declaration.file, chart.declaration.line)
                 release = ReleaseValues.from_sources(fallback, sources)
                 targets[chart.name] = targets[chart.name].with_release(release)
+                ignored = chart.release.ignored_sizes
+                findings += (ignored_size(path, chart.name, fallback) for path in ignored)
             uses.append(ValuesUse(subject, fallback, sources, probe.unread))
         judged = [block for target in targets.values() for block in target.amounts]
-        return targets, list(unread_findings(uses, judged, self._inventory.is_left_out))
+        findings += unread_findings(uses, judged, self._inventory.is_left_out)
+        return targets, findings
 
     def _whereabouts(self, probe: _Probe) -> Whereabouts:
         chart, name_of = probe.chart, self._inventory.name_of

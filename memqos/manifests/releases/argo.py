@@ -8,6 +8,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
 from memqos.errors import InputError
@@ -30,7 +31,8 @@ from memqos.manifests.releases.model import (
 )
 from memqos.manifests.releases.placeholders import PLACEHOLDER, has_placeholder, without_parameters
 from memqos.manifests.releases.value_fields import ARGO_FIELDS, require_values_in_place
-from memqos.manifests.releases.values import Parameter, merge, parse_values, spell
+from memqos.manifests.releases.values import Parameter, Path, merge, parse_values, value_at
+from memqos.manifests.wrong_keys import SIDES
 
 
 # With one of these keys, Argo CD does not use Helm, even for a directory that has a chart.
@@ -74,7 +76,7 @@ def read_helm_source(
 
     Raises:
         OutOfScopeError: The repository does not show its chart or its values files.
-        InputError: A file that overrides it is invalid, or Argo CD would drop some of its values.
+        InputError: A file that overrides it is invalid, or its values are misplaced.
     """
     application = application_of(item)
     application_name = text_at(application, "metadata", "name")
@@ -86,9 +88,8 @@ def read_helm_source(
     for path in override_files:
         source = merge(source, parse_values(files.read(path), path))
     # Each item of "sources" has the fields of "source".
-    require_values_in_place(
-        {**application["spec"], "source": source, "sources": None}, ARGO_FIELDS
-    )
+    spec = {**application["spec"], "source": source, "sources": None}
+    require_values_in_place({**application, "spec": spec}, ARGO_FIELDS)
     helm = source.get("helm")
     layers: list[Layer] = [
         _values_file(_expand(str(path), variables), chart, helm, files)
@@ -101,6 +102,7 @@ def read_helm_source(
         chart=chart,
         layers=tuple(layers),
         override_files=override_files,
+        ignored_sizes=tuple(_ignored_sizes(helm)),
     )
 
 
@@ -157,7 +159,6 @@ def _inline_values(helm: object) -> Layer:
     """Return ``valuesObject``, or else ``values``. Argo CD does not merge the two."""
     values = lookup(helm, "valuesObject")
     if isinstance(values, dict):
-        _require_no_lost_sizes(text_at(helm, "values"), values)
         return values
     inline = ValuesText(text_at(helm, "values") or text_at(helm, "valuesObject"), "its values")
     # A loop or a condition of an ApplicationSet leaves no valid YAML.
@@ -169,17 +170,17 @@ def _inline_values(helm: object) -> Layer:
     return inline
 
 
-def _require_no_lost_sizes(ignored_text: str, values_object: Mapping[str, Any]) -> None:
-    """Raise InputError if ``values`` has a block that ``valuesObject`` does not replace."""
-    if not MEMORY_KEY.search(ignored_text):
+def _ignored_sizes(helm: object) -> Iterator[Path]:
+    """Yield the path of each size in ``values`` that is lost because of a ``valuesObject``."""
+    values_object, text = lookup(helm, "valuesObject"), text_at(helm, "values")
+    if not (isinstance(values_object, dict) and MEMORY_KEY.search(text)):
         return
-    replaced = set(memory_blocks(values_object))
-    for path in memory_blocks(ValuesText(ignored_text, "its values").parse()):
-        if path not in replaced:
-            raise InputError(
-                f"Argo CD ignores values beside valuesObject, so no pod gets {spell(path)}. "
-                "Move it to valuesObject"
-            )
+    with suppress(InputError):  # Argo CD does not parse the text either.
+        values = ValuesText(text, "its values").parse()
+        for block in memory_blocks(values):
+            for path in ((*block, side, "memory") for side in SIDES):
+                if value_at(values, path) and not value_at(values_object, path):
+                    yield path
 
 
 def _parameters(helm: object, variables: Mapping[str, str]) -> Iterator[Parameter]:

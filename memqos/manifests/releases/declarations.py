@@ -46,7 +46,7 @@ def read_releases(
     if item.kind == "HelmRelease":
         return [
             partial(read_helm_release, item, references, files, variables)
-            for variables in size_variables(item, references)
+            for variables in size_variables(item, references, files)
         ]
     sources = helm_sources(application_of(item), files)
     return [partial(read_helm_source, item, source, files) for source in sources]

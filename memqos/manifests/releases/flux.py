@@ -32,7 +32,11 @@ from memqos.manifests.releases.placeholders import (
     yaml_without_variables,
 )
 from memqos.manifests.releases.references import References
-from memqos.manifests.releases.value_fields import FLUX_FIELDS, require_values_in_place
+from memqos.manifests.releases.value_fields import (
+    FLUX_BETA_FIELDS,
+    FLUX_FIELDS,
+    require_values_in_place,
+)
 from memqos.manifests.releases.values import Parameter
 
 
@@ -50,7 +54,8 @@ def read_helm_release(
         InputError: Flux would not find some of its values.
     """
     spec = with_variables(item.body.get("spec"), variables)
-    require_values_in_place(spec, FLUX_FIELDS)
+    is_beta = "beta" in text_at(item.body, "apiVersion")
+    require_values_in_place(item.body, FLUX_BETA_FIELDS if is_beta else FLUX_FIELDS)
     referrer, template = _chart_template(item, references)
     chart = _chart(template, referrer, references, files)
     values_files = [
@@ -59,7 +64,8 @@ def read_helm_release(
             is_in_remote_chart=isinstance(chart, RemoteChart),
             is_optional=lookup(template, "ignoreMissingValuesFiles") is True,
         )
-        for path in list_at(template, "valuesFiles")
+        for path in (text_at(template, "valuesFile"), *list_at(template, "valuesFiles"))
+        if path
     ]
     target_namespace = without_variables(text_at(spec, "targetNamespace"))
     name = text_at(spec, "releaseName") or "-".join(filter(None, (target_namespace, item.name)))
@@ -117,8 +123,8 @@ def _require(reference: object, referrer: Declaration, references: References) -
 
 
 def _config_map(entry: object, item: Declaration, references: References) -> Declaration | None:
-    """Return the ConfigMap for an item of ``valuesFrom``, or None if only the cluster has it."""
-    if text_at(entry, "kind") != "ConfigMap":
+    """Return the ConfigMap for an item of ``valuesFrom``, or None if its values are unknown."""
+    if text_at(entry, "kind") != "ConfigMap" or "${" in _values_key(entry):
         return None
     name, config_map = text_at(entry, "name"), references.find(entry, item)
     if config_map is None and references.has_renamed(name, item):

@@ -11,7 +11,7 @@ from attrs import field, frozen
 from memqos.errors import InputError
 from memqos.formats.fields import lookup
 from memqos.manifests.names import is_object_name
-from memqos.manifests.releases.values import Parameter, merge, parse_values, with_parameter
+from memqos.manifests.releases.values import Parameter, Path, merge, parse_values, with_parameter
 
 
 class Declaration(NamedTuple):
@@ -114,6 +114,7 @@ class Release:
         config_maps: The ConfigMaps that have supplied layers.
         lacks_values: Whether it also takes values from an object that only the cluster has.
         override_files: The files of the repository that have changed the declaration.
+        ignored_sizes: The paths of the sizes in Argo CD's ``values`` that are in no layer.
     """
 
     name: str
@@ -124,6 +125,7 @@ class Release:
     config_maps: tuple[Declaration, ...] = field(default=(), repr=False)
     lacks_values: bool = False
     override_files: tuple[str, ...] = ()
+    ignored_sizes: tuple[Path, ...] = ()
 
     def require_valid_names(self) -> None:
         """Raise InputError unless the name and the namespace are safe arguments for Helm."""

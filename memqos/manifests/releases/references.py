@@ -5,9 +5,12 @@ from __future__ import annotations
 import posixpath
 import re
 from collections import defaultdict
+from collections.abc import Iterator
 
 from memqos.formats.fields import lookup
-from memqos.manifests.releases.model import Declaration, OutOfScopeError, text_at
+from memqos.manifests.folders import parents_of
+from memqos.manifests.kustomization import KUSTOMIZATIONS
+from memqos.manifests.releases.model import Declaration, OutOfScopeError, RepositoryFiles, text_at
 
 
 # The name of a ConfigMap that Kustomize has generated, as in "web-values-7c2f9m4hd5".
@@ -19,31 +22,35 @@ class References:
 
     def __init__(self) -> None:
         self._by_kind_and_name: dict[tuple[str, str], list[Declaration]] = defaultdict(list)
-        self._generated: set[tuple[str, str]] = set()  # each source, and a name without its hash
-        self._deployers_by_path: dict[str, list[Declaration]] = defaultdict(list)
+        self._generated: set[tuple[str, str, str]] = set()  # source, namespace, name without hash
+        self._deployers_by_folder: dict[str, list[Declaration]] = defaultdict(list)
 
     def add(self, item: Declaration) -> None:
         """Add a source, a ConfigMap or a Flux Kustomization."""
         self._by_kind_and_name[item.kind, item.name].append(item)
         if item.kind == "ConfigMap" and (match := _GENERATED_NAME.fullmatch(item.name)):
-            self._generated.add((item.source, match["name"]))
+            self._generated.add((item.source, item.namespace, match["name"]))
         if item.kind == "Kustomization":
-            path = posixpath.normpath(text_at(item.body, "spec", "path").lstrip("/"))
-            self._deployers_by_path[path].append(item)
+            # The path starts at the root of the repository, which is a parent of the file.
+            for root in parents_of(item.file):
+                folder = posixpath.normpath(posixpath.join(root, _deployed_path(item)))
+                self._deployers_by_folder[folder].append(item)
 
-    def deployers_of(self, item: Declaration) -> list[Declaration]:
-        """Return the Flux Kustomizations for the innermost folder around an object's source."""
-        parts = item.source.split("/")
-        for end in range(len(parts), 0, -1):
-            # The root of the repository can be below the working directory.
-            for start in range(end):
-                if deployers := self._deployers_by_path.get("/".join(parts[start:end])):
-                    return deployers
-        return self._deployers_by_path.get(".", [])
+    def deployers_of(self, item: Declaration, files: RepositoryFiles) -> Iterator[Declaration]:
+        """Yield the Flux Kustomizations that deploy an object's file or kustomization."""
+        yield from self._deployers_by_folder.get(item.source, ())
+        for folder in parents_of(item.source):
+            for deployer in self._deployers_by_folder.get(folder or ".", ()):
+                # Flux takes all that is below a folder, unless the folder has a kustomization.
+                paths = (posixpath.join(_deployed_path(deployer), name) for name in KUSTOMIZATIONS)
+                if not any(map(files.exists, paths)):
+                    yield deployer
 
     def has_renamed(self, config_map: str, referrer: Declaration) -> bool:
         """Return whether the referrer's kustomization has added a hash to a ConfigMap's name."""
-        return (referrer.source, config_map) in self._generated
+        # Kustomize updates a reference only within a namespace. If the two differ, Flux may move
+        # both objects to its targetNamespace first.
+        return (referrer.source, referrer.namespace, config_map) in self._generated
 
     def find(self, reference: object, referrer: Declaration) -> Declaration | None:
         """Return the object for a kind, name and namespace, or None if there is none.
@@ -69,6 +76,10 @@ class References:
         if any(_content(item) != _content(closest[0]) for item in closest):
             raise OutOfScopeError(f"the repository has several {kind} objects of the same name")
         return closest[0] if closest else None
+
+
+def _deployed_path(kustomization: Declaration) -> str:
+    return text_at(kustomization.body, "spec", "path").lstrip("/")
 
 
 def _shared_depth(path: str, other: str) -> int:

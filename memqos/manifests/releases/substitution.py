@@ -10,12 +10,20 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from memqos.formats.fields import is_ciphertext, lookup
-from memqos.manifests.releases.model import Declaration, OutOfScopeError, list_at, text_at
+from memqos.manifests.releases.model import (
+    Declaration,
+    OutOfScopeError,
+    RepositoryFiles,
+    list_at,
+    text_at,
+)
 from memqos.manifests.releases.placeholders import variables_in_sizes
 from memqos.manifests.releases.references import References
 
 
-def size_variables(release: Declaration, references: References) -> list[dict[str, str]]:
+def size_variables(
+    release: Declaration, references: References, files: RepositoryFiles
+) -> list[dict[str, str]]:
     """Return each distinct set of values that the repository gives the variables in its sizes.
 
     There is always at least one set, which can be empty.
@@ -26,7 +34,7 @@ def size_variables(release: Declaration, references: References) -> list[dict[st
     if not names:
         return [{}]
     choices: list[dict[str, str]] = []
-    for kustomization in references.deployers_of(release):
+    for kustomization in references.deployers_of(release, files):
         variables = _variables(kustomization, references)
         texts = {name: text_at(variables, name) for name in names}
         choice = {name: text for name, text in texts.items() if text and not is_ciphertext(text)}

@@ -59,6 +59,22 @@ def unread_findings(
                 yield _finding(block, sources, use.release or location.file, location)
 
 
+def ignored_size(path: Path, release: str, location: Location) -> Finding:
+    """Return the finding for a size in an Application's ``values``, beside a ``valuesObject``."""
+    field = spell(path)
+    return Finding(
+        rule=UNREAD_VALUE,
+        message="Argo CD ignores helm.values if there is a helm.valuesObject, so no pod gets "
+        f"the {field} that it states.",
+        summary=f"Argo CD ignores {field}",
+        predicate="sets memory in values that Argo CD ignores",
+        advice=fix("Move the size to helm.valuesObject.", changes=[_change_of({str(path[-2])})]),
+        pod=release,
+        location=location,
+        evidence={"field": field, "read_paths": []},
+    )
+
+
 def _finding(
     block: UnreadBlock, sources: Sequence[ResourcesBlock], subject: str, location: Location
 ) -> Finding:
@@ -86,6 +102,10 @@ def _finding(
 def _change_if_read(sources: Sequence[ResourcesBlock]) -> ResizeChange:
     """Return what the pod gets once the chart reads the block. Assume both sizes if unsure."""
     sides = {side for source in sources for side, name in source.amounts if name == "memory"}
+    return _change_of(sides)
+
+
+def _change_of(sides: set[str]) -> ResizeChange:
     return ResizeChange(
         request=Move.KEEP if sides == {"limits"} else Move.ADD,
         limit=Move.KEEP if sides == {"requests"} else Move.ADD,

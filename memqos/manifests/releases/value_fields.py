@@ -8,45 +8,49 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from memqos.base.wording import join_words
+from memqos.base.wording import join_words, nearest
 from memqos.errors import InputError
 from memqos.manifests.releases.markers import memory_blocks
-from memqos.manifests.releases.placeholders import has_placeholder, without_variables
+from memqos.manifests.releases.placeholders import PLACEHOLDER, without_variables
 from memqos.manifests.releases.values import Path, spell
 
 
-#: The path in ``spec`` of each field that supplies values, with its type.
-ValueFields = Mapping[Path, type]
+#: The path of each field that supplies values, with the types that it can have.
+ValueFields = Mapping[Path, tuple[type, ...]]
 
 FLUX_FIELDS: ValueFields = {
-    ("values",): dict,
-    ("valuesFrom",): list,
-    ("chart", "spec", "valuesFiles"): list,
+    ("spec", "values"): (dict,),
+    ("spec", "valuesFrom"): (list,),
+    ("spec", "chart", "spec", "valuesFiles"): (list,),
 }
+#: The beta versions of HelmRelease have one more field.
+FLUX_BETA_FIELDS: ValueFields = {**FLUX_FIELDS, ("spec", "chart", "spec", "valuesFile"): (str,)}
 ARGO_FIELDS: ValueFields = {
-    ("source", "helm", "valueFiles"): list,
-    ("source", "helm", "values"): str,
-    ("source", "helm", "valuesObject"): object,  # This can be a mapping, or YAML in a string.
-    ("source", "helm", "parameters"): list,
-    ("source", "helm", "fileParameters"): list,
+    ("spec", "source", "helm", "valueFiles"): (list,),
+    ("spec", "source", "helm", "values"): (str,),
+    ("spec", "source", "helm", "valuesObject"): (dict, str),
+    ("spec", "source", "helm", "parameters"): (list,),
+    ("spec", "source", "helm", "fileParameters"): (list,),
 }
-_TYPE_NAMES: Mapping[type, str] = {dict: "a mapping", list: "a list", str: "YAML in a string"}
-# These can state sizes too, but not as values for Helm.
-_FIELDS_OF_OTHER_TOOLS = ("postRenderers", "kustomize", "plugin")
+_TYPE_NAMES: Mapping[type, str] = {dict: "a mapping", list: "a list", str: "a string"}
+# These can have sizes or values too, but for another tool, or as a record of an earlier run.
+_UNRELATED_FIELDS = ("postRenderers", "kustomize", "plugin", "status", "operation")
 
 
-def require_values_in_place(section: object, fields: ValueFields, path: Path = ()) -> None:
-    """Raise InputError for misplaced values in a ``spec``, or in its section at `path`."""
-    if not isinstance(section, dict):
-        return
+def require_values_in_place(
+    section: Mapping[str, object], fields: ValueFields, path: Path = ()
+) -> None:
+    """Raise InputError for misplaced values in an object, or in its section at `path`."""
     for key, content in section.items():
         field = (*path, key)
-        if not content or key in _FIELDS_OF_OTHER_TOOLS:
+        if not content or key in _UNRELATED_FIELDS:
             continue
         if field in fields:
             _require_type(field, content, fields[field])
         elif any(known[: len(field)] == field for known in fields):
-            require_values_in_place(content, fields, field)
+            _require_type(field, content, (dict,))
+            if isinstance(content, dict):
+                require_values_in_place(content, fields, field)
         elif _seems_to_have_values(str(key), content, fields):
             known_fields = join_words([spell(known) for known in fields])
             raise InputError(
@@ -54,15 +58,18 @@ def require_values_in_place(section: object, fields: ValueFields, path: Path = (
             )
 
 
-def _require_type(field: Path, content: object, expected: type) -> None:
-    is_variable = isinstance(content, str) and has_placeholder(without_variables(content))
-    if not (isinstance(content, expected) or is_variable):
-        raise InputError(f"its field {spell(field)} must be {_TYPE_NAMES[expected]}")
+def _require_type(field: Path, content: object, types: tuple[type, ...]) -> None:
+    if isinstance(content, types):
+        return
+    if without_variables(content) != PLACEHOLDER:  # A variable can stand for any type.
+        raise InputError(f"its field {spell(field)} must be {_TYPE_NAMES[types[0]]}")
 
 
 def _seems_to_have_values(key: str, content: object, fields: ValueFields) -> bool:
     """Return whether a field or its child is named for values, or it has a memory size."""
-    keys = [key, *content] if isinstance(content, dict) else [key]
-    if key.lower().startswith("value") or any(known[-1] in keys for known in fields):
+    names = {str(known[-1]) for known in fields}
+    if key.lower().startswith("value") or nearest(key, names, cutoff=0.8):
+        return True
+    if isinstance(content, dict) and names.intersection(content):
         return True
     return any(memory_blocks({key: content}))

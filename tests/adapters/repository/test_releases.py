@@ -1,5 +1,6 @@
 """Render the releases of Flux and Argo CD with the real Helm."""
 
+from contextlib import chdir
 from pathlib import Path
 
 import pytest
@@ -151,8 +152,7 @@ PARAMETER = [{"name": "web.resources.limits.memory", "value": "150Mi"}]
         ({"valueFiles": ["../../envs/b.yaml", "a.yaml"]}, 110),
         ({"valueFiles": ["a.yaml", "none.yaml"], "ignoreMissingValueFiles": True}, 110),
         ({"valueFiles": ["a.yaml"], "values": to_yaml(limit("130Mi"))}, 130),
-        ({"values": to_yaml(limit("130Mi")), "valuesObject": limit("140Mi")}, 140),
-        ({"values": "web: {resources: null}", "valuesObject": {"other": 1}}, 100),
+        ({"values": to_yaml(limit("130Mi")), "valuesObject": {"other": 1}}, 100),
         ({"valuesObject": limit("140Mi"), "parameters": PARAMETER}, 150),
         ({"valuesObject": limit(None)}, None),
     ],
@@ -270,6 +270,34 @@ def test_size_gets_the_value_that_the_repository_substitutes(spec, path, post_bu
     assert (result.code, limits(result).get("web")) == (0, expected)
 
 
+@pytest.mark.parametrize(
+    ("path", "kustomization", "code"),
+    [
+        ("./apps", None, 1),
+        ("./apps", "resources: [namespace.yaml]", 0),
+        ("./apps/web", "resources: [namespace.yaml]", 1),
+        ("./web", None, 0),
+    ],
+)
+@pytest.mark.parametrize("is_outside", [False, True])
+def test_variables_reach_only_the_folders_that_flux_deploys(path, kustomization, code, is_outside):
+    write_files(
+        {
+            "apps/web/release.yaml": to_yaml(helm_release(values=limit("${LIMIT}"))),
+            "apps/namespace.yaml": "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}",
+            "clusters/a.yaml": to_yaml(flux_kustomization("a", path, substitute={"LIMIT": "1m"})),
+        }
+    )
+    if kustomization:
+        write_files({"apps/kustomization.yaml": kustomization})
+    repository = Path.cwd()
+
+    with chdir(repository.parent if is_outside else repository):
+        result = memqos("plan-cgroups", str(repository))
+
+    assert result.code == code
+
+
 def test_wrong_size_of_one_cluster_fails():
     deploy(helm_release(values=limit("${LIMIT}")))
     for cluster, size in (("a", "512Mi"), ("b", "512m"), ("c", "512Mi")):
@@ -302,13 +330,18 @@ def test_other_variables_do_not_hide_a_pod():
         (helm_release(value=limit("200Mi")), "invalid-release"),
         (helm_release(values=None, **limit("200Mi")), "invalid-release"),
         (helm_release(values=to_yaml(limit("200Mi"))), "invalid-release"),
+        (helm_release(values="host: ${DOMAIN}"), "invalid-release"),
+        (helm_release() | {"values": {"replicas": 2}}, "invalid-release"),
         (helm_release(valuesFiles=["values.yaml"]), "invalid-release"),
         (helm_release(valuesFrom={"kind": "Secret", "name": "web"}), "invalid-release"),
         (helm_release(chart={"spec": {"values": {"replicas": 2}}}), "invalid-release"),
         (application(valuesFiles=["values.yaml"]), "invalid-release"),
         (application(valueFiles="values.yaml"), "invalid-release"),
         (application(values=limit("200Mi")), "invalid-release"),
-        (application(values=to_yaml(limit("200Mi")), valuesObject={"a": 1}), "invalid-release"),
+        (application(valuesObject=[limit("200Mi")]), "invalid-release"),
+        (application(paramters=PARAMETER), "invalid-release"),
+        (application() | {"helm": {"parameters": PARAMETER}}, "invalid-release"),
+        (application("web", {"path": "charts/shop", "helm": ["values"]}), "invalid-release"),
         (application("web", {"path": "charts/shop", "parameters": PARAMETER}), "invalid-release"),
         (application("web", {"path": "charts/shop", "hlem": {"values": "a"}}), "invalid-release"),
     ],
@@ -329,6 +362,7 @@ def test_release_that_does_not_render_is_open_until_it_is_accepted(release, reas
     [
         helm_release(values=None, valuesFrom=[], upgrade={"preserveValues": True}),
         helm_release(values="${VALUES}"),
+        application() | {"status": {"history": [{"valuesObject": limit("200Mi")}]}},
         application(valuesObject=to_yaml(limit("100Mi")), passCredentials=True),
         application("web", {"path": "charts/shop", "name": "values", "ref": "values"}),
     ],
@@ -349,13 +383,15 @@ def test_valid_fields_of_a_release_are_not_taken_for_misplaced_values(release):
         ("web.yaml", {"disableNameSuffixHash": True}, {}, None),
         ("web.yaml", {"disableNameSuffixHash": True}, {"valuesKey": "web.yaml"}, 200),
         ("web.yaml", {"disableNameSuffixHash": True}, {"optional": True}, 100),
+        ("web.yaml", {"disableNameSuffixHash": True}, {"valuesKey": "${APP}.yaml"}, 100),
     ],
 )
 def test_release_is_open_unless_flux_finds_the_values_in_its_config_map(
     key, options, entry, expected
 ):
     deploy(helm_release(valuesFrom=[{"kind": "ConfigMap", "name": "sizes", **entry}]))
-    generator = {"name": "sizes", "files": [f"{key}=sizes.yaml"], "options": options}
+    generator = {"name": "sizes", "namespace": "shop", "options": options}
+    generator["files"] = [f"{key}=sizes.yaml"]
     kustomization = {"resources": ["all.yaml"], "configMapGenerator": [generator]}
     write_files(
         {
@@ -368,6 +404,45 @@ def test_release_is_open_unless_flux_finds_the_values_in_its_config_map(
 
     assert list(unrendered(result).values()) == ([] if expected else ["invalid-release"])
     assert limits(result).get("web") == expected
+
+
+def test_generated_name_is_no_mistake_if_flux_supplies_the_namespace_of_the_release():
+    release = helm_release(valuesFrom=[{"kind": "ConfigMap", "name": "sizes"}])
+    del release["metadata"]["namespace"]
+    deploy(release)
+    generator = {"name": "sizes", "namespace": "shop", "literals": ["values.yaml={}"]}
+    kustomization = {"resources": ["all.yaml"], "configMapGenerator": [generator]}
+    write_files({"apps/kustomization.yaml": to_yaml(kustomization)})
+
+    assert plan().code == 0
+
+
+@pytest.mark.parametrize(("version", "expected"), [("v2beta2", 200), ("v2", None)])
+def test_only_a_beta_release_has_a_single_values_file(version, expected):
+    release = helm_release() | {"apiVersion": f"helm.toolkit.fluxcd.io/{version}"}
+    release["spec"]["chart"]["spec"]["valuesFile"] = "envs/a.yaml"
+    deploy(release)
+    write_files({"envs/a.yaml": to_yaml(limit("200Mi"))})
+
+    result = plan()
+
+    assert (result.code, limits(result).get("web")) == (0 if expected else 3, expected)
+
+
+@pytest.mark.parametrize(
+    ("values_object", "expected", "codes"),
+    [
+        ({"web": {"resources": {"requests": {"memory": "50Mi"}}}}, 100, ["unread-value"]),
+        (limit("140Mi"), 140, []),
+    ],
+)
+def test_size_that_a_values_object_does_not_replace_has_no_effect(values_object, expected, codes):
+    deploy(application(values=to_yaml(limit("130Mi")), valuesObject=values_object))
+
+    result = plan()
+
+    assert limits(result) == {"web": expected}
+    assert [item["code"] for item in result.json["findings"] if item.get("leavesOpen")] == codes
 
 
 @pytest.mark.parametrize("other_files", [{}, {"broken/kustomization.yaml": "resources: [a.yaml]"}])
