@@ -68,6 +68,19 @@ def other_extension(file: str) -> Finding:
     )
 
 
+def unreadable_template(file: str, max_bytes: int) -> Finding:
+    """Return the gap for a template that could not be searched for pods and sizes."""
+    return _file_gap(
+        file,
+        "unreadable-template",
+        summary="a template could not be read",
+        predicate="could not be read",
+        message="memqos cannot tell whether this template has pods or memory sizes. It searches "
+        f"only readable files inside the repository that are smaller than {max_bytes >> 20} MiB.",
+        step=f"If you deploy this template, commit its output. Then {exclude_hint(file)}.",
+    )
+
+
 def packaged_chart(file: str) -> Finding:
     """Return the gap for a chart archive that is neither a dependency nor published."""
     directory = posixpath.dirname(file) or "."

@@ -24,7 +24,12 @@ from memqos.manifests.file_roles import (
     template_affects_memory,
 )
 from memqos.manifests.folders import parents_of
-from memqos.manifests.gaps import other_extension, packaged_chart, unused_settings
+from memqos.manifests.gaps import (
+    other_extension,
+    packaged_chart,
+    unreadable_template,
+    unused_settings,
+)
 from memqos.reporting.findings import Finding
 
 
@@ -40,15 +45,16 @@ def unread_files(inventory: Inventory) -> Iterator[Finding]:
             if _is_separate_chart(file, root) and not inventory.is_ignored_by_git(file, root):
                 yield packaged_chart(file)
         elif has_template_name(file):
-            text = _read_text(file, root)
-            if template_affects_memory(text) and not _is_part_of_target(file, inventory):
-                yield other_extension(file)
+            gap = _template_gap(file, root)
+            if gap and not _is_part_of_target(file, inventory):
+                yield gap
 
 
 def kubelet_drop_ins(inventory: Inventory) -> Iterator[str]:
     """Yield the ``*.conf`` files with kubelet's memory settings. Most others are not even YAML."""
     for file, root in inventory.other_files.items():
-        if file.endswith(DROP_IN_SUFFIX) and has_kubelet_memory_settings(_read_text(file, root)):
+        content = _read_start(file, root) if file.endswith(DROP_IN_SUFFIX) else None
+        if content and has_kubelet_memory_settings(decode_text(content)):
             yield file
 
 
@@ -64,6 +70,13 @@ def unread_settings(inventory: Inventory, named_paths: Iterable[str]) -> Iterato
         )
         if is_other and not inventory.is_left_out(file):
             yield unused_settings(file)
+
+
+def _template_gap(file: str, root: str) -> Finding | None:
+    content = _read_start(file, root)
+    if content is None or len(content) == _MAX_BYTES:
+        return unreadable_template(file, _MAX_BYTES)
+    return other_extension(file) if template_affects_memory(decode_text(content)) else None
 
 
 def _is_part_of_target(file: str, inventory: Inventory) -> bool:
@@ -84,17 +97,14 @@ def _is_separate_chart(archive: str, root: str) -> bool:
             return False
     with suppress(zlib.error):
         content = zlib.decompressobj(_GZIP_FORMAT).decompress(
-            _read_start(archive, root), _MAX_BYTES
+            _read_start(archive, root) or b"", _MAX_BYTES
         )
         return f"/{CHART_FILE}\0".encode() in content  # the end of a name in a tar header
     return False
 
 
-def _read_text(file: str, root: str) -> str:
-    return decode_text(_read_start(file, root))
-
-
-def _read_start(file: str, root: str) -> bytes:
+def _read_start(file: str, root: str) -> bytes | None:
+    """Return None if the file cannot be read, or is a link that leaves the repository."""
     with suppress(MemqosError, OSError), open_file(require_inside(file, root)) as stream:
         return stream.read(_MAX_BYTES)
-    return b""
+    return None

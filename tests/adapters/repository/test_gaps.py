@@ -78,6 +78,17 @@ def test_file_is_open_until_a_baseline_accepts_it(file, text, reason):
     assert plan("--baseline", "accepted.json").code == 0
 
 
+def test_template_that_cannot_be_searched_is_open_until_it_is_excluded():
+    write_files({"web.yaml": deployment(), "../pod.tpl": WORKER, "long.j2": "\n" * (16 << 20)})
+    Path("link.tpl").symlink_to("../pod.tpl")
+
+    result = plan()
+
+    assert result.code == 3
+    assert gaps(result) == dict.fromkeys(["link.tpl", "long.j2"], "unreadable-template")
+    assert plan("--exclude", "./link.tpl", "--exclude", "./long.j2").code == 0
+
+
 @pytest.mark.parametrize("path", ["repo", "repo/apps"])
 def test_settings_of_another_folder_are_open_unless_the_run_is_isolated(path):
     write_files({"repo/.memqos.yaml": "capacity: 1Gi", "repo/apps/web.yaml": deployment()})
