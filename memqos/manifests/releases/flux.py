@@ -35,6 +35,7 @@ from memqos.manifests.releases.references import References
 from memqos.manifests.releases.value_fields import (
     FLUX_BETA_FIELDS,
     FLUX_FIELDS,
+    require_valid_reference,
     require_values_in_place,
 )
 from memqos.manifests.releases.values import Parameter
@@ -124,6 +125,7 @@ def _require(reference: object, referrer: Declaration, references: References) -
 
 def _config_map(entry: object, item: Declaration, references: References) -> Declaration | None:
     """Return the ConfigMap for an item of ``valuesFrom``, or None if its values are unknown."""
+    require_valid_reference(entry)
     if text_at(entry, "kind") != "ConfigMap" or "${" in _values_key(entry):
         return None
     name, config_map = text_at(entry, "name"), references.find(entry, item)

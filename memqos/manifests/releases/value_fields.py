@@ -35,6 +35,8 @@ ARGO_FIELDS: ValueFields = {
 _TYPE_NAMES: Mapping[type, str] = {dict: "a mapping", list: "a list", str: "a string"}
 # These can have sizes or values too, but for another tool, or as a record of an earlier run.
 _UNRELATED_FIELDS = ("postRenderers", "kustomize", "plugin", "status", "operation")
+_REFERENCE_KINDS = ("ConfigMap", "Secret", PLACEHOLDER)
+_REFERENCE_TEXT_FIELDS = ("kind", "name", "valuesKey", "targetPath")
 
 
 def require_values_in_place(
@@ -55,6 +57,21 @@ def require_values_in_place(
             known_fields = join_words([spell(known) for known in fields])
             raise InputError(
                 f"its field {spell(field)} supplies no values. Those that do are {known_fields}"
+            )
+
+
+def require_valid_reference(entry: object) -> None:
+    """Raise InputError if Flux would reject an item of ``valuesFrom``, or ignore a part of it."""
+    fields = without_variables(entry) if isinstance(entry, dict) else {}
+    if fields.get("kind") not in _REFERENCE_KINDS or not fields.get("name"):
+        raise InputError("each item of valuesFrom needs a name, and the kind ConfigMap or Secret")
+    for key, content in fields.items():
+        # A switch such as "optional" selects no values, even if a variable sets it.
+        is_text = isinstance(content, str) and content != PLACEHOLDER
+        if is_text and key not in _REFERENCE_TEXT_FIELDS:
+            raise InputError(
+                f"the field {key} in valuesFrom selects no values. Those that do are "
+                f"{join_words(_REFERENCE_TEXT_FIELDS)}"
             )
 
 

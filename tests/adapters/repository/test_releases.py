@@ -29,6 +29,7 @@ pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers
 
 URL = "https://charts.example"
 STORE = ("--chart-dir", "../downloads")
+SECRET = {"kind": "Secret", "name": "web"}
 REMOTE_RELEASE = {
     "chart": {
         "spec": {
@@ -334,6 +335,11 @@ def test_other_variables_do_not_hide_a_pod():
         (helm_release() | {"values": {"replicas": 2}}, "invalid-release"),
         (helm_release(valuesFiles=["values.yaml"]), "invalid-release"),
         (helm_release(valuesFrom={"kind": "Secret", "name": "web"}), "invalid-release"),
+        (helm_release(valuesFrom=["web"]), "invalid-release"),
+        (helm_release(valuesFrom=[{"kind": "Secret"}]), "invalid-release"),
+        (helm_release(valuesFrom=[{"kind": "Configmap", "name": "web"}]), "invalid-release"),
+        (helm_release(valuesFrom=[{"configMapKeyRef": {"name": "web"}}]), "invalid-release"),
+        (helm_release(valuesFrom=[SECRET | {"valueKey": "a.yaml"}]), "invalid-release"),
         (helm_release(chart={"spec": {"values": {"replicas": 2}}}), "invalid-release"),
         (application(valuesFiles=["values.yaml"]), "invalid-release"),
         (application(valueFiles="values.yaml"), "invalid-release"),
@@ -362,6 +368,8 @@ def test_release_that_does_not_render_is_open_until_it_is_accepted(release, reas
     [
         helm_release(values=None, valuesFrom=[], upgrade={"preserveValues": True}),
         helm_release(values="${VALUES}"),
+        helm_release(valuesFrom=[SECRET | {"valuesKey": "a.yaml", "optional": True}]),
+        helm_release(valuesFrom=[SECRET | {"kind": "${KIND}", "optional": "${OPTIONAL:=true}"}]),
         application() | {"status": {"history": [{"valuesObject": limit("200Mi")}]}},
         application(valuesObject=to_yaml(limit("100Mi")), passCredentials=True),
         application("web", {"path": "charts/shop", "name": "values", "ref": "values"}),
