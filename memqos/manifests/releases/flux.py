@@ -129,10 +129,11 @@ def _config_map(entry: object, item: Declaration, references: References) -> Dec
     if text_at(entry, "kind") != "ConfigMap" or "${" in _values_key(entry):
         return None
     name, config_map = text_at(entry, "name"), references.find(entry, item)
-    if config_map is None and references.has_renamed(name, item):
+    if config_map is None and (new_name := references.new_name_of(name, item)):
         raise InputError(
-            f"Kustomize adds a hash to the name of the ConfigMap {name}, but not to the name in "
-            "valuesFrom. Set disableNameSuffixHash to true in the options of that generator"
+            f"Kustomize changes the name of the ConfigMap {name}, but not the name in valuesFrom. "
+            "If it has a generator, set disableNameSuffixHash to true in the options of that. "
+            f"Use the name {new_name} in valuesFrom"
         )
     # Something in the cluster can fill an empty ConfigMap.
     has_data = config_map is not None and bool(config_map.body.get("data"))

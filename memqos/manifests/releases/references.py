@@ -13,8 +13,8 @@ from memqos.manifests.kustomization import KUSTOMIZATIONS
 from memqos.manifests.releases.model import Declaration, OutOfScopeError, RepositoryFiles, text_at
 
 
-# The name of a ConfigMap that Kustomize has generated, as in "web-values-7c2f9m4hd5".
-_GENERATED_NAME = re.compile(r"(?P<name>.+)-[2456789bcdfghkmt]{10}")
+# How the name of a ConfigMap ends if Kustomize has generated it, as in "web-values-7c2f9m4hd5".
+_NAME_HASH = re.compile(r"-[2456789bcdfghkmt]{10}$")
 
 
 class References:
@@ -22,14 +22,17 @@ class References:
 
     def __init__(self) -> None:
         self._by_kind_and_name: dict[tuple[str, str], list[Declaration]] = defaultdict(list)
-        self._generated: set[tuple[str, str, str]] = set()  # source, namespace, name without hash
+        # For a source and a namespace, the names of its ConfigMaps without their hashes.
+        self._config_map_names: dict[tuple[str, str], list[str]] = defaultdict(list)
         self._deployers_by_folder: dict[str, list[Declaration]] = defaultdict(list)
 
     def add(self, item: Declaration) -> None:
         """Add a source, a ConfigMap or a Flux Kustomization."""
         self._by_kind_and_name[item.kind, item.name].append(item)
-        if item.kind == "ConfigMap" and (match := _GENERATED_NAME.fullmatch(item.name)):
-            self._generated.add((item.source, item.namespace, match["name"]))
+        if item.kind == "ConfigMap":
+            self._config_map_names[item.source, item.namespace].append(
+                _NAME_HASH.sub("", item.name)
+            )
         if item.kind == "Kustomization":
             # The path starts at the root of the repository, which is a parent of the file.
             for root in parents_of(item.file):
@@ -46,11 +49,16 @@ class References:
                 if not any(map(files.exists, paths)):
                     yield deployer
 
-    def has_renamed(self, config_map: str, referrer: Declaration) -> bool:
-        """Return whether the referrer's kustomization has added a hash to a ConfigMap's name."""
+    def new_name_of(self, config_map: str, referrer: Declaration) -> str | None:
+        """Return what the referrer's kustomization calls a missing ConfigMap, without any hash."""
         # Kustomize updates a reference only within a namespace. If the two differ, Flux may move
         # both objects to its targetNamespace first.
-        return (referrer.source, referrer.namespace, config_map) in self._generated
+        for name in self._config_map_names.get((referrer.source, referrer.namespace), ()):
+            # A namePrefix or a nameSuffix changes the referrer's name too.
+            prefix, found, suffix = name.rpartition(config_map)
+            if found and referrer.name.startswith(prefix) and referrer.name.endswith(suffix):
+                return name
+        return None
 
     def find(self, reference: object, referrer: Declaration) -> Declaration | None:
         """Return the object for a kind, name and namespace, or None if there is none.

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from memqos.base.wording import join_words, nearest
 from memqos.errors import InputError
 from memqos.manifests.releases.markers import memory_blocks
+from memqos.manifests.releases.model import text_at
 from memqos.manifests.releases.placeholders import PLACEHOLDER, without_variables
 from memqos.manifests.releases.values import Path, spell
 
@@ -63,7 +64,7 @@ def require_values_in_place(
 def require_valid_reference(entry: object) -> None:
     """Raise InputError if Flux would reject an item of ``valuesFrom``, or ignore a part of it."""
     fields = without_variables(entry) if isinstance(entry, dict) else {}
-    if fields.get("kind") not in _REFERENCE_KINDS or not fields.get("name"):
+    if fields.get("kind") not in _REFERENCE_KINDS or not text_at(fields, "name"):
         raise InputError("each item of valuesFrom needs a name, and the kind ConfigMap or Secret")
     for key, content in fields.items():
         # A switch such as "optional" selects no values, even if a variable sets it.

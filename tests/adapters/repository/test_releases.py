@@ -336,7 +336,7 @@ def test_other_variables_do_not_hide_a_pod():
         (helm_release(valuesFiles=["values.yaml"]), "invalid-release"),
         (helm_release(valuesFrom={"kind": "Secret", "name": "web"}), "invalid-release"),
         (helm_release(valuesFrom=["web"]), "invalid-release"),
-        (helm_release(valuesFrom=[{"kind": "Secret"}]), "invalid-release"),
+        (helm_release(valuesFrom=[{"kind": "ConfigMap", "name": ["web"]}]), "invalid-release"),
         (helm_release(valuesFrom=[{"kind": "Configmap", "name": "web"}]), "invalid-release"),
         (helm_release(valuesFrom=[{"configMapKeyRef": {"name": "web"}}]), "invalid-release"),
         (helm_release(valuesFrom=[SECRET | {"valueKey": "a.yaml"}]), "invalid-release"),
@@ -412,6 +412,26 @@ def test_release_is_open_unless_flux_finds_the_values_in_its_config_map(
 
     assert list(unrendered(result).values()) == ([] if expected else ["invalid-release"])
     assert limits(result).get("web") == expected
+
+
+@pytest.mark.parametrize(
+    ("change", "name", "expected"),
+    [
+        ({"namePrefix": "prod-"}, "sizes", {"release-name": 100}),
+        ({"namePrefix": "prod-"}, "prod-sizes", {"prod-web": 200}),
+        ({"nameSuffix": "-eu"}, "sizes", {"release-name": 100}),
+        ({"nameSuffix": "-eu"}, "sizes-eu", {"web-eu": 200}),
+        ({"namePrefix": "prod-"}, "size", {"prod-web": 100}),  # Only the cluster has this one.
+    ],
+)
+def test_release_is_open_unless_it_uses_the_new_name_of_its_config_map(change, name, expected):
+    release = helm_release(valuesFrom=[{"kind": "ConfigMap", "name": name}])
+    deploy(release, config_map("sizes", **{"values.yaml": to_yaml(limit("200Mi"))}))
+    write_files({"apps/kustomization.yaml": to_yaml({"resources": ["all.yaml"], **change})})
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (3 if "release-name" in expected else 0, expected)
 
 
 def test_generated_name_is_no_mistake_if_flux_supplies_the_namespace_of_the_release():
