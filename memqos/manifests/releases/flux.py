@@ -32,6 +32,7 @@ from memqos.manifests.releases.placeholders import (
     yaml_without_variables,
 )
 from memqos.manifests.releases.references import References
+from memqos.manifests.releases.substitution import disables_substitution
 from memqos.manifests.releases.value_fields import (
     FLUX_BETA_FIELDS,
     FLUX_FIELDS,
@@ -54,7 +55,7 @@ def read_helm_release(
         OutOfScopeError: Its chart is neither in the repository nor in a chart repository.
         InputError: Flux would not find some of its values.
     """
-    spec = with_variables(item.body.get("spec"), variables)
+    spec = item.body.get("spec")
     is_beta = "beta" in text_at(item.body, "apiVersion")
     require_values_in_place(item.body, FLUX_BETA_FIELDS if is_beta else FLUX_FIELDS)
     referrer, template = _chart_template(item, references)
@@ -75,7 +76,7 @@ def read_helm_release(
         name=_shorten(without_variables(name)),
         namespace=target_namespace or without_variables(item.namespace) or "default",
         chart=chart,
-        layers=(*values_files, *_value_layers(spec, config_maps, variables)),
+        layers=(*values_files, *_value_layers(item, config_maps, variables)),
         replaces_defaults=bool(values_files),
         config_maps=tuple(filter(None, config_maps)),
         lacks_values=None in config_maps,
@@ -147,14 +148,13 @@ def _config_map(entry: object, item: Declaration, references: References) -> Dec
 
 
 def _value_layers(
-    spec: object, config_maps: Sequence[Declaration | None], variables: Mapping[str, str]
+    item: Declaration, config_maps: Sequence[Declaration | None], variables: Mapping[str, str]
 ) -> Iterator[Layer]:
     """Yield the layers, given the object for each item of ``valuesFrom`` that is a ConfigMap."""
-    values = lookup(spec, "values")
-    inline = without_variables(values, keeps_defaults=True) if isinstance(values, dict) else {}
+    inline = _inline_values(item, variables)
     has_applied_inline = False
-    for entry, config_map in zip(list_at(spec, "valuesFrom"), config_maps):
-        text = with_variables(_referenced_text(entry, config_map), variables)
+    for entry, config_map in zip(list_at(item.body, "spec", "valuesFrom"), config_maps):
+        text = _substituted_text(entry, config_map, variables)
         target_path = text_at(entry, "targetPath")
         if target_path:
             if text is None and lookup(entry, "optional") is True:
@@ -164,9 +164,26 @@ def _value_layers(
                 has_applied_inline = True
             yield _parameter(target_path, PLACEHOLDER if text is None else text, entry)
         elif text is not None:
-            yield ValuesText(yaml_without_variables(text), "the values in its ConfigMap")
+            yield ValuesText(text, "the values in its ConfigMap")
     if not has_applied_inline:
         yield inline
+
+
+def _inline_values(item: Declaration, variables: Mapping[str, str]) -> Mapping[str, Any]:
+    values = lookup(item.body, "spec", "values")
+    if not disables_substitution(item):
+        values = without_variables(with_variables(values, variables), keeps_defaults=True)
+    return values if isinstance(values, dict) else {}
+
+
+def _substituted_text(
+    entry: object, config_map: Declaration | None, variables: Mapping[str, str]
+) -> str | None:
+    text = _referenced_text(entry, config_map)
+    if config_map is None or text is None or disables_substitution(config_map):
+        return text
+    replace_unknown = without_variables if text_at(entry, "targetPath") else yaml_without_variables
+    return replace_unknown(with_variables(text, variables))
 
 
 def _referenced_text(entry: object, config_map: Declaration | None) -> str | None:
@@ -180,7 +197,6 @@ def _values_key(entry: object) -> str:
 
 
 def _parameter(path: str, text: str, entry: Mapping[str, Any]) -> Parameter:
-    text = without_variables(text)
     is_quoted = text[:1] in ("'", '"') and text.endswith(text[0])
     if is_quoted:
         return Parameter(path, text.strip("'\""), is_string=True)

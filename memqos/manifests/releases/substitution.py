@@ -21,6 +21,15 @@ from memqos.manifests.releases.placeholders import variables_in_sizes
 from memqos.manifests.releases.references import References
 
 
+_SWITCH = "kustomize.toolkit.fluxcd.io/substitute"
+
+
+def disables_substitution(item: Declaration) -> bool:
+    """Return whether a label or an annotation tells Flux to leave an object's variables alone."""
+    places = ("labels", "annotations")
+    return any(text_at(item.body, "metadata", place, _SWITCH) == "disabled" for place in places)
+
+
 def size_variables(
     release: Declaration, references: References, files: RepositoryFiles
 ) -> list[dict[str, str]]:

@@ -299,6 +299,29 @@ def test_variables_reach_only_the_folders_that_flux_deploys(path, kustomization,
     assert result.code == code
 
 
+@pytest.mark.parametrize("place", ["labels", "annotations"])
+@pytest.mark.parametrize(
+    ("spec", "kind", "code"),
+    [
+        ({"values": limit("${LIMIT}")}, "HelmRelease", 3),
+        ({"values": {"script": "echo memory: ${LIMIT}"}}, "HelmRelease", 0),
+        ({"valuesFrom": [{"kind": "ConfigMap", "name": "web"}]}, "ConfigMap", 3),
+        ({"valuesFrom": [{"kind": "ConfigMap", "name": "web"}]}, "HelmRelease", 0),
+    ],
+)
+def test_variable_stays_in_an_object_that_disables_substitution(spec, kind, code, place):
+    objects = {
+        "HelmRelease": helm_release(**spec),
+        "ConfigMap": config_map("web", **{"values.yaml": to_yaml(limit("${LIMIT}"))}),
+    }
+    objects[kind]["metadata"][place] = {"kustomize.toolkit.fluxcd.io/substitute": "disabled"}
+    deploy(*objects.values(), flux_kustomization("apps", "./apps", substitute={"LIMIT": "200Mi"}))
+
+    result = plan()
+
+    assert (result.code, len(unrendered(result))) == (code, 1 if code else 0)
+
+
 def test_wrong_size_of_one_cluster_fails():
     deploy(helm_release(values=limit("${LIMIT}")))
     for cluster, size in (("a", "512Mi"), ("b", "512m"), ("c", "512Mi")):
