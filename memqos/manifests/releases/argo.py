@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -49,9 +49,34 @@ def application_of(item: Declaration) -> Any:
 
 
 def helm_sources(application: object, files: RepositoryFiles) -> list[Mapping[str, Any]]:
-    """Return the sources that Argo CD renders with Helm, as far as the repository shows."""
+    """Return the sources that Argo CD renders with Helm, and then those whose values it loses."""
+    deployed = _deployed_sources(application)
+    written = (lookup(application, "spec", "source"), *list_at(application, "spec", "sources"))
+    ignored = (source for source in written if isinstance(source, dict) and source not in deployed)
+    return [
+        *(source for source in deployed if _uses_helm(source, files)),
+        *(source for source in ignored if _has_own_values(source, deployed)),
+    ]
+
+
+def _deployed_sources(application: object) -> list[Mapping[str, Any]]:
+    """Leave out a ``source`` beside ``sources``, and one that only supplies files to another."""
     sources = list_at(application, "spec", "sources") or [lookup(application, "spec", "source")]
-    return [source for source in sources if isinstance(source, dict) and _uses_helm(source, files)]
+    return [source for source in sources if isinstance(source, dict) and not _is_only_ref(source)]
+
+
+def _is_only_ref(source: Mapping[str, Any]) -> bool:
+    has_content = source.get("path") or source.get("chart") or _is_oci_artifact(source)
+    return bool(source.get("ref")) and not has_content
+
+
+def _has_own_values(source: object, others: Sequence[object]) -> bool:
+    """Return whether a source has a field with values that none of the others repeats."""
+    for name in (str(field[-1]) for field in ARGO_FIELDS):
+        content = lookup(source, "helm", name) or lookup(source, name)
+        if content and all(content != lookup(other, "helm", name) for other in others):
+            return True
+    return False
 
 
 def _uses_helm(source: Mapping[str, Any], files: RepositoryFiles) -> bool:
@@ -79,6 +104,11 @@ def read_helm_source(
         InputError: A file that overrides it is invalid, or its values are misplaced.
     """
     application = application_of(item)
+    if source not in _deployed_sources(application):
+        raise InputError(
+            "Argo CD ignores the values of a source that has only a ref, and those of spec.source "
+            "beside spec.sources. Move them to helm in the item of spec.sources that has the chart"
+        )
     application_name = text_at(application, "metadata", "name")
     destination = text_at(application, "spec", "destination", "namespace")
     variables = {"ARGOCD_APP_NAME": application_name, "ARGOCD_APP_NAMESPACE": destination}

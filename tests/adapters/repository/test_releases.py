@@ -496,6 +496,30 @@ def test_size_that_a_values_object_does_not_replace_has_no_effect(values_object,
     assert [item["code"] for item in result.json["findings"] if item.get("leavesOpen")] == codes
 
 
+SIZED = {"helm": {"valuesObject": limit("200Mi")}}
+
+
+@pytest.mark.parametrize(
+    ("single", "ref", "chart", "code"),
+    [
+        ({"path": "charts/shop", **SIZED}, {}, {}, 3),
+        ({"path": "charts/shop", **SIZED}, {}, SIZED, 0),
+        ({"path": "charts/shop"}, {}, SIZED, 0),
+        (None, SIZED, {}, 3),
+        (None, {"valueFiles": ["$values/prod.yaml"]}, {}, 3),
+        (None, {"helm": {"releaseName": "other"}}, SIZED, 0),
+    ],
+)
+def test_release_is_open_if_its_values_are_in_an_ignored_source(single, ref, chart, code):
+    release = application("web", {"path": "charts/shop", **chart}, {"ref": "values", **ref})
+    release["spec"]["source"] = single
+    deploy(release)
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (code, {"web": 200 if chart else 100})
+
+
 @pytest.mark.parametrize("other_files", [{}, {"broken/kustomization.yaml": "resources: [a.yaml]"}])
 def test_screen_shows_the_error_of_each_invalid_release(other_files):
     write_files(other_files)
