@@ -25,6 +25,8 @@ _TEMPLATE_NAME = re.compile(
 )
 # The name of a template for documentation, such as the "README.md.gotmpl" of helm-docs.
 _DOCUMENT_NAME = re.compile(r"\.(?:md|adoc|rst|html)\.[^./]+$", re.IGNORECASE)
+# The name that "helm package" gives an archive, as in "web-1.2.0.tgz".
+_PACKAGE_NAME = re.compile(r"-v?\d+\.\d+\.\d+[^/]*\.tgz$")
 # A line with the key of a pod's containers, or of a kind, that is not commented out.
 _CONTAINERS_LINE = re.compile(r"""(?m)^[ \t-]*["']?containers["']? *:""")
 _KIND_LINE = re.compile(r"""(?m)^[ \t-]*["']?kind["']? *:""")
@@ -103,6 +105,16 @@ def has_template_name(path: str) -> bool:
     return bool(_TEMPLATE_NAME.search(path)) and not (
         is_for_compose or _DOCUMENT_NAME.search(path)
     )
+
+
+def has_package_name(path: str) -> bool:
+    """Return whether an archive is named like a packaged chart."""
+    return bool(_PACKAGE_NAME.search(path))
+
+
+def is_kubelet_drop_in(path: str, text: str | None) -> bool:
+    """Return whether a ``*.conf`` file has kubelet's memory settings, or may if it is unread."""
+    return "kubelet" in path.lower() if text is None else has_kubelet_memory_settings(text)
 
 
 def template_affects_memory(text: str) -> bool:

@@ -96,6 +96,20 @@ def packaged_chart(file: str) -> Finding:
     )
 
 
+def unreadable_archive(file: str) -> Finding:
+    """Return the gap for an archive that is named like a packaged chart, but cannot be opened."""
+    return _file_gap(
+        file,
+        "unreadable-archive",
+        summary="an archive that may be a Helm chart could not be opened",
+        predicate="could not be opened",
+        message="This file is named like a packaged chart, but memqos cannot open it. It may be "
+        "damaged, unreadable, a pointer of Git LFS, or a link that leaves the repository.",
+        step="If you deploy this chart, add its source to the repository. Then "
+        f"{exclude_hint(file)}.",
+    )
+
+
 def unapplied_values(file: str, chart: str) -> Finding:
     """Return the gap for values that can change the pods of the chart in a directory."""
     entry = f"- {json.dumps({'path': chart, 'values': [file]})}"

@@ -19,14 +19,16 @@ from memqos.errors import MemqosError
 from memqos.formats.text_encoding import decode_text
 from memqos.kubelet.sources.settings.overrides import DROP_IN_SUFFIX
 from memqos.manifests.file_roles import (
-    has_kubelet_memory_settings,
+    has_package_name,
     has_template_name,
+    is_kubelet_drop_in,
     template_affects_memory,
 )
 from memqos.manifests.folders import parents_of
 from memqos.manifests.gaps import (
     other_extension,
     packaged_chart,
+    unreadable_archive,
     unreadable_template,
     unused_settings,
 )
@@ -42,8 +44,9 @@ def unread_files(inventory: Inventory) -> Iterator[Finding]:
     """Yield a gap for each template and packaged chart that no target has rendered."""
     for file, root in inventory.other_files.items():
         if file.endswith((".tgz", ".tar.gz")):
-            if _is_separate_chart(file, root) and not inventory.is_ignored_by_git(file, root):
-                yield packaged_chart(file)
+            gap = None if _is_dependency_or_published(file, root) else _archive_gap(file, root)
+            if gap and not inventory.is_ignored_by_git(file, root):
+                yield gap
         elif has_template_name(file):
             gap = _template_gap(file, root)
             if gap and not _is_part_of_target(file, inventory):
@@ -53,9 +56,11 @@ def unread_files(inventory: Inventory) -> Iterator[Finding]:
 def kubelet_drop_ins(inventory: Inventory) -> Iterator[str]:
     """Yield the ``*.conf`` files with kubelet's memory settings. Most others are not even YAML."""
     for file, root in inventory.other_files.items():
-        content = _read_start(file, root) if file.endswith(DROP_IN_SUFFIX) else None
-        if content and has_kubelet_memory_settings(decode_text(content)):
-            yield file
+        if file.endswith(DROP_IN_SUFFIX):
+            content = _read_start(file, root)
+            text = None if content is None else decode_text(content)
+            if is_kubelet_drop_in(os.path.relpath(file, root), text):
+                yield file
 
 
 def unread_settings(inventory: Inventory, named_paths: Iterable[str]) -> Iterator[Finding]:
@@ -86,21 +91,24 @@ def _is_part_of_target(file: str, inventory: Inventory) -> bool:
     return any(chart.may_load(file) for chart in (*inventory.charts, *inventory.subcharts))
 
 
-def _is_separate_chart(archive: str, root: str) -> bool:
-    """Return whether an archive is a chart, but neither a dependency nor a published release."""
-    real = os.path.realpath(archive)
+def _is_dependency_or_published(archive: str, root: str) -> bool:
     parent, directory = os.path.split(os.path.dirname(os.path.abspath(archive)))
     if directory == "charts" and os.path.isfile(os.path.join(parent, CHART_FILE)):
-        return False
-    for folder in parents_of(real):
-        if is_inside(folder, root) and os.path.isfile(os.path.join(folder, "index.yaml")):
-            return False
+        return True
+    return any(
+        is_inside(folder, root) and os.path.isfile(os.path.join(folder, "index.yaml"))
+        for folder in parents_of(os.path.realpath(archive))
+    )
+
+
+def _archive_gap(archive: str, root: str) -> Finding | None:
+    packed, content = _read_start(archive, root) or b"", b""
     with suppress(zlib.error):
-        content = zlib.decompressobj(_GZIP_FORMAT).decompress(
-            _read_start(archive, root) or b"", _MAX_BYTES
-        )
-        return f"/{CHART_FILE}\0".encode() in content  # the end of a name in a tar header
-    return False
+        content = zlib.decompressobj(_GZIP_FORMAT).decompress(packed, _MAX_BYTES)
+    if not content:
+        return unreadable_archive(archive) if has_package_name(archive) else None
+    is_chart = f"/{CHART_FILE}\0".encode() in content  # the end of a name in a tar header
+    return packaged_chart(archive) if is_chart else None
 
 
 def _read_start(file: str, root: str) -> bytes | None:

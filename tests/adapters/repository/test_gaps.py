@@ -54,6 +54,8 @@ def chart(template, values=""):
         ("a/patch.yaml", "machine: {kubelet: {maxPods: [9}}  # memoryThrottlingFactor", None),
         ("a/z.json", '{"kubeletconfig": {// A\n"memoryThrottlingFactor": 9}}', "unparsed-file"),
         ("a/nginx.conf", "limits: memory: 1", None),
+        ("a/db-1.0.0.tgz", "version https://git-lfs.github.com/spec/v1", "unreadable-archive"),
+        ("a/photos.tgz", "version https://git-lfs.github.com/spec/v1", None),
         ("a/README.md.gotmpl", SIZES, None),
         ("a/values.yaml", f"{SIZES}\n a: b", "unparsed-file"),
         ("a/values.yaml", f"a: [\n# {SIZES}", None),
@@ -87,6 +89,18 @@ def test_template_that_cannot_be_searched_is_open_until_it_is_excluded():
     assert result.code == 3
     assert gaps(result) == dict.fromkeys(["link.tpl", "long.j2"], "unreadable-template")
     assert plan("--exclude", "./link.tpl", "--exclude", "./long.j2").code == 0
+
+
+@pytest.mark.parametrize(
+    ("link", "code"), [("db-1.0.0.tgz", 3), ("kubelet.conf.d/1.conf", 3), ("etc/resolv.conf", 0)]
+)
+def test_link_that_leaves_the_repository_is_open_if_its_name_suggests_memory(link, code):
+    write_files({"web.yaml": deployment(), "../outside": ""})
+    Path(link).parent.mkdir(exist_ok=True)
+    Path(link).symlink_to(Path("../outside").resolve())
+
+    assert plan().code == code
+    assert plan("--exclude", f"./{link}").code == 0
 
 
 @pytest.mark.parametrize("path", ["repo", "repo/apps"])
