@@ -25,6 +25,7 @@ _TEMPLATE_NAME = re.compile(
 )
 # The name of a template for documentation, such as the "README.md.gotmpl" of helm-docs.
 _DOCUMENT_NAME = re.compile(r"\.(?:md|adoc|rst|html)\.[^./]+$", re.IGNORECASE)
+_LFS_POINTER_START = "version https://git-lfs.github.com/spec/"
 # The name that "helm package" gives an archive, as in "web-1.2.0.tgz".
 _PACKAGE_NAME = re.compile(r"-v?\d+\.\d+\.\d+[^/]*\.tgz$")
 # A line with the key of a pod's containers, or of a kind, that is not commented out.
@@ -96,6 +97,12 @@ def error_may_hide_pods(error: MemqosError, *, in_chart: bool) -> bool:
     # The values can turn off a template. kubectl accepts what else memqos rejects.
     is_template = isinstance(error, (RenderError, YAMLSyntaxError)) or is_template_error(error)
     return not (is_template and in_chart)
+
+
+def is_pointer_to_yaml(document: Document, file: str) -> bool:
+    """Return whether Git LFS stands in for a YAML file. A large JSON file is usually data."""
+    is_pointer = isinstance(document.data, str) and document.data.startswith(_LFS_POINTER_START)
+    return is_pointer and not file.endswith(".json")
 
 
 def has_template_name(path: str) -> bool:

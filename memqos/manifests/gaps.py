@@ -55,6 +55,18 @@ def unusable_hidden_file(file: str, error: MemqosError) -> Finding:
     )
 
 
+def lfs_pointer(file: str) -> Finding:
+    """Return the gap for a YAML file whose content Git LFS has not downloaded."""
+    return _file_gap(
+        file,
+        "lfs-pointer",
+        summary="a YAML file has not been downloaded from Git LFS",
+        predicate="has not been downloaded from Git LFS",
+        message="This file is only a pointer of Git LFS, so its content was not checked.",
+        step=f"Run 'git lfs pull' before memqos. If it is not a manifest, {exclude_hint(file)}.",
+    )
+
+
 def other_extension(file: str) -> Finding:
     """Return the gap for a file such as ``pod.yaml.j2``, which has pods, sizes or settings."""
     return _file_gap(

@@ -18,8 +18,8 @@ from memqos.adapters.repository.discovery import Inventory
 from memqos.adapters.repository.unread_files import kubelet_drop_ins
 from memqos.errors import InputError, MemqosError
 from memqos.formats.fields import lookup
-from memqos.manifests.file_roles import FileRole
-from memqos.manifests.gaps import unusable_hidden_file
+from memqos.manifests.file_roles import FileRole, is_pointer_to_yaml
+from memqos.manifests.gaps import lfs_pointer, unusable_hidden_file
 from memqos.manifests.kustomization import is_leftover_patch
 from memqos.manifests.reader import Entry, ReadOptions, Role
 from memqos.manifests.scan_record import Omissions, ScanRecord, SkipReason, file_failure
@@ -111,7 +111,9 @@ class PlainReader:
         """
         omissions = self._record.omissions
         for entry in found_entries(file, omissions, Role.DESIRED_STATE, self._options):
-            if entry.role is Role.AMOUNTS:  # The document is not a Kubernetes object.
+            if is_pointer_to_yaml(entry.document, file):
+                self._record.gaps.append(lfs_pointer(file))
+            elif entry.role is Role.AMOUNTS:  # The document is not a Kubernetes object.
                 if not self._inventory.is_for_unit_tests(file):  # A chart's tests make up sizes.
                     yield entry
             elif may_have_patches and is_leftover_patch(entry.document.data):

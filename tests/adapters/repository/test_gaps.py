@@ -13,6 +13,7 @@ from tests.support.repositories import CHART, deployment, errors, gaps, plan, wr
 
 pytestmark = [pytest.mark.tools, pytest.mark.usefixtures("work_tree", "renderers")]
 
+LFS_POINTER = "version https://git-lfs.github.com/spec/v1\noid sha256:12ab\nsize 120\n"
 SIZES = "resources: {requests: {memory: 4Gi}}"
 WORKER = deployment("512m", "worker")
 KUBELET = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
@@ -54,8 +55,10 @@ def chart(template, values=""):
         ("a/patch.yaml", "machine: {kubelet: {maxPods: [9}}  # memoryThrottlingFactor", None),
         ("a/z.json", '{"kubeletconfig": {// A\n"memoryThrottlingFactor": 9}}', "unparsed-file"),
         ("a/nginx.conf", "limits: memory: 1", None),
-        ("a/db-1.0.0.tgz", "version https://git-lfs.github.com/spec/v1", "unreadable-archive"),
-        ("a/photos.tgz", "version https://git-lfs.github.com/spec/v1", None),
+        ("a/db-1.0.0.tgz", LFS_POINTER, "unreadable-archive"),
+        ("a/photos.tgz", LFS_POINTER, None),
+        ("a/all.yaml", LFS_POINTER, "lfs-pointer"),
+        ("a/samples.json", LFS_POINTER, None),
         ("a/README.md.gotmpl", SIZES, None),
         ("a/values.yaml", f"{SIZES}\n a: b", "unparsed-file"),
         ("a/values.yaml", f"a: [\n# {SIZES}", None),
