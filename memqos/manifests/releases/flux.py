@@ -42,6 +42,11 @@ from memqos.manifests.releases.value_fields import (
 from memqos.manifests.releases.values import Parameter
 
 
+#: The configuration with which Kustomize updates the names in ``valuesFrom``.
+NAME_REFERENCE = (
+    "{nameReference: [{kind: ConfigMap, fieldSpecs: "
+    "[{kind: HelmRelease, path: spec/valuesFrom/name}]}]}"
+)
 _MAX_NAME_LENGTH = 53
 _HASH_LENGTH = 12
 
@@ -129,13 +134,14 @@ def _config_map(entry: object, item: Declaration, references: References) -> Dec
     require_valid_reference(entry)
     if text_at(entry, "kind") != "ConfigMap" or "${" in _values_key(entry):
         return None
-    name, config_map = text_at(entry, "name"), references.find(entry, item)
-    if config_map is None and (new_name := references.new_name_of(name, item)):
+    name = text_at(entry, "name")
+    if references.has_renamed(entry, item):
         raise InputError(
             f"Kustomize changes the name of the ConfigMap {name}, but not the name in valuesFrom. "
-            "If it has a generator, set disableNameSuffixHash to true in the options of that. "
-            f"Use the name {new_name} in valuesFrom"
+            f"Save {NAME_REFERENCE} in a file, and list that under configurations in the "
+            "release's kustomization.yaml"
         )
+    config_map = references.find(entry, item)
     # Something in the cluster can fill an empty ConfigMap.
     has_data = config_map is not None and bool(config_map.body.get("data"))
     is_required = lookup(entry, "optional") is not True

@@ -10,7 +10,13 @@ from collections.abc import Iterator
 from memqos.formats.fields import lookup
 from memqos.manifests.folders import parents_of
 from memqos.manifests.kustomization import KUSTOMIZATIONS
-from memqos.manifests.releases.model import Declaration, OutOfScopeError, RepositoryFiles, text_at
+from memqos.manifests.releases.model import (
+    Declaration,
+    OutOfScopeError,
+    RepositoryFiles,
+    list_at,
+    text_at,
+)
 
 
 # How the name of a ConfigMap ends if Kustomize has generated it, as in "web-values-7c2f9m4hd5".
@@ -22,17 +28,15 @@ class References:
 
     def __init__(self) -> None:
         self._by_kind_and_name: dict[tuple[str, str], list[Declaration]] = defaultdict(list)
-        # For a source and a namespace, the names of its ConfigMaps without their hashes.
-        self._config_map_names: dict[tuple[str, str], list[str]] = defaultdict(list)
+        # For a source and a namespace, the names of its ConfigMaps.
+        self._config_map_names: dict[tuple[str, str], set[str]] = defaultdict(set)
         self._deployers_by_folder: dict[str, list[Declaration]] = defaultdict(list)
 
     def add(self, item: Declaration) -> None:
         """Add a source, a ConfigMap or a Flux Kustomization."""
         self._by_kind_and_name[item.kind, item.name].append(item)
         if item.kind == "ConfigMap":
-            self._config_map_names[item.source, item.namespace].append(
-                _NAME_HASH.sub("", item.name)
-            )
+            self._config_map_names[item.source, item.namespace].add(item.name)
         if item.kind == "Kustomization":
             # The path starts at the root of the repository, which is a parent of the file.
             for root in parents_of(item.file):
@@ -49,16 +53,24 @@ class References:
                 if not any(map(files.exists, paths)):
                     yield deployer
 
-    def new_name_of(self, config_map: str, referrer: Declaration) -> str | None:
-        """Return what the referrer's kustomization calls a missing ConfigMap, without any hash."""
+    def has_renamed(self, entry: object, release: Declaration) -> bool:
+        """Return whether a release's kustomization has renamed a ConfigMap in its valuesFrom."""
         # Kustomize updates a reference only within a namespace. If the two differ, Flux may move
         # both objects to its targetNamespace first.
-        for name in self._config_map_names.get((referrer.source, referrer.namespace), ()):
-            # A namePrefix or a nameSuffix changes the referrer's name too.
-            prefix, found, suffix = name.rpartition(config_map)
-            if found and referrer.name.startswith(prefix) and referrer.name.endswith(suffix):
-                return name
-        return None
+        names = self._config_map_names.get((release.source, release.namespace), set())
+        wanted = text_at(entry, "name")
+        if wanted in names:
+            return False
+        used = {text_at(other, "name") for other in list_at(release.body, "spec", "valuesFrom")}
+        unused = {_NAME_HASH.sub("", name) for name in names - used}
+        # Only the cluster may have an optional one, so a similar name proves nothing.
+        if release.source == release.file or lookup(entry, "optional") is True:
+            return wanted in unused
+        # A namePrefix or a nameSuffix changes the release's name too.
+        return any(
+            found and release.name.startswith(prefix) and release.name.endswith(suffix)
+            for prefix, found, suffix in (name.rpartition(wanted) for name in unused)
+        )
 
     def find(self, reference: object, referrer: Declaration) -> Declaration | None:
         """Return the object for a kind, name and namespace, or None if there is none.

@@ -7,6 +7,7 @@ import pytest
 
 from memqos.adapters import PlanOptions, plan_repository
 from memqos.adapters.repository.chart_store import ChartStore
+from memqos.manifests.releases.flux import NAME_REFERENCE
 from memqos.manifests.releases.model import RemoteChart
 from memqos.manifests.rendering import DOWNLOAD_AGAIN, DOWNLOAD_CHARTS, NAME_THE_SOURCE
 from tests.support.gitops import (
@@ -455,6 +456,45 @@ def test_release_is_open_unless_it_uses_the_new_name_of_its_config_map(change, n
     result = plan()
 
     assert (result.code, limits(result)) == (3 if "release-name" in expected else 0, expected)
+
+
+@pytest.mark.parametrize(
+    ("configurations", "code", "expected"),
+    [([], 3, {"web": 200}), (["names.yaml"], 0, {"web": 200, "prod-web": 200})],
+)
+def test_advice_for_a_renamed_config_map_works_in_a_shared_base(configurations, code, expected):
+    release = helm_release(valuesFrom=[{"kind": "ConfigMap", "name": "sizes"}])
+    deploy(release, config_map("sizes", **{"values.yaml": to_yaml(limit("200Mi"))}))
+    base = {"resources": ["all.yaml"], "configurations": configurations}
+    write_files(
+        {
+            "apps/kustomization.yaml": to_yaml(base),
+            "apps/names.yaml": NAME_REFERENCE,
+            "dev/kustomization.yaml": "resources: [../apps]",
+            "prod/kustomization.yaml": "{resources: [../apps], namePrefix: prod-}",
+        }
+    )
+
+    result = plan()
+
+    assert (result.code, limits(result)) == (code, expected)
+
+
+@pytest.mark.parametrize(
+    ("entries", "is_built"),
+    [
+        ([{"name": "sizes"}], False),
+        ([{"name": "sizes", "optional": True}], True),
+        ([{"name": "sizes"}, {"name": "sizes-prod"}], True),
+    ],
+)
+def test_similar_name_of_a_config_map_is_not_taken_for_a_new_name(entries, is_built):
+    release = helm_release("web-prod", valuesFrom=[{"kind": "ConfigMap"} | e for e in entries])
+    deploy(release, config_map("sizes-prod", **{"values.yaml": "{}"}))
+    if is_built:
+        write_files({"apps/kustomization.yaml": "resources: [all.yaml]"})
+
+    assert plan().code == 0
 
 
 def test_generated_name_is_no_mistake_if_flux_supplies_the_namespace_of_the_release():
