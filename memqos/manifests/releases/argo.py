@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -30,7 +30,11 @@ from memqos.manifests.releases.model import (
     text_at,
 )
 from memqos.manifests.releases.placeholders import PLACEHOLDER, has_placeholder, without_parameters
-from memqos.manifests.releases.value_fields import ARGO_FIELDS, require_values_in_place
+from memqos.manifests.releases.value_fields import (
+    ARGO_FIELDS,
+    require_values_in_place,
+    source_has_values,
+)
 from memqos.manifests.releases.values import Parameter, Path, merge, parse_values, value_at
 from memqos.manifests.wrong_keys import SIDES
 
@@ -51,32 +55,29 @@ def application_of(item: Declaration) -> Any:
 def helm_sources(application: object, files: RepositoryFiles) -> list[Mapping[str, Any]]:
     """Return the sources that Argo CD renders with Helm, and then those whose values it loses."""
     deployed = _deployed_sources(application)
-    written = (lookup(application, "spec", "source"), *list_at(application, "spec", "sources"))
-    ignored = (source for source in written if isinstance(source, dict) and source not in deployed)
-    return [
-        *(source for source in deployed if _uses_helm(source, files)),
-        *(source for source in ignored if _has_own_values(source, deployed)),
-    ]
+    rendered = [source for source in deployed if _uses_helm(source, files)]
+    ignored = [item for item in _written_sources(application) if _is_only_ref(item)]
+    single = lookup(application, "spec", "source")
+    # If "sources" has values, the "source" beside it is only left over from an earlier form.
+    if isinstance(single, dict) and not any(map(source_has_values, deployed)):
+        ignored.append(single)
+    return [*rendered, *filter(source_has_values, ignored)]
+
+
+def _written_sources(application: object) -> list[Mapping[str, Any]]:
+    """Return the items of ``sources``, or else ``source``."""
+    sources = list_at(application, "spec", "sources") or [lookup(application, "spec", "source")]
+    return [source for source in sources if isinstance(source, dict)]
 
 
 def _deployed_sources(application: object) -> list[Mapping[str, Any]]:
-    """Leave out a ``source`` beside ``sources``, and one that only supplies files to another."""
-    sources = list_at(application, "spec", "sources") or [lookup(application, "spec", "source")]
-    return [source for source in sources if isinstance(source, dict) and not _is_only_ref(source)]
+    """Leave out the sources that only supply files to another."""
+    return [source for source in _written_sources(application) if not _is_only_ref(source)]
 
 
 def _is_only_ref(source: Mapping[str, Any]) -> bool:
     has_content = source.get("path") or source.get("chart") or _is_oci_artifact(source)
     return bool(source.get("ref")) and not has_content
-
-
-def _has_own_values(source: object, others: Sequence[object]) -> bool:
-    """Return whether a source has a field with values that none of the others repeats."""
-    for name in (str(field[-1]) for field in ARGO_FIELDS):
-        content = lookup(source, "helm", name) or lookup(source, name)
-        if content and all(content != lookup(other, "helm", name) for other in others):
-            return True
-    return False
 
 
 def _uses_helm(source: Mapping[str, Any], files: RepositoryFiles) -> bool:
@@ -107,7 +108,8 @@ def read_helm_source(
     if source not in _deployed_sources(application):
         raise InputError(
             "Argo CD ignores the values of a source that has only a ref, and those of spec.source "
-            "beside spec.sources. Move them to helm in the item of spec.sources that has the chart"
+            "beside spec.sources. Delete them there, and state them under helm in the item of "
+            "spec.sources that has the chart"
         )
     application_name = text_at(application, "metadata", "name")
     destination = text_at(application, "spec", "destination", "namespace")

@@ -37,7 +37,7 @@ _TYPE_NAMES: Mapping[type, str] = {dict: "a mapping", list: "a list", str: "a st
 # These can have sizes or values too, but for another tool, or as a record of an earlier run.
 _UNRELATED_FIELDS = ("postRenderers", "kustomize", "plugin", "status", "operation")
 _REFERENCE_KINDS = ("ConfigMap", "Secret", PLACEHOLDER)
-_REFERENCE_TEXT_FIELDS = ("kind", "name", "valuesKey", "targetPath")
+_REFERENCE_FIELDS = ("kind", "name", "valuesKey", "targetPath", "optional", "literal")
 
 
 def require_values_in_place(
@@ -67,13 +67,23 @@ def require_valid_reference(entry: object) -> None:
     if fields.get("kind") not in _REFERENCE_KINDS or not text_at(fields, "name"):
         raise InputError("each item of valuesFrom needs a name, and the kind ConfigMap or Secret")
     for key, content in fields.items():
-        # A switch such as "optional" selects no values, even if a variable sets it.
-        is_text = isinstance(content, str) and content != PLACEHOLDER
-        if is_text and key not in _REFERENCE_TEXT_FIELDS:
+        # Flux may get more switches, but they cannot name values.
+        if key not in _REFERENCE_FIELDS and isinstance(content, str):
             raise InputError(
-                f"the field {key} in valuesFrom selects no values. Those that do are "
-                f"{join_words(_REFERENCE_TEXT_FIELDS)}"
+                f"an item of valuesFrom has no field {key}. Its fields are "
+                f"{join_words(_REFERENCE_FIELDS)}"
             )
+
+
+def source_has_values(source: Mapping[str, object]) -> bool:
+    """Return whether a source of an Application has values, even in a wrong field."""
+    helm = source.get("helm")
+    fields = {**source, "helm": None, **(helm if isinstance(helm, dict) else {})}
+    return any(
+        _seems_to_have_values(str(key), content, ARGO_FIELDS)
+        for key, content in fields.items()
+        if content and key not in _UNRELATED_FIELDS
+    )
 
 
 def _require_type(field: Path, content: object, types: tuple[type, ...]) -> None:

@@ -363,7 +363,7 @@ def test_other_variables_do_not_hide_a_pod():
         (helm_release(valuesFrom=[{"kind": "ConfigMap", "name": ["web"]}]), "invalid-release"),
         (helm_release(valuesFrom=[{"kind": "Configmap", "name": "web"}]), "invalid-release"),
         (helm_release(valuesFrom=[{"configMapKeyRef": {"name": "web"}}]), "invalid-release"),
-        (helm_release(valuesFrom=[SECRET | {"valueKey": "a.yaml"}]), "invalid-release"),
+        (helm_release(valuesFrom=[SECRET | {"valueKey": "${APP}.yaml"}]), "invalid-release"),
         (helm_release(chart={"spec": {"values": {"replicas": 2}}}), "invalid-release"),
         (application(valuesFiles=["values.yaml"]), "invalid-release"),
         (application(valueFiles="values.yaml"), "invalid-release"),
@@ -544,7 +544,8 @@ SIZED = {"helm": {"valuesObject": limit("200Mi")}}
     [
         ({"path": "charts/shop", **SIZED}, {}, {}, 3),
         ({"path": "charts/shop", **SIZED}, {}, SIZED, 0),
-        ({"path": "charts/shop"}, {}, SIZED, 0),
+        ({"path": "charts/shop", "helm": {"valueFiles": ["old.yaml"]}}, {}, SIZED, 0),
+        (None, {"helm": {"valueObject": limit("300Mi")}}, SIZED, 3),
         (None, SIZED, {}, 3),
         (None, {"valueFiles": ["$values/prod.yaml"]}, {}, 3),
         (None, {"helm": {"releaseName": "other"}}, SIZED, 0),
