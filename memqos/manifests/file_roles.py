@@ -121,7 +121,9 @@ def has_package_name(path: str) -> bool:
 
 def is_kubelet_drop_in(path: str, text: str | None) -> bool:
     """Return whether a ``*.conf`` file has kubelet's memory settings, or may if it is unread."""
-    return "kubelet" in path.lower() if text is None else has_kubelet_memory_settings(text)
+    if text is None:
+        return "kubelet" in posixpath.dirname(path).lower()  # "kubelet.conf" is a kubeconfig.
+    return has_kubelet_memory_settings(text)
 
 
 def template_affects_memory(text: str) -> bool:

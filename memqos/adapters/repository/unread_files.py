@@ -48,7 +48,7 @@ def unread_files(inventory: Inventory) -> Iterator[Finding]:
             if gap and not inventory.is_ignored_by_git(file, root):
                 yield gap
         elif has_template_name(file):
-            gap = _template_gap(file, root)
+            gap = _template_gap(file, _searchable_start(file, root, inventory))
             if gap and not _is_part_of_target(file, inventory):
                 yield gap
 
@@ -57,7 +57,7 @@ def kubelet_drop_ins(inventory: Inventory) -> Iterator[str]:
     """Yield the ``*.conf`` files with kubelet's memory settings. Most others are not even YAML."""
     for file, root in inventory.other_files.items():
         if file.endswith(DROP_IN_SUFFIX):
-            content = _read_start(file, root)
+            content = _searchable_start(file, root, inventory)
             text = None if content is None else decode_text(content)
             if is_kubelet_drop_in(os.path.relpath(file, root), text):
                 yield file
@@ -77,8 +77,7 @@ def unread_settings(inventory: Inventory, named_paths: Iterable[str]) -> Iterato
             yield unused_settings(file)
 
 
-def _template_gap(file: str, root: str) -> Finding | None:
-    content = _read_start(file, root)
+def _template_gap(file: str, content: bytes | None) -> Finding | None:
     if content is None or len(content) == _MAX_BYTES:
         return unreadable_template(file, _MAX_BYTES)
     return other_extension(file) if template_affects_memory(decode_text(content)) else None
@@ -109,6 +108,12 @@ def _archive_gap(archive: str, root: str) -> Finding | None:
         return unreadable_archive(archive) if has_package_name(archive) else None
     is_chart = f"/{CHART_FILE}\0".encode() in content  # the end of a name in a tar header
     return packaged_chart(archive) if is_chart else None
+
+
+def _searchable_start(file: str, root: str, inventory: Inventory) -> bytes | None:
+    """Like `_read_start`, but take an unreadable file for empty if Git ignores it."""
+    content = _read_start(file, root)
+    return b"" if content is None and inventory.is_ignored_by_git(file, root) else content
 
 
 def _read_start(file: str, root: str) -> bytes | None:

@@ -95,15 +95,20 @@ def test_template_that_cannot_be_searched_is_open_until_it_is_excluded():
 
 
 @pytest.mark.parametrize(
-    ("link", "code"), [("db-1.0.0.tgz", 3), ("kubelet.conf.d/1.conf", 3), ("etc/resolv.conf", 0)]
+    ("link", "code"),
+    [("db-1.0.0.tgz", 3), ("pod.j2", 3), ("kubelet.conf.d/1.conf", 3), ("etc/kubelet.conf", 0)],
 )
 def test_link_that_leaves_the_repository_is_open_if_its_name_suggests_memory(link, code):
+    git = shutil.which("git") or pytest.skip("git is not installed")
     write_files({"web.yaml": deployment(), "../outside": ""})
     Path(link).parent.mkdir(exist_ok=True)
     Path(link).symlink_to(Path("../outside").resolve())
 
     assert plan().code == code
     assert plan("--exclude", f"./{link}").code == 0
+    subprocess.run([git, "init", "--quiet"], check=True)
+    write_files({".gitignore": link})
+    assert plan().code == 0
 
 
 @pytest.mark.parametrize("path", ["repo", "repo/apps"])
