@@ -202,7 +202,7 @@ def check_releases(data: bytes) -> None:
         for release in releases_in(
             (each for each in objects if isinstance(each, dict)), repository
         ):
-            values = release.merge_values(repository, repository)
+            values = release.merge_values(repository, repository, [])
             answered(unread_blocks(values, chart), lambda _: b"")
 
 

@@ -104,7 +104,7 @@ def releases_in(objects, files):
     declarations = [Declaration(body, "all.yaml", Provenance("all.yaml", "")) for body in objects]
     references = References(declarations)
     return [
-        read()
+        read([])
         for item in declarations
         if item.qualified_kind in DEPLOYERS and DEPLOYERS[item.qualified_kind].releases
         for read in DEPLOYERS[item.qualified_kind].releases(item, references, files)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import starmap
 from typing import Any, NamedTuple
@@ -13,7 +13,12 @@ from memqos.formats.fields import list_at, lookup, text_at
 from memqos.formats.helm_values import parse_values
 from memqos.manifests.downloads.ranges import is_in_range
 from memqos.manifests.downloads.remote_chart import RemoteChart
-from memqos.manifests.files.errors import Cause, RenderError
+from memqos.manifests.files.errors import (
+    MISSING_DEPENDENCY,
+    Cause,
+    RenderError,
+    classify_rejection,
+)
 
 
 #: The files that can list dependencies, each with its lock file. A later one overrides the other.
@@ -93,7 +98,26 @@ def source_version_error(
         f"{listing} asks for {dependency.name} {dependency.wanted}, but that chart has version "
         f"{version}, so Helm refuses it"
     )
-    return RenderError(message, Cause.DEPENDENCY_VERSION)
+    error = RenderError(message, Cause.DEPENDENCY_VERSION)
+    error.field = dependency.name
+    return error
+
+
+def missing_errors(missing: Sequence[Dependency], *, has_downloads: bool) -> Iterator[RenderError]:
+    """Yield the errors for the dependencies that a chart lacks. Helm misses those of a subchart.
+
+    Before any download, they have one cause. Afterward, each has its own.
+    """
+    if has_downloads:
+        for item in missing:
+            error = RenderError(f"the chart dependency {item.name} is missing", Cause.DEPENDENCY)
+            error.field, error.can_download = item.name, item.remote_chart is not None
+            yield error
+    elif missing:
+        names = ", ".join(item.name for item in missing)
+        error = classify_rejection("helm", f"{MISSING_DEPENDENCY}: {names}")
+        error.can_download = any(item.remote_chart for item in missing)
+        yield error
 
 
 def versions_supplied(

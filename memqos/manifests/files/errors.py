@@ -7,9 +7,7 @@ from collections.abc import Callable, Sequence
 
 from memqos.base._util import StrEnum
 from memqos.base.wording import join_words
-from memqos.errors import (
-    InputError,
-)
+from memqos.errors import InputError
 from memqos.reporting.findings import Location
 
 
@@ -57,6 +55,8 @@ class RenderError(InputError):
     Attributes:
         cause: Why it does not render.
         tool_message: The tool's own error, if a tool rejected the target.
+        field: The dependency or the template, by which a baseline tells it from a similar error.
+        others: The errors for the chart's other dependencies.
         can_download: Whether a missing dependency has a URL.
         templates: The template line at which Helm failed, followed by the lines that called it.
         location: The first of `templates` that is in a file of the repository.
@@ -66,6 +66,8 @@ class RenderError(InputError):
         super().__init__(message)
         self.cause = cause
         self.tool_message = tool_message
+        self.field = ""
+        self.others: Sequence[RenderError] = ()
         self.can_download = True
         self.templates: list[Location] = []
         self.location: Location | None = None
@@ -99,13 +101,6 @@ def classify_rejection(tool: str, reason: str) -> RenderError:
     else:
         cause = Cause.KUSTOMIZE
     return RenderError(f"{tool} failed: {reason}", cause, reason)
-
-
-def missing_dependencies(names: Sequence[str], *, can_download: bool) -> RenderError:
-    """Return the error for a chart that lacks dependencies. Helm misses those of a subchart."""
-    error = classify_rejection("helm", f"{MISSING_DEPENDENCY}: {', '.join(names)}")
-    error.can_download = can_download
-    return error
 
 
 def outgrown_lock_error(lock: str) -> RenderError:

@@ -36,6 +36,7 @@ from memqos.manifests.releases.model import (
     Declaration,
     Folder,
     Layer,
+    Mistakes,
     OutOfScopeError,
     Release,
     ReleaseFieldError,
@@ -47,7 +48,7 @@ from memqos.manifests.releases.placeholders import has_placeholder
 from memqos.manifests.releases.references import References
 from memqos.manifests.releases.value_fields import (
     ARGO_FIELDS,
-    require_values_in_place,
+    misplaced_values,
     source_has_values,
 )
 from memqos.manifests.wrong_keys import SIDES
@@ -129,11 +130,11 @@ def _folders_of(files: RepositoryFiles, application: object) -> list[Folder]:
     ]
 
 
-def _read_element(name: str, read: ReadRelease) -> Release:
-    return evolve(read(), element=name)
+def _read_element(name: str, read: ReadRelease, mistakes: Mistakes) -> Release:
+    return evolve(read(mistakes), element=name)
 
 
-def _unknown_elements() -> Release:
+def _unknown_elements(_mistakes: Mistakes) -> Release:
     raise OutOfScopeError("only the cluster knows the elements of a generator")
 
 
@@ -186,13 +187,13 @@ def _is_oci_artifact(source: Mapping[str, Any]) -> bool:
 
 
 def _read_helm_source(
-    application: Any, source: Mapping[str, Any], files: RepositoryFiles
+    application: Any, source: Mapping[str, Any], files: RepositoryFiles, mistakes: Mistakes
 ) -> Release:
     """Return what one of the `_helm_sources` of an Application declares.
 
     Raises:
         OutOfScopeError: The repository does not show its chart or its values files.
-        InputError: A file that overrides it is invalid, or its values are misplaced.
+        InputError: A file that overrides it is invalid, or Argo CD ignores the source.
     """
     if source not in _deployed_sources(application):
         raise ReleaseFieldError(
@@ -211,7 +212,7 @@ def _read_helm_source(
         source = merge(source, parse_values(files.read(path), path))
     # Each item of "sources" has the fields of "source".
     spec = {**application["spec"], "source": source, "sources": None}
-    require_values_in_place({**application, "spec": spec}, ARGO_FIELDS)
+    mistakes += misplaced_values({**application, "spec": spec}, ARGO_FIELDS)
     helm = source.get("helm")
     paths = [_expand(str(path), variables) for path in list_at(helm, "valueFiles")]
     readable = [path for path in paths if not _ENCRYPTED_FILE.match(path)]

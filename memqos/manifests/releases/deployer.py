@@ -6,12 +6,13 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple, TypeVar
 
 from memqos.manifests.files.facts import RepositoryFiles
-from memqos.manifests.releases.model import Declaration, Folder, Release
+from memqos.manifests.releases.model import Declaration, Folder, Mistakes, Release
 from memqos.manifests.releases.references import References
 
 
 #: Reads one release. It raises `OutOfScopeError` or `InputError`, so that each can fail by itself.
-ReadRelease = Callable[[], Release]
+#: If it can go on after a mistake, it adds that to the list instead.
+ReadRelease = Callable[[Mistakes], Release]
 
 
 _Result = TypeVar("_Result")

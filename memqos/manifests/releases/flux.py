@@ -23,6 +23,7 @@ from memqos.manifests.releases.deployer import Deployer, ReadRelease
 from memqos.manifests.releases.model import (
     Declaration,
     Layer,
+    Mistakes,
     OutOfScopeError,
     Release,
     ReleaseFieldError,
@@ -36,12 +37,12 @@ from memqos.manifests.releases.placeholders import (
     without_variables,
     yaml_without_variables,
 )
-from memqos.manifests.releases.references import References
+from memqos.manifests.releases.references import References, without_hash
 from memqos.manifests.releases.value_fields import (
     FLUX_BETA_FIELDS,
     FLUX_FIELDS,
-    require_valid_reference,
-    require_values_in_place,
+    misplaced_values,
+    reference_errors,
 )
 from memqos.manifests.releases.variables import disables_substitution
 
@@ -59,11 +60,11 @@ def _releases(
     item: Declaration, references: References, files: RepositoryFiles
 ) -> list[ReadRelease]:
     # The release is still rendered, because its other pods do not depend on such a variable.
-    mistakes = [partial(_raise, error) for error in _undefined_sizes(item, references)]
-    return [*mistakes, partial(_read_release, item, references, files)]
+    undefined = [partial(_raise, error) for error in _undefined_sizes(item, references)]
+    return [*undefined, partial(_read_release, item, references, files)]
 
 
-def _raise(error: InputError) -> NoReturn:
+def _raise(error: InputError, _mistakes: Mistakes) -> NoReturn:
     raise error
 
 
@@ -79,16 +80,17 @@ HELM_RELEASE = Deployer(
 )
 
 
-def _read_release(item: Declaration, references: References, files: RepositoryFiles) -> Release:
-    """Return what a HelmRelease declares.
+def _read_release(
+    item: Declaration, references: References, files: RepositoryFiles, mistakes: Mistakes
+) -> Release:
+    """Return what a HelmRelease declares. The values that Flux would not find are `mistakes`.
 
     Raises:
         OutOfScopeError: Its chart is neither in the repository nor in a chart repository.
-        InputError: Flux would not find some of its values.
     """
     spec = item.body.get("spec")
     is_beta = "beta" in text_at(item.body, "apiVersion")
-    require_values_in_place(item.body, FLUX_BETA_FIELDS if is_beta else FLUX_FIELDS)
+    mistakes += misplaced_values(item.body, FLUX_BETA_FIELDS if is_beta else FLUX_FIELDS)
     referrer, template = _chart_template(item, references)
     # Such a template describes the source itself, instead of referring to one.
     is_source = text_at(spec, "chart", "kind") == "OCIRepository"
@@ -106,7 +108,9 @@ def _read_release(item: Declaration, references: References, files: RepositoryFi
     ]
     target_namespace = without_variables(text_at(spec, "targetNamespace"))
     name = text_at(spec, "releaseName") or "-".join(filter(None, (target_namespace, item.name)))
-    config_maps = [_config_map(entry, item, references) for entry in list_at(spec, "valuesFrom")]
+    config_maps = [
+        _config_map(entry, item, references, mistakes) for entry in list_at(spec, "valuesFrom")
+    ]
     return Release(
         name=_shorten(without_variables(name)),
         namespace=target_namespace or without_variables(item.namespace) or "default",
@@ -126,7 +130,7 @@ def _post_renderer_patches(spec: object) -> list[object]:
 
 
 def _undefined_sizes(item: Declaration, references: References) -> Iterator[InputError]:
-    """Yield an error for each object with values in which a size's variable gets no value."""
+    """Yield an error for each variable that gets no value, and is in a size of its values."""
     spec = item.body.get("spec")
     owners = [(item, [lookup(spec, "values"), _post_renderer_patches(spec)])]
     for entry in list_at(spec, "valuesFrom"):
@@ -138,8 +142,8 @@ def _undefined_sizes(item: Declaration, references: References) -> Iterator[Inpu
         variables = owner.provenance.route.variables
         if variables is None or disables_substitution(owner.body):
             continue
-        if names := set(filter(variables.leaves_undefined, variables_in_sizes(values))):
-            yield undefined_variable(names, variables)
+        for name in sorted(filter(variables.leaves_undefined, variables_in_sizes(values))):
+            yield undefined_variable(name, variables)
 
 
 def _chart_template(item: Declaration, references: References) -> tuple[Declaration, object]:
@@ -186,29 +190,35 @@ def _require(reference: object, referrer: Declaration, references: References) -
     raise OutOfScopeError("the chart's source is not among the manifests")
 
 
-def _config_map(entry: object, item: Declaration, references: References) -> Declaration | None:
+def _config_map(
+    entry: object, item: Declaration, references: References, mistakes: Mistakes
+) -> Declaration | None:
     """Return the ConfigMap for an item of ``valuesFrom``, or None if its values are unknown."""
-    require_valid_reference(entry)
+    if errors := list(reference_errors(entry)):
+        mistakes += errors
+        return None
     if text_at(entry, "kind") != "ConfigMap" or "${" in _values_key(entry):
         return None
     name = text_at(entry, "name")
+    field = f"spec.valuesFrom.{without_hash(name)}"
     if references.has_renamed(entry, item):
-        raise ReleaseFieldError(
-            "spec.valuesFrom.name",
+        message = (
             f"Kustomize changes the name of the ConfigMap {name}, but not the name in valuesFrom. "
             f"Save {NAME_REFERENCE} in a file, and list that under configurations in the "
-            "release's kustomization.yaml",
+            "release's kustomization.yaml"
         )
+        mistakes.append(ReleaseFieldError(f"{field}.name", message))
+        return None
     config_map = references.find(entry, item)
     # Something in the cluster can fill an empty ConfigMap.
     has_data = config_map is not None and bool(config_map.body.get("data"))
     is_required = lookup(entry, "optional") is not True
     if has_data and is_required and _referenced_text(entry, config_map) is None:
-        raise ReleaseFieldError(
-            "spec.valuesFrom.valuesKey",
+        message = (
             f"the ConfigMap {name} has no text under {_values_key(entry)}. Set valuesKey to the "
-            "key that has the values",
+            "key that has the values"
         )
+        mistakes.append(ReleaseFieldError(f"{field}.valuesKey", message))
     return config_map
 
 
@@ -225,7 +235,8 @@ def _value_layers(item: Declaration, config_maps: Sequence[Declaration | None]) 
                 )
                 yield parameters[-1]
         elif text is not None:
-            yield ValuesText(text, "the values in its ConfigMap")
+            name = without_hash(text_at(entry, "name"))
+            yield ValuesText(text, f"the values in its ConfigMap {name}")
     yield inline
     # Flux also writes a value with a path into the inline values, if they have that path.
     yield from (item for item in parameters if value_at(inline, item.path()) is not None)

@@ -19,6 +19,7 @@ from memqos.manifests.releases.deployer import Deployer, ReadRelease
 from memqos.manifests.releases.model import (
     Declaration,
     Layer,
+    Mistakes,
     Provenance,
     Release,
     ReleaseFieldError,
@@ -65,7 +66,7 @@ def _releases(
 HELM_CHART = Deployer("HelmChart.kustomize.config.k8s.io", _releases)
 
 
-def _read_release(item: Declaration, files: RepositoryFiles) -> Release:
+def _read_release(item: Declaration, files: RepositoryFiles, _mistakes: Mistakes) -> Release:
     entry, directory = item.body.get("spec"), text_at(item.body, "directory")
 
     def values_file(path: object) -> ValuesFile:

@@ -163,6 +163,16 @@ class ValuesFile(NamedTuple):
     is_in_remote_chart: bool = False
     is_optional: bool = False
 
+    def read(self, files: RepositoryFiles) -> Mapping[str, Any]:
+        """Return its values, or raise MemqosError if it is missing or invalid."""
+        if files.exists(self.path):
+            return _parse_layer(files.read(self.path), self.path)
+        if self.is_optional:
+            return {}
+        place = "the chart" if self.is_in_remote_chart else "the repository"
+        message = f"its values file {self.path} does not exist in {place}"
+        raise ReleaseFieldError(redact_url(self.path), message)
+
 
 class ValuesText(NamedTuple):
     """Values as YAML in a string, and what to call them if they are invalid."""
@@ -177,6 +187,9 @@ class ValuesText(NamedTuple):
 
 #: One source of a release's values.
 Layer = Union[ValuesFile, ValuesText, Mapping[str, Any], Parameter]
+#: What keeps a release from being rendered. All are collected, because a baseline that accepts
+#: the first one would otherwise hide the rest.
+Mistakes = list[MemqosError]
 
 
 @frozen(kw_only=True)
@@ -215,41 +228,32 @@ class Release:
     edits: Edits = NO_EDITS
     element: str = field(default="", repr=False)
 
-    def require_valid_names(self) -> None:
-        """Raise InputError unless the name and the namespace are safe arguments for Helm."""
-        if not (is_object_name(self.name) and is_object_name(self.namespace)):
-            raise ReleaseFieldError(
-                "name", "its name or namespace is not a valid name in Kubernetes"
-            )
+    @property
+    def has_valid_names(self) -> bool:
+        """Whether the name and the namespace are safe arguments for Helm."""
+        return is_object_name(self.name) and is_object_name(self.namespace)
 
     def merge_values(
-        self, repository: RepositoryFiles, remote_chart: RepositoryFiles | None
+        self, repository: RepositoryFiles, remote_chart: RepositoryFiles | None, mistakes: Mistakes
     ) -> Mapping[str, Any]:
         """Merge the layers, given the files of the repository and those of a downloaded chart.
 
-        Without `remote_chart`, its files are left out.
-
-        Raises:
-            MemqosError: A values file is missing or invalid.
+        Without `remote_chart`, its files are left out. So is a layer that is missing or invalid,
+        whose error is added to `mistakes`.
         """
         values: Mapping[str, Any] = {}
         for layer in self.layers:
-            if isinstance(layer, Parameter):
-                values = with_parameter(values, layer)
-            elif isinstance(layer, ValuesText):
-                values = merge(values, layer.parse())
-            elif not isinstance(layer, ValuesFile):
-                values = merge(values, layer)
-            else:
-                files = remote_chart if layer.is_in_remote_chart else repository
-                if files is None:
-                    continue
-                if files.exists(layer.path):
-                    values = merge(values, _parse_layer(files.read(layer.path), layer.path))
-                elif not layer.is_optional:
-                    place = "the chart" if layer.is_in_remote_chart else "the repository"
-                    message = f"its values file {layer.path} does not exist in {place}"
-                    raise ReleaseFieldError(redact_url(layer.path), message)
+            try:
+                if isinstance(layer, Parameter):
+                    values = with_parameter(values, layer)
+                elif isinstance(layer, ValuesText):
+                    values = merge(values, layer.parse())
+                elif not isinstance(layer, ValuesFile):
+                    values = merge(values, layer)
+                elif files := (remote_chart if layer.is_in_remote_chart else repository):
+                    values = merge(values, layer.read(files))
+            except MemqosError as error:
+                mistakes.append(error)
         return values
 
     @property
@@ -280,9 +284,8 @@ class WrittenError(ReleaseFieldError):
         self.tool_message = ""
 
 
-def undefined_variable(names: Collection[str], variables: Variables) -> WrittenError:
-    """Return the error for the variables in sizes that Flux gives no value."""
-    name = min(names)
+def undefined_variable(name: str, variables: Variables) -> WrittenError:
+    """Return the error for a variable in a size that Flux gives no value."""
     message = f"nothing defines the variable {name}"
     if not variables.is_active:
         message = f"postBuild defines no variable, so Flux does not substitute {name}"

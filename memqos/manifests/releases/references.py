@@ -67,7 +67,7 @@ class References:
         if wanted in names:
             return False
         used = {text_at(other, "name") for other in list_at(release.body, "spec", "valuesFrom")}
-        unused = {_NAME_HASH.sub("", name) for name in names - used}
+        unused = set(map(without_hash, names - used))
         # Only the cluster may have an optional one, so a similar name proves nothing.
         if release.source == release.file or lookup(entry, "optional") is True:
             return wanted in unused
@@ -122,6 +122,11 @@ class References:
         nearer = set(_folders_to(item)).difference(_folders_to(referrer))
         is_deployed = bool(item.provenance.route.names)
         return is_deployed and any((*name, folder) in self._folders for folder in nearer)
+
+
+def without_hash(name: str) -> str:
+    """Return the name of a ConfigMap without the suffix that changes with its content."""
+    return _NAME_HASH.sub("", name)
 
 
 def _ambiguous(kind: str) -> OutOfScopeError:

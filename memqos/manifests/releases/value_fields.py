@@ -1,4 +1,4 @@
-"""Refuse a release whose values are in a field that Flux or Argo CD does not take them from.
+"""Find the values of a release that are in a field that Flux or Argo CD does not take them from.
 
 The API server rejects or drops such a field. If memqos rendered the release without it, the
 chart's defaults would pass in place of the sizes that the user wrote.
@@ -6,7 +6,7 @@ chart's defaults would pass in place of the sizes that the user wrote.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from memqos.base.wording import join_words, nearest
 from memqos.formats.fields import text_at
@@ -41,40 +41,41 @@ _REFERENCE_KINDS = ("ConfigMap", "Secret", PLACEHOLDER)
 _REFERENCE_FIELDS = ("kind", "name", "valuesKey", "targetPath", "optional", "literal")
 
 
-def require_values_in_place(
+def misplaced_values(
     section: Mapping[str, object], fields: ValueFields, path: Path = ()
-) -> None:
-    """Raise InputError for misplaced values in an object, or in its section at `path`."""
+) -> Iterator[ReleaseFieldError]:
+    """Yield an error for each such field in an object, or in its section at `path`."""
     for key, content in section.items():
         field = (*path, key)
         if not content or key in _UNRELATED_FIELDS:
             continue
         if field in fields:
-            _require_type(field, content, fields[field])
+            yield from _wrong_type(field, content, fields[field])
         elif any(known[: len(field)] == field for known in fields):
-            _require_type(field, content, (dict,))
+            yield from _wrong_type(field, content, (dict,))
             if isinstance(content, dict):
-                require_values_in_place(content, fields, field)
+                yield from misplaced_values(content, fields, field)
         elif _seems_to_have_values(str(key), content, fields):
             known_fields = join_words([spell(known) for known in fields])
-            raise ReleaseFieldError(
+            yield ReleaseFieldError(
                 spell(field),
                 f"its field {spell(field)} supplies no values. Those that do are {known_fields}",
             )
 
 
-def require_valid_reference(entry: object) -> None:
-    """Raise InputError if Flux would reject an item of ``valuesFrom``, or ignore a part of it."""
+def reference_errors(entry: object) -> Iterator[ReleaseFieldError]:
+    """Yield why Flux would reject an item of ``valuesFrom``, or ignore a part of it."""
     fields = without_variables(entry) if isinstance(entry, dict) else {}
     if fields.get("kind") not in _REFERENCE_KINDS or not text_at(fields, "name"):
-        raise ReleaseFieldError(
+        yield ReleaseFieldError(
             "spec.valuesFrom",
             "each item of valuesFrom needs a name, and the kind ConfigMap or Secret",
         )
+        return
     for key, content in fields.items():
         # Flux may get more switches, but they cannot name values.
         if key not in _REFERENCE_FIELDS and isinstance(content, str):
-            raise ReleaseFieldError(
+            yield ReleaseFieldError(
                 f"spec.valuesFrom.{key}",
                 f"an item of valuesFrom has no field {key}. Its fields are "
                 f"{join_words(_REFERENCE_FIELDS)}",
@@ -92,11 +93,13 @@ def source_has_values(source: Mapping[str, object]) -> bool:
     )
 
 
-def _require_type(field: Path, content: object, types: tuple[type, ...]) -> None:
+def _wrong_type(
+    field: Path, content: object, types: tuple[type, ...]
+) -> Iterator[ReleaseFieldError]:
     if isinstance(content, types):
         return
     if without_variables(content) != PLACEHOLDER:  # A variable can stand for any type.
-        raise ReleaseFieldError(
+        yield ReleaseFieldError(
             spell(field), f"its field {spell(field)} must be {_TYPE_NAMES[types[0]]}"
         )
 

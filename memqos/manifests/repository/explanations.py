@@ -259,7 +259,7 @@ def as_finding(case: Case) -> Finding:
     elif isinstance(error, RenderError):
         location = error.location or location
     evidence["diagnosis"] = sentence(redact_urls(_diagnosis(case)))
-    if isinstance(error, ReleaseFieldError):
+    if isinstance(error, (ReleaseFieldError, RenderError)) and error.field:
         evidence["field"] = error.field
     return Finding(
         rule=NOT_RENDERED,
@@ -347,9 +347,9 @@ def _details(case: Case) -> str:
         return f"{error}. {_state_apis(case).explanation}"
     if problem.cause is Cause.OUTGROWN_LOCK:
         return f"{error}. If you trust the chart, run {problem.command}"
-    if problem.cause is Cause.DEPENDENCY:
+    if problem.cause is Cause.DEPENDENCY and isinstance(error, RenderError):
         # Helm's own message suggests a command that fails until the repositories are added.
-        names = _tool_message(problem).rpartition(f"{MISSING_DEPENDENCY}: ")[2]
+        names = error.field or error.tool_message.rpartition(f"{MISSING_DEPENDENCY}: ")[2]
         return f"{_EXPLANATIONS[problem.cause].because} ({names}). {_dependency_step(case)}"
     if case.verbose or not _tool_message(problem):
         return str(error)

@@ -99,7 +99,10 @@ def read_output(
 def _failure(target: Target, error: MemqosError, inventory: Inventory) -> Outcome:
     deployment = target.deployment
     if deployment is None or deployment.source is None:
-        return Outcome(target, problems=(render_problem(target.identity, error),))
+        errors = [error, *error.others] if isinstance(error, RenderError) else [error]
+        return Outcome(
+            target, None, tuple(render_problem(target.identity, each) for each in errors)
+        )
     deployer = Identity.of_object(deployment.deployer)
     if isinstance(error, WrittenError):
         return Outcome(target, problems=(render_problem(deployer, error),), leaves_bare=True)
@@ -145,7 +148,7 @@ def _read_objects(target: Target, output: ToolOutput, inventory: Inventory) -> O
             sizes.extend(item.sizes)
             found = declarations_in(item.written, target.provenance)
             declarations.extend(each._replace(sizes=item.sizes) for each in found)
-            problems.extend(filter(None, [item.problem]))
+            problems.extend(item.problems)
             if item.checked:
                 yield Entry(item.checked, target.name, Role.DESIRED_STATE)
 

@@ -74,24 +74,23 @@ class ScanRecord:
     @property
     def report(self) -> Report:
         """The report. With `ScanOptions.must_render`, only a release can have a finding."""
-        warnings: dict[str, Finding] = {}
-        unchecked = []
+        acceptable, unchecked = [], []
         for problem in self.failures:
             if problem.subject is None:
                 message = redact_urls(str(problem.error))
                 unchecked.append(Note(message, invalid_field=problem.invalid_field))
             elif self.options.must_render or not problem.is_acceptable:
                 unchecked.append(as_note(self._case(problem, problem.subject)))
-            else:  # Each document of a target can fail, but the target gets only one warning.
-                finding = as_finding(self._case(problem, problem.subject))
-                warnings.setdefault(finding.subject, finding)
-        findings = (warnings[name] for name in sorted(warnings))
+            else:
+                acceptable.append(problem)
+        findings = sorted(self._findings(acceptable), key=lambda finding: finding.subject)
         report = Report(findings=findings, notes=self._notes(), unchecked=unchecked)
         if self.options.must_render:
             report += Report(notes=self.gap_notes)
         else:
             report += Report(findings=self.gaps)
-        report += Report(findings=self._release_findings())
+        in_releases = (item for item in self.problems if item.release and not item.is_scope)
+        report += Report(findings=self._findings(in_releases))
         return self.with_usable_hints(report) + self._scope()
 
     def with_usable_hints(self, report: Report) -> Report:
@@ -162,11 +161,11 @@ class ScanRecord:
         has_downloads = self.options.chart_directory is not None
         return Case(problem, subject, self.options.verbose, has_downloads)
 
-    def _release_findings(self) -> Iterable[Finding]:
+    def _findings(self, problems: Iterable[Problem]) -> Iterable[Finding]:
         """Return one for each cause, so that a baseline that accepts one does not hide another."""
         findings: dict[tuple[str, str, str | None], Finding] = {}
-        for problem in self.problems:
-            if problem.subject and problem.release and not problem.is_scope:
+        for problem in problems:
+            if problem.subject:
                 finding = as_finding(self._case(problem, problem.subject))
                 cause = finding.subject, finding.evidence["reason"], finding.evidence.get("field")
                 findings.setdefault(cause, finding)

@@ -19,6 +19,7 @@ from memqos.manifests.releases.deployer import ReadRelease
 from memqos.manifests.releases.helm_charts import HELM_CHART
 from memqos.manifests.releases.model import (
     Declaration,
+    Mistakes,
     OutOfScopeError,
     Release,
     ReleaseFieldError,
@@ -60,10 +61,10 @@ class Request(NamedTuple):
         problem = Problem(Cause.MISSING_CHART, error, Identity.of_release(self.declaration))
         return self._replace(problems=(*self.problems, problem))
 
-    def with_error(self, error: MemqosError) -> Request:
-        """Return it with an error that leaves nothing to render."""
-        problem = render_problem(Identity.of_release(self.declaration), error)
-        return self._replace(chart=None, problems=(*self.problems, problem))
+    def with_errors(self, *errors: MemqosError) -> Request:
+        """Return it with errors that leave nothing to render."""
+        problems = (render_problem(Identity.of_release(self.declaration), each) for each in errors)
+        return self._replace(chart=None, problems=(*self.problems, *problems))
 
 
 def read_requests(
@@ -79,12 +80,18 @@ def read_requests(
     files = RepositoryFiles(root, starts, facts)
 
     def request_for(read: ReadRelease) -> Request:
+        mistakes: Mistakes = []
         try:
-            return _with_chart(item, read(), files, inventory)
+            request = _with_chart(item, read(mistakes), files, inventory)
         except OutOfScopeError as reason:
-            return Request(item).with_problem(Cause.ELSEWHERE, str(reason))
+            request = Request(item).with_problem(Cause.ELSEWHERE, str(reason))
         except MemqosError as error:
-            return Request(item).with_error(error)
+            request = Request(item).with_errors(error)
+        if not mistakes:
+            return request
+        # The release that was read is not the one that the user meant, so only its errors count.
+        others = (each.error for each in request.problems if each.cause is Cause.INVALID_RELEASE)
+        return Request(item).with_errors(*mistakes, *others)
 
     return for_each(request_for, deployer.releases(item, references, files))
 
@@ -108,10 +115,7 @@ def _with_chart(
         return request.with_problem(Cause.NOT_DOWNLOADED)
     elif directory := files.facts[Downloaded(release.chart)]:
         request = request._replace(chart=Chart(directory, directory, remote=release.chart))
-    try:
-        return _with_values(request, release, files, inventory)
-    except MemqosError as error:
-        return request.with_error(error)
+    return _with_values(request, release, files, inventory)
 
 
 def _with_values(
@@ -119,9 +123,14 @@ def _with_values(
 ) -> Request:
     # A baseline can accept a missing chart, so the mistakes in the release itself come first.
     chart = request.chart
-    release.require_valid_names()
+    mistakes: Mistakes = []
+    if not release.has_valid_names:
+        message = "its name or namespace is not a valid name in Kubernetes"
+        mistakes.append(ReleaseFieldError("name", message))
     in_chart = RepositoryFiles(chart.root, [chart.directory], files.facts) if chart else None
-    values = release.merge_values(files, in_chart)
+    values = release.merge_values(files, in_chart, mistakes)
+    if mistakes:
+        return request.with_errors(*mistakes)
     if chart is None:
         return request.with_missing_chart(cast("RemoteChart", release.chart))
     if release.lacks_values:

@@ -72,7 +72,7 @@ def with_requests(
             continue
         requests[fingerprint] = request
         if item.provenance.depth > _MAX_DEPTH or len(requests) > _MAX_RELEASES:
-            requests[fingerprint] = Request(item).with_error(_too_many_releases())
+            requests[fingerprint] = Request(item).with_errors(_too_many_releases())
         problems += requests[fingerprint].problems
         if chart := requests[fingerprint].chart:
             counts[item.subject] += 1

@@ -62,13 +62,13 @@ class DeployedObject(NamedTuple):
     Attributes:
         written: The object with the values that are known.
         checked: What to check, if anything. A placeholder stands in for any other value.
-        problem: What is unknown or wrong about its sizes.
+        problems: What is unknown or wrong about its sizes.
         sizes: The sizes in it that variables have supplied.
     """
 
     written: Document
     checked: Document | None
-    problem: Problem | None = None
+    problems: Sequence[Problem] = ()
     sizes: Sequence[SubstitutedSize] = ()
 
 
@@ -88,7 +88,7 @@ def deployed_objects(
     for document in parse(output):
         is_switched_on = certain is not None and _pod_of(document) not in certain
         if is_switched_on or (is_open and has_unknown_memory(document.data)):
-            yield DeployedObject(document, None, _unknown_size(target))
+            yield DeployedObject(document, None, [_unknown_size(target)])
         else:
             yield DeployedObject(document, document)
 
@@ -109,21 +109,25 @@ def _substituted_objects(
             continue
         item = Declaration(document.data, document.template or target.file, target.provenance)
         data = without_variables(document.data, keeps_defaults=True, size_fields=_OTHER_SIZES)
-        checked, problem = as_installed(evolve(document, data=data), ""), None
-        if names := _undefined_sizes(item, variables, result):
-            subject = Identity.of_object(item)._replace(replaces=item.file)
-            problem = render_problem(subject, undefined_variable(names, variables))
+        checked = as_installed(evolve(document, data=data), "")
+        subject = Identity.of_object(item)._replace(replaces=item.file)
+        problems = [
+            render_problem(subject, undefined_variable(name, variables))
+            for name in sorted(_undefined_sizes(item, variables, result))
+        ]
         if item.kind in POLICY_KINDS:
             known = without_unknown_sizes(data)
-            if known != data and not problem:
-                problem = _unknown_size(target, Cause.UNKNOWN_POLICY)
-            yield DeployedObject(document, evolve(document, data=known), problem, result.sizes)
+            if known != data and not problems:
+                problems = [_unknown_size(target, Cause.UNKNOWN_POLICY)]
+            yield DeployedObject(document, evolve(document, data=known), problems, result.sizes)
         elif has_unknown_memory(data):
-            yield DeployedObject(document, None, problem or _unknown_size(target), result.sizes)
+            yield DeployedObject(document, None, problems or [_unknown_size(target)], result.sizes)
         else:
             # The sizes of a custom resource are checked as text, and there a variable is no error.
             has_pod = any(iterate_containers(data))
-            yield DeployedObject(document, checked if has_pod else document, problem, result.sizes)
+            yield DeployedObject(
+                document, checked if has_pod else document, problems, result.sizes
+            )
 
 
 def _undefined_sizes(item: Declaration, variables: Variables, result: Substituted) -> set[str]:

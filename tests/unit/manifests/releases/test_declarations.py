@@ -105,7 +105,7 @@ def test_long_name_is_shortened_as_in_the_documentation_of_flux():
 def test_variable_gets_its_default_unless_it_is_a_size():
     values = {"on": "${ON:=false}", "memory": "${SIZE:=1Gi}", "a": "x.${HOST}", "b": "$${HOME}"}
 
-    merged = read(helm_release(values=values)).merge_values(FILES, FILES)
+    merged = read(helm_release(values=values)).merge_values(FILES, FILES, [])
 
     assert merged == values | {"on": False, "memory": PLACEHOLDER, "a": f"x.{PLACEHOLDER}"}
 
@@ -117,6 +117,6 @@ def test_argo_applies_string_parameters_last():
         {"name": "b", "value": "$ARGOCD_APP_NAME"},
     ]
 
-    merged = read(application(parameters=parameters)).merge_values(FILES, FILES)
+    merged = read(application(parameters=parameters)).merge_values(FILES, FILES, [])
 
     assert merged == {"a": "1", "b": "web"}
