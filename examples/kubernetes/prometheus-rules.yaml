@@ -36,8 +36,8 @@ groups:
           summary: >-
             memqos cannot tell whether kubelet on {{ $labels.instance }} will start again.
           description: >-
-            A checkpoint has a static policy that none of the files in the memqos pod sets. If
-            the policy was lost, kubelet will fail when it restarts. Run memqos
+            A checkpoint has a static policy or a reservation that none of the files in the memqos
+            pod sets. If the setting was lost, kubelet will fail when it restarts. Run memqos
             validate-checkpoint on the node. If that passes, mount kubelet's settings as the
             memqos guide docs/deployment.md describes.
 

@@ -143,6 +143,42 @@ def test_unit_without_the_files_that_it_names_still_warns(tmp_path: Path) -> Non
     assert decision(host) == ("unknown", "policy-not-visible")
 
 
+def test_unit_without_its_optional_file_of_flags_still_warns(tmp_path: Path) -> None:
+    host = pod_view(tmp_path, "kubeadm", guide_mounts("kubeadm")[:2])
+
+    assert decision(host) == ("unknown", "policy-not-visible")
+
+
+@pytest.mark.parametrize("mounts", [0, 2])
+@pytest.mark.parametrize(
+    ("absent", "changes", "starts"),
+    [
+        ("systemReserved", {}, "unknown"),
+        ("reservedMemory", {}, "unknown"),
+        ("systemReserved", {"kubeReserved": {"memory": "2Gi"}}, "false"),
+        ("systemReserved", {"systemReseved": {"memory": "512Mi"}}, "false"),
+        ("systemReserved", {"reservedMemory": [{"limits": {"memory": "2Gi"}}]}, "false"),
+        ("systemReserved", {"systemReserved": {"memory": "256Mi"}}, "false"),
+    ],
+)
+def test_reservation_that_a_flag_can_complete_is_unknown(
+    absent: str, changes: dict[str, object], starts: str, mounts: int, tmp_path: Path
+) -> None:
+    host = pod_view(tmp_path, "kubeadm", guide_mounts("kubeadm")[:mounts])
+    fields = {name: value for name, value in nodes.MERGED_FIELDS.items() if name != absent}
+    write_files(host, {nodes.CONFIG: nodes.config_text(fields | changes)})
+
+    result, reason = decision(host)
+
+    assert (result, reason == "policy-not-visible") == (starts, starts == "unknown")
+
+
+def test_lost_reservation_fails_with_the_mounts_of_the_guide(tmp_path: Path) -> None:
+    host = pod_view(tmp_path, "kubeadm", guide_mounts("kubeadm"), nodes.DELETED)
+
+    assert decision(host) == ("false", "reserved-memory-mismatch")
+
+
 def test_passed_main_file_without_its_drop_ins_is_unknown(tmp_path: Path) -> None:
     host = pod_view(tmp_path, "EKS")
     passed = shutil.copy(tmp_path / "node/etc/kubernetes/kubelet/config.json", tmp_path)

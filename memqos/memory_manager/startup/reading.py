@@ -13,12 +13,12 @@ from memqos.kubelet.sources.settings.fragment import WHOLE_COMMAND
 from memqos.kubelet.validation.decoding import decode_errors
 from memqos.memory_manager.checkpoint.loader import load
 from memqos.memory_manager.policy.config import recorded_machine
-from memqos.memory_manager.reasons import Reason
+from memqos.memory_manager.reasons import WRONG_TOTAL, Reason
 from memqos.memory_manager.startup.assumed_version import choose_version
 from memqos.memory_manager.startup.inputs import ValidationInput, with_coverage
 from memqos.memory_manager.startup.memory_loss import memory_loss_warnings
 from memqos.memory_manager.startup.prediction import require_matching_machine
-from memqos.memory_manager.startup.unseen_flags import unseen_policy
+from memqos.memory_manager.startup.unseen_flags import unseen_policy, unseen_reservation
 from memqos.memory_manager.startup.validate import evaluate
 from memqos.reporting.findings import Note
 from memqos.reporting.missing_inputs import MissingInput
@@ -128,6 +128,17 @@ def without_config_that_lacks_policy(inputs: ValidationInput) -> ValidationInput
     if result.reason is not Reason.POLICY_MISMATCH or result.other_failures:
         return inputs
     return _without_config(inputs, gap)
+
+
+def without_config_that_lacks_reservation(inputs: ValidationInput) -> ValidationInput:
+    """Likewise, if an unseen source may make the reservations add up to the checkpoint's."""
+    if inputs.config is None or not inputs.coverage.is_mounted:
+        return inputs
+    result = evaluate(inputs)
+    if result.reason not in WRONG_TOTAL or result.other_failures:
+        return inputs
+    gap = unseen_reservation(inputs)
+    return _without_config(inputs, gap) if gap else inputs
 
 
 def _without_config(inputs: ValidationInput, gap: Note) -> ValidationInput:

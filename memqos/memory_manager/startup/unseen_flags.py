@@ -3,14 +3,27 @@
 Flags override the configuration file, and a copy of a node shows them only if it has kubelet's
 unit. The user can usually supply them, so a result that depends on them is unknown. A pod and a
 copy of a Talos node do not normally show them, so there they are only a skipped check, unless a
-checkpoint has a policy that nothing in sight sets.
+checkpoint has a policy or a reservation that nothing in sight sets.
 """
 
 from __future__ import annotations
 
+from memqos.base.quantity import format_bytes
+from memqos.base.wording import join_words
+from memqos.kubelet.config import same_settings
+from memqos.memory_manager.policy.config import (
+    configured_reservations,
+    node_reservation,
+    recorded_reservations,
+    recorded_total,
+)
 from memqos.memory_manager.startup.inputs import ValidationInput
+from memqos.memory_manager.state import MEMORY
 from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
+
+
+_RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved")
 
 
 def check_unseen_flags(inputs: ValidationInput) -> Note | SkippedCheck | None:
@@ -54,18 +67,46 @@ def unseen_policy(inputs: ValidationInput, setting: str, recorded: str) -> Note 
     # If the node's own file has the policy, a passed file without it really removes that.
     configs = filter(None, (inputs.config, inputs.coverage.own_config))
     is_unset = all(config.source.is_unset(setting) for config in configs)
-    if not is_unset or not _may_have_unseen_flags(inputs):
-        return None
-    # A mistake in sight, in the name of the field or in the unit, explains the missing policy.
-    source = inputs.resolved.config.source
-    has_broken_unit = source.next_start is not None and source.next_start.is_uncertain
-    if has_broken_unit or setting in source.misspelled_fields.values():
+    if not is_unset or not _may_be_set_unseen(inputs, setting):
         return None
     return Note(
         f"kubelet last started with {setting} {recorded}, but none of the files that memqos can "
         "see sets that policy. Unless a flag or another file does, kubelet will not start again",
         MissingInput.KUBELET_MOUNTS if inputs.coverage.is_mounted else MissingInput.KUBELET_FLAGS,
     )
+
+
+def unseen_reservation(inputs: ValidationInput) -> Note | None:
+    """Return a note if the reservations in a pod's view may be only a part of the checkpoint's.
+
+    On kubeadm, for example, ``--system-reserved`` can be in ``/etc/default/kubelet``.
+    """
+    config, own_config = inputs.resolved.config, inputs.coverage.own_config
+    if own_config is not None and not same_settings(config, own_config):
+        return None  # The user has passed an edited file.
+    unset = [name for name in _RESERVATIONS if config.source.is_unset(name)]
+    if not unset or not _may_be_set_unseen(inputs, *unset):
+        return None
+    recorded = recorded_total(recorded_reservations(inputs.resolved.loaded))
+    listed = recorded_total(configured_reservations(config.reserved_memory))
+    reserved = node_reservation(config, inputs.machine).get(MEMORY)
+    # What is in sight must agree with the checkpoint as far as it goes.
+    if listed not in (0, recorded) or (reserved and reserved.value > recorded):
+        return None
+    return Note(
+        f"kubelet last started with {format_bytes(recorded)} of reserved memory, but the files "
+        f"that memqos can see lack {join_words(unset)}. Unless a flag or another file has the "
+        "rest, kubelet will not start again",
+        MissingInput.KUBELET_MOUNTS,
+    )
+
+
+def _may_be_set_unseen(inputs: ValidationInput, *settings: str) -> bool:
+    # A mistake in sight, in the name of the field or in the unit, explains a missing setting.
+    source = inputs.resolved.config.source
+    has_broken_unit = source.next_start is not None and source.next_start.is_uncertain
+    is_misspelled = any(name in settings for name in source.misspelled_fields.values())
+    return _may_have_unseen_flags(inputs) and not (has_broken_unit or is_misspelled)
 
 
 def _may_have_unseen_flags(inputs: ValidationInput) -> bool:

@@ -163,10 +163,11 @@ spec:
       annotations:
         summary: memqos cannot tell whether kubelet on {{ $labels.instance }} will
           start again.
-        description: A checkpoint has a static policy that none of the files in the
-          memqos pod sets. If the policy was lost, kubelet will fail when it restarts.
-          Run memqos validate-checkpoint on the node. If that passes, mount kubelet's
-          settings as the memqos guide docs/deployment.md describes.
+        description: A checkpoint has a static policy or a reservation that none of
+          the files in the memqos pod sets. If the setting was lost, kubelet will
+          fail when it restarts. Run memqos validate-checkpoint on the node. If that
+          passes, mount kubelet's settings as the memqos guide docs/deployment.md
+          describes.
     - alert: MemqosDriftNearTolerance
       expr: max_over_time(memqos:memory_drift_bytes[1d]) > ignoring (numa_node) group_left
         () 0.8 * max_over_time(memqos:memory_drift_bound_bytes[1d])

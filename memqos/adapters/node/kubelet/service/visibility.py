@@ -11,6 +11,8 @@ import posixpath
 from itertools import accumulate
 
 from memqos.adapters.fs.host import MAX_LINKS, Host, list_or_empty
+from memqos.adapters.node.memory import is_live_node
+from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR
 
 
 #: memqos' own units set ProtectHome= and PrivateTmp=, which hide the files in these places.
@@ -65,6 +67,11 @@ def _sees_home_of(host: Host, path: str) -> bool:
     homes = (home for home in _HOME_DIRECTORIES if path.startswith(home))
     names = {name for home in homes for name in list_or_empty(host, home.removesuffix("/"))}
     return _sees_whole_node(host) and bool(names - {"kubernetes"})
+
+
+def is_partly_mounted(host: Host) -> bool:
+    """Return whether the root has only those paths of a running node that a pod mounts."""
+    return is_live_node(host, DEFAULT_ROOT_DIR) and not _sees_whole_node(host)
 
 
 def _sees_whole_node(host: Host) -> bool:
