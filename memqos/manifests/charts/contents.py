@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from typing import Any
@@ -33,7 +33,12 @@ from memqos.manifests.files.facts import Question
 
 # With ".Values" as a whole, a template can read a value without naming it.
 _ALL_VALUES = re.compile(r"\bValues\b(?!\.\w)")
+# It prints them, and not only their checksum: {{ toYaml .Values | nindent 2 }}
+_PRINTS_VALUES = re.compile(r"\bto\w+ \$?\.Values\b(?!\.| *\| *sha)")
 _CALLS_TPL = re.compile(r"\btpl\b")
+_KIND_WITH_DATA = re.compile(r"\bkind: *[\"']?(?:ConfigMap|Secret)\b")
+# A call of a helper, but not of a whole template: include (printf "lib.%s" .type) .
+_COMPUTED_CALL = re.compile(r"\b(?:include|template) +[($.](?![^)]*\.Template\.BasePath)")
 # Captures "files" in: .Files.Get "files/db.yaml", and "db.pod" in: include "db.pod" .
 _QUOTED_NAME = re.compile(r'"(\w[\w.-]*)[/"]', re.ASCII)
 # A helper and its name, up to the next helper: {{- define "db.pod" -}} ...
@@ -211,11 +216,17 @@ class ChartContents:
 
     @cached_property
     def _templates(self) -> list[str]:
-        """The text that runs with its values: its own, its libraries', and what those call."""
-        texts = self._texts("templates/")
-        for subchart in self.entries.values():
-            if subchart.is_library:  # The name of its helper can be computed.
-                texts += subchart.template_texts()
+        """The text that runs with its values: its own, and what that can call."""
+        own = self._texts("templates/")
+        called = self._with_helpers(own)
+        if not any(map(_COMPUTED_CALL.search, called)):
+            return called
+        libraries = (item for item in self.entries.values() if item.is_library)
+        in_libraries = [text for item in libraries for text in item.template_texts()]
+        return self._with_helpers([*own, *in_libraries])
+
+    def _with_helpers(self, callers: Sequence[str]) -> list[str]:
+        texts = list(callers)
         seen = {name for text in texts for _, name in _HELPER.findall(text)}
         pending = list(texts)
         while pending:
@@ -245,11 +256,24 @@ class ChartContents:
         return {_INSIDE_BLOCK.sub("", path.removeprefix(f"{ROOT}.")) for path in rooted}
 
     @cached_property
-    def reads_only_named_paths(self) -> bool:
-        """Whether those templates are so plain that they read no other value."""
-        text = "\n".join(self._templates)
-        may_render_file = ".Files" in text and _CALLS_TPL.search(text)
-        return not (may_render_file or _ALL_VALUES.search(text))
+    def relative_paths(self) -> set[str]:
+        """If those templates take all values, the paths that can start anywhere in them.
+
+        An example is ``resources``, for ``range $app := .Values`` and ``$app.resources``.
+        """
+        if not any(map(_ALL_VALUES.search, self._templates)):
+            return set()
+        return {_INSIDE_BLOCK.sub("", path) for path in self.references.used.paths}
+
+    @cached_property
+    def may_use_any_value(self) -> bool:
+        """Whether they print all values, or pass a file that may have a pod to ``tpl``."""
+        if any(map(_PRINTS_VALUES.search, self._templates)):
+            return True
+        return any(
+            ".Files" in text and _CALLS_TPL.search(text) and not _KIND_WITH_DATA.search(text)
+            for text in self._templates
+        )
 
     @cached_property
     def known_keys(self) -> set[str | int]:

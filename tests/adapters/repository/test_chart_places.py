@@ -112,10 +112,16 @@ TOO_SMALL = (1, [("limit-below-page", DEFAULTS)], 0)
 UNAPPLIED = (3, [("not-checked", PROD)], 512)
 OFF = {"old": {"enabled": False, "resources": {"limits": {"memory": "1Gi"}}}}
 EXTRA_OBJECTS = PLAIN + "{{ range .Values.extra }}\n---\n{{ tpl . $ }}{{ end }}"
+ALL_VALUES = PLAIN + "# {{ toYaml .Values | sha256sum }}"
+CONFIG_FILE = PLAIN + "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
+CONFIG_FILE += '# {{ tpl (.Files.Get "a.conf") . }}'
+MISPLACED = {"web": {}, "resources": BLOCK}
 # The template, the values.yaml, a values-prod.yaml that nothing lists, and the answer
 CASES = {
-    "unread block": (PLAIN, {"web": {}, "resources": BLOCK}, None, UNREAD),
-    "unread block beside tpl": (EXTRA_OBJECTS, {"web": {}, "resources": BLOCK}, None, UNREAD),
+    "unread block": (PLAIN, MISPLACED, None, UNREAD),
+    "unread block beside tpl": (EXTRA_OBJECTS, MISPLACED, None, UNREAD),
+    "unread block beside all values": (ALL_VALUES, MISPLACED, None, UNREAD),
+    "unread block beside a rendered file": (CONFIG_FILE, MISPLACED, None, UNREAD),
     "read block": (PLAIN, web(BLOCK), None, OK),
     "anchor": (PLAIN, {"x-small": BLOCK, **web(BLOCK)}, None, OK),
     "block that is off": (PLAIN, web(BLOCK) | OFF, None, OK),
@@ -233,3 +239,30 @@ def test_default_is_read_if_a_template_in_the_values_of_a_release_names_it():
     write_files({"apps.yaml": to_yaml(helm_release(values={"extra": [extra]}))})
 
     assert answer() == (0, [], None)
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "{{ $values := .Values }}# {{ toJson $values.job.resources }}",
+        "{{ range $section := .Values }}# {{ toJson $section.resources }}{{ end }}",
+        '{{ tpl (.Files.Get "job.txt") . }}',
+    ],
+)
+def test_default_passes_if_a_branch_that_is_off_can_read_it(code):
+    template = PLAIN + "{{ if .Values.nightly }}" + code + "{{ end }}"
+    write_chart(Place("itself"), template, {"web": {}, "job": {"resources": BLOCK}})
+
+    assert answer() == (0, [], None)
+
+
+@pytest.mark.parametrize(("call", "code"), [('"base.name"', 3), ('(printf "base.%s" "name")', 0)])
+def test_only_the_helpers_that_can_be_called_excuse_a_default(call, code):
+    write_chart(Place("unpacked", "library"), PLAIN, {"web": {"resources": BLOCK}})
+    files = {
+        "charts/base/templates/_name.tpl": '{{ define "base.name" }}web{{ end }}',
+        "templates/all.yaml": deployment(None, f'"{{{{ include {call} . }}}}"'),
+    }
+    write_files(chart_at("charts/shop", files))
+
+    assert answer()[0] == code
