@@ -27,19 +27,43 @@ _T = TypeVar("_T")
 _Directory = tuple[str, ...]
 
 
+class Environments:
+    """The directories that define the same object, and so are not deployed together."""
+
+    def __init__(self) -> None:
+        self._paths_below: dict[_Directory, set[str]] = {}
+
+    def add(self, path: str, file: str) -> None:
+        """Record one of several definitions of an object."""
+        directory = _directory_of(file)
+        for depth in range(len(directory)):
+            self._paths_below.setdefault(directory[: depth + 1], set()).add(path)
+
+    def are_different(self, first_file: str, second_file: str) -> bool:
+        """Return whether two files are below such siblings, as ``apps/test`` and ``apps/prod``."""
+        depth = _shared_depth(first_file, second_file)
+        first, second = _directory_of(first_file), _directory_of(second_file)
+        if len(first) <= depth or len(second) <= depth:
+            return False  # One of the files is in the common directory itself.
+        first_paths = self._paths_below.get(first[: depth + 1], set())
+        second_paths = self._paths_below.get(second[: depth + 1], set())
+        return not first_paths.isdisjoint(second_paths)
+
+
 class Definitions:
     """The workloads that have been read.
 
     Attributes:
         workloads: Each definition, under a unique `Pod.path`.
         superseded: The paths of the pods that a later entry with the same UID has replaced.
+        environments: The directories that define the same workload.
     """
 
     def __init__(self) -> None:
         self.workloads: dict[str, Workload] = {}
         self.superseded: list[str] = []
+        self.environments = Environments()
         self._repeated_paths: set[str] = set()
-        self._repeated_paths_below: dict[_Directory, set[str]] = {}
         self._count_by_generated_path: Counter[str] = Counter()
         self._count_by_path_and_file: Counter[tuple[str, str]] = Counter()
 
@@ -61,19 +85,6 @@ class Definitions:
                 workload = self._with_file_in_path(workload)
         self.workloads[workload.pod.path] = workload
 
-    def are_different_environments(self, first_file: str, second_file: str) -> bool:
-        """Return whether two files are below sibling directories that define the same workload.
-
-        If both ``apps/staging`` and ``apps/prod`` define it, they are not deployed together.
-        """
-        depth = _shared_depth(first_file, second_file)
-        first, second = _directory_of(first_file), _directory_of(second_file)
-        if len(first) <= depth or len(second) <= depth:
-            return False  # One of the files is in the common directory itself.
-        first_paths = self._repeated_paths_below.get(first[: depth + 1], set())
-        second_paths = self._repeated_paths_below.get(second[: depth + 1], set())
-        return not first_paths.isdisjoint(second_paths)
-
     def _with_number_in_path(self, workload: Workload) -> Workload:
         """Rename the second ``Job/shop/scan-*`` to ``Job/shop/scan-*#2``, and so on."""
         pod = workload.pod
@@ -85,9 +96,8 @@ class Definitions:
 
     def _with_file_in_path(self, workload: Workload) -> Workload:
         """Record a repeated definition, and give it a path like ``Pod/shop/web@prod/web.yaml``."""
-        path, directory = workload.pod.path, _directory_of(workload.source)
-        for depth in range(len(directory)):
-            self._repeated_paths_below.setdefault(directory[: depth + 1], set()).add(path)
+        path = workload.pod.path
+        self.environments.add(path, workload.source)
 
         source = "stdin" if workload.source == "-" else workload.source
         file = workload.origin or source
@@ -127,7 +137,7 @@ class Policies:
                 applicable = {
                     file: by_file[file]
                     for file in by_file
-                    if not definitions.are_different_environments(file, source)
+                    if not definitions.environments.are_different(file, source)
                 }
                 if applicable:
                     policies.append(nearest_to(source, applicable))

@@ -37,10 +37,10 @@ class References:
         # For a source and a namespace, the names of its ConfigMaps.
         self._config_map_names: dict[tuple[str, str], set[str]] = defaultdict(set)
         for item in items:
-            for deployed in self._as_deployed(item):
+            for deployed in self.as_deployed(item):
                 self._add(deployed)
 
-    def _as_deployed(self, item: Declaration) -> list[Declaration]:
+    def as_deployed(self, item: Declaration) -> list[Declaration]:
         """Give an object the routes that it would have if its folder had needed a build."""
         origin = item.provenance
         if origin.route.names or origin.route.origin not in self._deployers:
@@ -83,7 +83,7 @@ class References:
         Raises:
             OutOfScopeError: Several objects differ, and are equally likely to be meant.
         """
-        results = (self._find(reference, each) for each in self._as_deployed(referrer))
+        results = (self._find(reference, each) for each in self.as_deployed(referrer))
         found = {_content(item): item for item in results if item}
         if len(found) > 1:
             raise _ambiguous(text_at(reference, "kind"))
