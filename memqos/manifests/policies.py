@@ -69,6 +69,7 @@ class Policy:
         source: The name of its file, or of the target that rendered it.
         items: What it demands of pods and containers.
         scopes: The conditions by which a quota selects pods.
+        distant_sources: The sources of the workloads that go only to other clusters.
     """
 
     kind: str
@@ -78,6 +79,7 @@ class Policy:
     source: str
     items: tuple[LimitRangeItem, ...]
     scopes: tuple[_Scope, ...] = ()
+    distant_sources: frozenset[str] = frozenset()
 
     def selects(self, workload: Workload) -> bool:
         """Return whether it applies to a workload that is in its namespace."""

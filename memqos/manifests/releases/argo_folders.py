@@ -17,7 +17,7 @@ from memqos.formats.fields import list_at, lookup, text_at
 from memqos.formats.helm_values import merge, parse_values
 from memqos.manifests.files.facts import RepositoryFiles
 from memqos.manifests.kustomizations.edits import Edits
-from memqos.manifests.releases.model import Folder
+from memqos.manifests.releases.model import OWN_CLUSTER, Cluster, Folder
 from memqos.manifests.releases.placeholders import has_placeholder, without_parameters
 from memqos.manifests.releases.source_paths import components_of
 
@@ -38,12 +38,14 @@ def read_folder(application: object, source: Mapping[str, Any], files: Repositor
     selects_files = any(lookup(source, "directory", key) for key in ("include", "exclude"))
     edits = kustomize_edits(source)
     components = components_of(without_parameters(source.get("kustomize")), path, files)
+    destination = lookup(application, "spec", "destination")
     return Folder(
         path=path,
         repository=text_at(source, "repoURL").rstrip("/").removesuffix(".git"),
         url=text_at(source, "repoURL"),
         edits=evolve(edits, components=tuple(components)),
-        default_namespace=_known(text_at(application, "spec", "destination", "namespace")),
+        cluster=_cluster(destination),
+        default_namespace=_known(text_at(destination, "namespace")),
         recurses=lookup(source, "directory", "recurse") is True,
         extensions=(".yaml", ".yml", ".json"),
         override_files=overrides,
@@ -58,5 +60,11 @@ def kustomize_edits(source: object) -> Edits:
     return Edits.of(namespace, list_at(settings, "patches"), list_at(settings, "components"))
 
 
-def _known(namespace: str) -> str:
-    return "" if has_placeholder(without_parameters(namespace)) else namespace
+def _cluster(destination: object) -> Cluster:
+    server, name = (_known(text_at(destination, key)).rstrip("/") for key in Cluster._fields)
+    is_own = server == OWN_CLUSTER.server or name == OWN_CLUSTER.name
+    return OWN_CLUSTER if is_own else Cluster(server, name)
+
+
+def _known(text: str) -> str:
+    return "" if has_placeholder(without_parameters(text)) else text

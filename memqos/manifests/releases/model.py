@@ -125,6 +125,22 @@ class Declaration(NamedTuple):
         return f"{self.qualified_kind}/{self.namespace or 'default'}/{self.name}@{source}"
 
 
+class Cluster(NamedTuple):
+    """The destination of an Application. What it does not state is empty."""
+
+    server: str = ""
+    name: str = ""
+
+    @property
+    def is_remote(self) -> bool:
+        """Whether it is known, and is not the cluster that the deployer itself is in."""
+        return any(self) and self != OWN_CLUSTER
+
+
+OWN_CLUSTER = Cluster("https://kubernetes.default.svc", "in-cluster")
+_ANY_CLUSTER = Cluster()
+
+
 @frozen(kw_only=True)
 class Folder:
     """A folder that a `Declaration` deploys.
@@ -134,6 +150,7 @@ class Folder:
         repository: The name of Flux's source, or Argo CD's URL.
         url: The URL of that repository, if it is known.
         edits: What the deployer adds to its kustomization.
+        cluster: The cluster that it goes to.
         default_namespace: The namespace of the objects that have none after the build.
         variables: What Flux substitutes. For any other deployer, this is None.
         recurses: Whether the subfolders count too, if it has no kustomization.
@@ -147,6 +164,7 @@ class Folder:
     repository: str = ""
     url: str = ""
     edits: Edits = NO_EDITS
+    cluster: Cluster = _ANY_CLUSTER
     default_namespace: str = ""
     variables: Variables | None = None
     recurses: bool = True

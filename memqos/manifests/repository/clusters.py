@@ -16,18 +16,18 @@ from memqos.manifests.repository.problems import Problem
 from memqos.manifests.repository.targets import Target
 
 
-def distinct_targets(
+def equal_targets(
     rendered: Iterable[Target], manifests: Mapping[str, ManifestSet]
-) -> list[Target]:
-    """Leave out each target that has the result of an earlier one of its family."""
+) -> list[list[Target]]:
+    """Group the targets of one family that have the same result."""
     targets = list(rendered)
     families = [target.provenance.route.family for target in targets]
     shared = {family for family, count in Counter(families).items() if family and count > 1}
-    distinct: dict[object, Target] = {}
+    groups: dict[object, list[Target]] = {}
     for target, family in zip(targets, families):
         key = (family, _result(target, manifests[target.name])) if family in shared else target
-        distinct.setdefault(key, target)
-    return list(distinct.values())
+        groups.setdefault(key, []).append(target)
+    return list(groups.values())
 
 
 def distinct_problems(problems: Iterable[Problem]) -> list[Problem]:

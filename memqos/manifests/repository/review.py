@@ -19,8 +19,9 @@ from memqos.manifests.kustomizations.model import Kustomization
 from memqos.manifests.manifest_set import ManifestSet, with_unique_paths
 from memqos.manifests.releases.model import WrittenError
 from memqos.manifests.repository.chart_conventions import as_read_by_charts
-from memqos.manifests.repository.clusters import distinct_problems, distinct_targets
+from memqos.manifests.repository.clusters import distinct_problems, equal_targets
 from memqos.manifests.repository.coverage import count_hidden_releases
+from memqos.manifests.repository.destinations import Destinations, with_distant_sources
 from memqos.manifests.repository.inventory import Inventory, Skipped, SkipReason
 from memqos.manifests.repository.problems import Problem
 from memqos.manifests.repository.record import ScanRecord
@@ -99,11 +100,7 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
     targets = as_read_by_charts({_PLAIN_TARGET: plain, **rendered}, state, facts)
     targets, unread_values = locate_values(checks.values, targets, plain.amounts, inventory, facts)
     targets[_PLAIN_TARGET] = without_policies_of_other_folders(targets[_PLAIN_TARGET], state)
-    if state.bare and state.bare.policies:
-        names = (_PLAIN_TARGET, *(item.name for item in state.manifests if item.is_listing))
-        listings = {name: targets[name] for name in names}
-        targets |= with_shared_policies(listings, state.bare, inventory.paths)
-    distinct = distinct_targets(state.manifests, targets)
+    targets, distinct = _with_policies_by_cluster(targets, state)
     plain = targets[_PLAIN_TARGET]
     plain = evolve(plain, amounts=without_patched_amounts(plain.amounts, state))
     targets = {
@@ -133,6 +130,24 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
         unapplied=unapplied,
         record=record,
     )
+
+
+def _with_policies_by_cluster(
+    targets: dict[str, ManifestSet], state: Rendering
+) -> tuple[dict[str, ManifestSet], list[Target]]:
+    """Let each policy reach only its own clusters. Also return the targets that still differ."""
+    has_policies = bool(state.deployments) and any(item.policies for item in targets.values())
+    if has_policies:
+        names = (_PLAIN_TARGET, *(item.name for item in state.manifests if item.is_listing))
+        destinations = Destinations(state, ([target] for target in state.manifests))
+        listings, bare = {name: targets[name] for name in names}, state.bare or state.plain
+        targets = targets | with_shared_policies(
+            listings, bare, state.inventory.paths, destinations
+        )
+    groups = equal_targets(state.manifests, targets)
+    if has_policies:
+        targets = with_distant_sources(targets, Destinations(state, groups))
+    return targets, [group[0] for group in groups]
 
 
 def _rendered_manifests(state: Rendering, facts: Facts) -> dict[str, ManifestSet]:

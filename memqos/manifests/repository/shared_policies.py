@@ -1,13 +1,14 @@
-"""Let plain manifests keep their LimitRanges and quotas when a deployer changes their folder.
+"""Decide which LimitRanges and quotas reach the plain manifests in a deployed folder.
 
 Plain manifests share their policies, but targets do not. A folder without a kustomization becomes
 a target because of a single variable, which must not separate a pod from its LimitRange.
+Only a deployer that sends them to different clusters does that.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from attrs import evolve
 
@@ -15,6 +16,7 @@ from memqos.manifests.definitions import nearest_to
 from memqos.manifests.files.paths import Paths
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.manifests.policies import Policy
+from memqos.manifests.repository.destinations import Destinations
 from memqos.manifests.workload import Workload
 
 
@@ -23,7 +25,7 @@ _Key = tuple[str, ...]
 
 
 def with_shared_policies(
-    targets: Mapping[str, ManifestSet], bare: ManifestSet, paths: Paths
+    targets: Mapping[str, ManifestSet], bare: ManifestSet, paths: Paths, destinations: Destinations
 ) -> dict[str, ManifestSet]:
     """Give each workload the policies that reach it among the `bare` files, as they are deployed.
 
@@ -33,34 +35,50 @@ def with_shared_policies(
     for target in targets.values():
         for policy in target.policies:
             deployed[_policy_key(policy)][policy.source] = policy
+    written = {_workload_key(item, paths): item for item in bare.definitions.values()}
+    bare_policies = _by_item(bare)
 
-    policy_by_item = {id(item): policy for policy in bare.policies for item in policy.items}
-    reaching = {}
-    for workload in bare.definitions.values():
-        attached = dict.fromkeys(policy_by_item[id(item)] for item in workload.pod.limit_ranges)
-        reaching[_workload_key(workload, paths)] = [
-            nearest_to(policy.source, deployed[_policy_key(policy)])
-            for policy in attached
-            # Otherwise, a deployer decides whether they are in one namespace.
-            if workload.has_namespace and policy.has_namespace and _policy_key(policy) in deployed
-        ]
-    return {name: _with_policies(target, reaching, paths) for name, target in targets.items()}
+    def reaching(workload: Workload) -> Iterator[Policy]:
+        original = written.get(_workload_key(workload, paths))
+        # Without both namespaces, a deployer decides whether they are the same.
+        items = original.pod.limit_ranges if original and original.has_namespace else ()
+        for policy in dict.fromkeys(bare_policies[id(item)] for item in items):
+            in_cluster = {
+                source: each
+                for source, each in deployed[_policy_key(policy)].items()
+                if not destinations.are_apart(source, workload.source)
+            }
+            if policy.has_namespace and in_cluster:
+                yield nearest_to(policy.source, in_cluster)
+
+    return {name: _with_policies(item, reaching, destinations) for name, item in targets.items()}
 
 
 def _with_policies(
-    target: ManifestSet, reaching: Mapping[_Key, Iterable[Policy]], paths: Paths
+    target: ManifestSet,
+    reaching: Callable[[Workload], Iterable[Policy]],
+    destinations: Destinations,
 ) -> ManifestSet:
-    own = set(map(_policy_key, target.policies))
-    definitions = dict(target.definitions)
-    added: dict[Policy, None] = {}
+    own = _by_item(target)
+    definitions = {}
+    policies = dict.fromkeys(target.policies)
     for path, workload in target.definitions.items():
-        for policy in reaching.get(_workload_key(workload, paths), ()):
-            if _policy_key(policy) not in own and policy.selects(workload):
-                pod = definitions[path].pod
-                pod = evolve(pod, limit_ranges=(*pod.limit_ranges, *policy.items))
-                definitions[path] = evolve(workload, pod=pod)
-                added[policy] = None
-    return evolve(target, definitions=definitions, policies=(*target.policies, *added))
+        applied = {
+            _policy_key(policy): policy
+            for policy in (own[id(item)] for item in workload.pod.limit_ranges)
+            if not destinations.are_apart(policy.source, workload.source)
+        }
+        for policy in reaching(workload):
+            if policy.selects(workload):
+                applied.setdefault(_policy_key(policy), policy)
+        items = tuple(item for policy in applied.values() for item in policy.items)
+        definitions[path] = evolve(workload, pod=evolve(workload.pod, limit_ranges=items))
+        policies.update(dict.fromkeys(applied.values()))
+    return evolve(target, definitions=definitions, policies=tuple(policies))
+
+
+def _by_item(manifests: ManifestSet) -> dict[int, Policy]:
+    return {id(item): policy for policy in manifests.policies for item in policy.items}
 
 
 def _policy_key(policy: Policy) -> _Key:

@@ -92,7 +92,7 @@ def unapplied_limit_ranges(
     ``helm install -n shop`` would put it in ``shop``.
     """
     limit_ranges = {
-        (policy.namespace if policy.has_namespace else None, policy.name)
+        (policy.namespace if policy.has_namespace else None, policy.name, policy.distant_sources)
         for target in targets.values()
         for policy in target.policies
         if policy.kind != QUOTA
@@ -108,14 +108,14 @@ def unapplied_limit_ranges(
                 for policy in target.policies
                 if policy.kind != QUOTA and policy.namespace == pod.namespace
             }.difference(workload.distant_limit_ranges)
-            for namespace, name in limit_ranges:
+            for namespace, name, distant_sources in limit_ranges:
                 if namespace in (None, pod.namespace):
                     # Overlays often each have a copy of one LimitRange. If the target has its
                     # own of this name, that one was applied, so the copies are not listed.
                     is_missed = name not in applied_names
                 else:
                     is_missed = not workload.has_namespace
-                if is_missed:
+                if is_missed and workload.source not in distant_sources:
                     unapplied.add(f"{namespace}/{name}" if namespace else name)
                     workloads.add(f"{pod.kind} {pod.name}")
     if not unapplied:
@@ -169,7 +169,10 @@ def _with_policies_of_other_targets(
             for policy, owner in by_namespace[pod.namespace] if workload.has_namespace else ():
                 # Overlays for different clusters each define the policy, or the workload.
                 has_own_copy = (policy.kind, policy.namespace, policy.name) in own
-                if not (has_own_copy or Subject.parse(pod.path).object_path in defined[id(owner)]):
+                is_rival = (
+                    has_own_copy or Subject.parse(pod.path).object_path in defined[id(owner)]
+                )
+                if not is_rival and workload.source not in policy.distant_sources:
                     policies.append(policy)
             yield workload, pod, policies
 

@@ -688,6 +688,54 @@ def test_policy_of_one_environment_does_not_reach_the_plain_folder_of_another():
     assert limits(plan()) == {"web@prod/apps": None, "web@test/apps": 1024}
 
 
+def deploy_with_flux(cluster, name, path):
+    write_files({f"clusters/{cluster}/{name}.yaml": substituting(path, name, CLUSTER=cluster)})
+
+
+def deploy_with_argo(cluster, name, path):
+    item = application(f"{cluster}-{name}", {"repoURL": URL, "path": path})
+    item["spec"]["destination"]["name"] = "in-cluster" if cluster == "prod" else cluster
+    write_files({f"argo/{cluster}-{name}.yaml": to_yaml(item)})
+
+
+@pytest.mark.parametrize("deploy", [deploy_with_flux, deploy_with_argo])
+@pytest.mark.parametrize("form", ["plain", "variable", "kustomization"])
+@pytest.mark.parametrize(
+    ("pod_clusters", "sizes", "is_rejected"),
+    [
+        ("prod", {"test": "1Gi"}, False),
+        ("prod", {"prod": "1Gi"}, True),
+        ("prod test", {"test": "1Gi"}, True),
+        ("prod", {"prod": "8Gi", "test": "1Gi"}, False),
+        ("prod", {"prod": "1Gi", "test": "8Gi"}, True),
+    ],
+)
+def test_limit_range_reaches_only_its_own_cluster(pod_clusters, sizes, is_rejected, form, deploy):
+    comment = "# ${CLUSTER}\n" if form == "variable" else ""
+    write_files({"apps/web.yaml": comment + in_shop(deployment("4Gi"))})
+    if form == "kustomization":
+        write_files({"apps/kustomization.yaml": "resources: [web.yaml]"})
+    for cluster in pod_clusters.split():
+        deploy(cluster, "apps", "apps")
+    for cluster in ("prod", "test"):
+        policy = in_shop(limit_range(sizes[cluster])) if cluster in sizes else ""
+        write_files({f"policies/{cluster}/all.yaml": policy.replace("default:", "max:")})
+        deploy(cluster, "policies", f"policies/{cluster}")
+
+    rejected = 3 if form == "kustomization" else 1
+    assert plan().code == (rejected if is_rejected else 0)
+
+
+def test_copy_of_an_application_for_the_bootstrap_is_no_other_cluster():
+    policy = in_shop(limit_range("1Gi")).replace("default:", "max:")
+    write_files({"apps/web.yaml": in_shop(deployment("4Gi")), "policies/all.yaml": policy})
+    policies, apps = (application(n, {"repoURL": URL, "path": n}) for n in ("policies", "apps"))
+    root = application("root", {"repoURL": URL, "path": "other"})
+    write_files({"first/a.yaml": to_yaml(root, policies), "later/a.yaml": to_yaml(root, apps)})
+
+    assert plan().code == 1
+
+
 @pytest.mark.parametrize("has_kustomization", [False, True])
 @pytest.mark.parametrize(("prod_folder", "size"), [(None, 100), ("dev", 300), ("prod", 700)])
 def test_release_gets_only_the_config_map_of_its_own_cluster(prod_folder, size, has_kustomization):
