@@ -23,6 +23,7 @@ from memqos.manifests.repository.clusters import distinct_problems, equal_target
 from memqos.manifests.repository.coverage import count_hidden_releases
 from memqos.manifests.repository.destinations import Destinations, with_distant_sources
 from memqos.manifests.repository.inventory import Inventory, Skipped, SkipReason
+from memqos.manifests.repository.post_renderers import without_post_rendered_sizes
 from memqos.manifests.repository.problems import Problem
 from memqos.manifests.repository.record import ScanRecord
 from memqos.manifests.repository.rounds import included_parts
@@ -100,6 +101,7 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
     targets = as_read_by_charts({_PLAIN_TARGET: plain, **rendered}, state, facts)
     targets, unread_values = locate_values(checks.values, targets, plain.amounts, inventory, facts)
     targets[_PLAIN_TARGET] = without_policies_of_other_folders(targets[_PLAIN_TARGET], state)
+    targets = without_post_rendered_sizes(targets)
     targets, distinct = _with_policies_by_cluster(targets, state)
     plain = targets[_PLAIN_TARGET]
     plain = evolve(plain, amounts=without_patched_amounts(plain.amounts, state))

@@ -645,6 +645,41 @@ def test_undefined_variable_in_the_json_patch_of_a_post_renderer_is_open():
     assert (result.code, list(unrendered(result).values())) == (3, ["undefined-variable"])
 
 
+def with_post_renderer(name, field, **spec):
+    path = f"/spec/template/spec/containers/0/resources/{field}"
+    patch = {"target": {"kind": "Deployment"}, "patch": f"- {{op: add, path: {path}, value: 1Gi}}"}
+    return helm_release(name, postRenderers=[{"kustomize": {"patches": [patch]}}], **spec)
+
+
+@pytest.mark.parametrize("has_kustomization", [False, True])
+@pytest.mark.parametrize("is_inline", [False, True])
+@pytest.mark.parametrize(
+    ("field", "other", "code"),
+    [
+        ("limits/memory", None, 0),
+        ("limits/ephemeral-storage", None, 1),
+        ("limits/memory", "db", 1),
+    ],
+)
+def test_size_that_a_post_renderer_replaces_is_no_mistake(
+    field, other, code, is_inline, has_kustomization
+):
+    values = limit("512m")
+    spec = (
+        {"values": values} if is_inline else {"valuesFrom": [{"kind": "ConfigMap", "name": "a"}]}
+    )
+    files = {"web.yaml": with_post_renderer("web", field, **spec)}
+    if not is_inline:
+        files["values.yaml"] = config_map("a", **{"values.yaml": to_yaml(values)})
+    if other:
+        files["db.yaml"] = helm_release(other, **spec)
+    write_files(chart_at("charts/shop") | {f"apps/{name}": to_yaml(files[name]) for name in files})
+    if has_kustomization:
+        write_files({"apps/kustomization.yaml": to_yaml({"resources": list(files)})})
+
+    assert plan().code == code
+
+
 def test_baseline_for_a_template_accepts_its_undefined_variable():
     entry = {"code": "not-rendered", "pod": "app/web.yaml", "file": "app/web.yaml"}
     write_files(
