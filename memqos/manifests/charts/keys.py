@@ -11,7 +11,7 @@ from itertools import takewhile
 
 from memqos.formats.fields import lookup, split_path, strings_in
 from memqos.formats.helm_values import Path
-from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.amounts import ResourcesBlock, Sizes
 from memqos.manifests.charts.contents import ChartContents
 from memqos.manifests.charts.references import ROOT
 from memqos.manifests.manifest_set import ManifestSet
@@ -19,9 +19,6 @@ from memqos.manifests.manifest_set import ManifestSet
 
 # YAML aliases can make a small file expand to any number of values.
 _MAX_VALUES = 100_000
-
-#: The requests and limits of one block, such as ``{(("limits", "memory"), "1Gi")}``.
-Sizes = frozenset[tuple[tuple[str, str], str]]
 
 
 def reads_block(chart: ChartContents, block: ResourcesBlock) -> bool:
@@ -91,7 +88,4 @@ def _leaves(values: Mapping[str, object]) -> Iterator[tuple[tuple[str, ...], obj
 
 def sizes_in(output: ManifestSet) -> set[Sizes]:
     """Return the distinct requests and limits in the output of a chart."""
-    return {
-        frozenset((key, amount.text) for key, amount in block.amounts.items())
-        for block in output.blocks
-    }
+    return {block.sizes for block in output.blocks}

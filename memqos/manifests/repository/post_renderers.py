@@ -6,48 +6,35 @@ from collections.abc import Iterable, Mapping
 
 from attrs import evolve
 
-from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.amounts import Sizes
 from memqos.manifests.manifest_set import ManifestSet
 from memqos.reporting.findings import Location
-
-
-#: The text of each request and limit, after its side and its resource.
-_Sizes = set[tuple[tuple[str, str], str]]
 
 
 def without_post_rendered_sizes(targets: Mapping[str, ManifestSet]) -> dict[str, ManifestSet]:
     """Drop those sizes from the source files, and from the output of their kustomizations."""
     replaced = _replaced_sizes(targets.values())
-    results = dict(targets)
-    for name, target in targets.items() if replaced else ():
-        in_sources = (
-            sizes for place, sizes in replaced.items() if place.file in target.source_files
-        )
-        rendered: _Sizes = set().union(*in_sources)
-        amounts = (
-            _without(block, replaced.get(Location(block.source, block.line), rendered))
-            for block in target.amounts
-        )
-        results[name] = evolve(target, amounts=tuple(amounts))
-    return results
+    return {name: _without(item, replaced) if replaced else item for name, item in targets.items()}
 
 
-def _replaced_sizes(targets: Iterable[ManifestSet]) -> dict[Location, _Sizes]:
+def _replaced_sizes(targets: Iterable[ManifestSet]) -> dict[Location, Sizes]:
     """For each block of values, return the sizes that every release with that block replaces."""
-    replaced: dict[Location, _Sizes] = {}
+    replaced: dict[Location, Sizes] = {}
     for target in targets:
         if release := target.release:
             for block in release.blocks:
-                sizes = _sizes_in([block]) - _sizes_in(target.blocks) if release.patches else set()
+                sizes = block.sizes - target.sizes if release.patches else frozenset()
                 place = Location(block.source, block.line)
                 replaced[place] = replaced.get(place, sizes) & sizes
     return {place: sizes for place, sizes in replaced.items() if sizes}
 
 
-def _sizes_in(blocks: Iterable[ResourcesBlock]) -> _Sizes:
-    return {(key, amount.text) for block in blocks for key, amount in block.amounts.items()}
-
-
-def _without(block: ResourcesBlock, sizes: _Sizes) -> ResourcesBlock:
-    kept = {key: item for key, item in block.amounts.items() if (key, item.text) not in sizes}
-    return evolve(block, amounts=kept)
+def _without(target: ManifestSet, replaced: Mapping[Location, Sizes]) -> ManifestSet:
+    # A rendered block has no line, so it loses what is replaced in any of the target's files.
+    in_files = (sizes for place, sizes in replaced.items() if place.file in target.source_files)
+    in_output = frozenset(size for sizes in in_files for size in sizes)
+    amounts = []
+    for block in target.amounts:
+        sizes = replaced.get(Location(block.source, block.line), in_output)
+        amounts.append(block.with_only(block.sizes - sizes))
+    return evolve(target, amounts=tuple(amounts))

@@ -13,11 +13,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from attrs import evolve
-
 from memqos.errors import MemqosError
 from memqos.formats.documents import Document
-from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.amounts import ResourcesBlock, Sizes
 from memqos.manifests.files.facts import File
 from memqos.manifests.files.paths import is_below
 from memqos.manifests.kustomizations.model import Kustomization
@@ -89,21 +87,15 @@ def without_patched_amounts(
     if not files:
         return tuple(blocks)
 
-    rendered: dict[str, list[set[object]]] = defaultdict(list)  # by file, those of each target
+    rendered: dict[str, list[Sizes]] = defaultdict(list)  # by file, those of each target
     for target, manifests in state.manifests.items():
-        texts: set[object] = {
-            (key, item.text) for block in manifests.blocks for key, item in block.amounts.items()
-        }
+        sizes = manifests.sizes
         for file in files.intersection(target.manifest_files):
-            rendered[file].append(texts)
+            rendered[file].append(sizes)
 
     def as_deployed(block: ResourcesBlock) -> ResourcesBlock:
         outputs = rendered[real(block.source)]
-        amounts = block.amounts.items()
-        kept = {
-            key: item for key, item in amounts if any((key, item.text) in each for each in outputs)
-        }
-        return evolve(block, amounts=kept)
+        return block.with_only({size for each in outputs for size in block.sizes & each})
 
     return tuple(as_deployed(item) if real(item.source) in files else item for item in blocks)
 

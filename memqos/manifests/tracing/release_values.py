@@ -8,16 +8,12 @@ from typing import Any, NamedTuple
 from attrs import evolve
 
 from memqos.formats.helm_values import Path, spell, value_at
-from memqos.manifests.amounts import ResourcesBlock
+from memqos.manifests.amounts import ResourcesBlock, Sizes
 from memqos.manifests.tracing.patches import Patch
 from memqos.manifests.tracing.templates import NamedPaths, Template
 from memqos.manifests.tracing.written_sizes import Whereabouts
 from memqos.manifests.wrong_keys import SIDES, amount_text
 from memqos.reporting.findings import Location
-
-
-#: The text of each request and limit, after its side and its resource.
-_Sizes = set[tuple[tuple[str, str], str]]
 
 
 class ReleaseValues(NamedTuple):
@@ -36,7 +32,7 @@ class ReleaseValues(NamedTuple):
     location: Location
     place: Whereabouts
     blocks: Sequence[ResourcesBlock]
-    computed: Sequence[_Sizes] = ()
+    computed: Sequence[Sizes] = ()
     patches: Sequence[Patch] = ()
 
     @classmethod
@@ -79,8 +75,8 @@ class ReleaseValues(NamedTuple):
 
         `rendered` has the blocks of the object that matter, and `origin` is its template.
         """
-        sizes = [_sizes(block) for block in rendered]
-        in_effect = [item for item in self.blocks if any(_sizes(item) <= each for each in sizes)]
+        sizes = [block.sizes for block in rendered]
+        in_effect = [item for item in self.blocks if any(item.sizes <= each for each in sizes)]
         if len({block.field for block in in_effect}) == 1:
             return Location(in_effect[0].source, in_effect[0].line)
         is_computed = any(item <= each for item in self.computed for each in sizes)
@@ -92,10 +88,6 @@ class ReleaseValues(NamedTuple):
         return template._replace(values={**template.values, **dict.fromkeys(self.files, named)})
 
 
-def _memory_in(block: object) -> _Sizes:
+def _memory_in(block: object) -> Sizes:
     texts = {side: amount_text(value_at(block, (side, "memory"))) for side in SIDES}
-    return {((side, "memory"), text) for side, text in texts.items() if text}
-
-
-def _sizes(block: ResourcesBlock) -> _Sizes:
-    return {(key, amount.text) for key, amount in block.amounts.items()}
+    return frozenset(((side, "memory"), text) for side, text in texts.items() if text)
