@@ -36,6 +36,7 @@ def _folders(item: Declaration, references: References, files: RepositoryFiles) 
         url=text_at(source.body, "spec", "url") if source else "",
         edits=Edits.of("" if "${" in namespace else namespace, inline_patches(spec), components),
         variables=_variables(item, references),
+        is_in_artifact=is_in_artifact,
         is_certain=not (is_in_artifact and names_own_folder),
     )
     return [folder]

@@ -157,6 +157,7 @@ class Folder:
         extensions: Those of the files that count then.
         override_files: See `Release`.
         element: See `Declaration`.
+        is_in_artifact: Whether `path` starts in what Flux has assembled from other folders.
         is_certain: Whether building it gives what the deployer does.
     """
 
@@ -171,6 +172,7 @@ class Folder:
     extensions: tuple[str, ...] = (".yaml", ".yml")
     override_files: tuple[str, ...] = ()
     element: str = ""
+    is_in_artifact: bool = False
     is_certain: bool = True
 
 

@@ -89,6 +89,8 @@ def _of_deployer(
     parents = parents_of(inventory.paths.real(item.file))
     starts = (start for start in parents if is_inside(start, item.provenance.root))
     matches = next(filter(None, (matching_folders(start, path, folders) for start in starts)), [])
+    if deployment.folder.is_in_artifact:  # Its ./prod can be a copy of apps/prod.
+        matches = [folder for folder in folders if folder.endswith(f"/{path}")]
     return UnappliedEdits(
         deployer=DEPLOYER_NAMES.get(item.qualified_kind, item.kind),
         subject=item._replace(provenance=item.provenance._replace(name=item.file)).subject,

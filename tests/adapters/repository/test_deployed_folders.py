@@ -840,6 +840,16 @@ def test_path_in_an_artifact_is_not_taken_for_the_folder_of_its_deployer(path, c
     assert plan().code == code
 
 
+@pytest.mark.parametrize(("path", "code"), [("./web", 3), ("./db", 0)])
+def test_patch_for_an_artifact_is_open_if_its_path_can_be_a_copy_from_here(path, code):
+    source = {"kind": "ExternalArtifact", "name": "apps"}
+    patch = {"target": {"kind": "Deployment"}, "patch": deployment("50Mi")}
+    deployer = flux_folder(path, sourceRef=source, patches=[patch])
+    write_files({"clusters/prod/apps.yaml": to_yaml(deployer), "apps/web/web.yaml": deployment()})
+
+    assert plan().code == code
+
+
 @pytest.mark.parametrize(("prefix", "expected"), [("secrets://", {"web": 100}), ("", {})])
 def test_encrypted_size_in_a_values_file_is_scope(prefix, expected):
     secret = "ENC[AES256_GCM,data:YQ==,iv:YQ==,tag:YQ==,type:str]"
