@@ -155,6 +155,8 @@ def test_unit_without_its_optional_file_of_flags_still_warns(tmp_path: Path) -> 
     [
         ("systemReserved", {}, "unknown"),
         ("reservedMemory", {}, "unknown"),
+        ("systemReserved", {"systemReserved": {"cpu": "1"}}, "unknown"),
+        ("systemReserved", {"reservedMemory": [{"limits": {"memory": "1Gi"}}]}, "false"),
         ("systemReserved", {"kubeReserved": {"memory": "2Gi"}}, "false"),
         ("systemReserved", {"systemReseved": {"memory": "512Mi"}}, "false"),
         ("systemReserved", {"reservedMemory": [{"limits": {"memory": "2Gi"}}]}, "false"),
@@ -173,8 +175,11 @@ def test_reservation_that_a_flag_can_complete_is_unknown(
     assert (result, reason == "policy-not-visible") == (starts, starts == "unknown")
 
 
-def test_lost_reservation_fails_with_the_mounts_of_the_guide(tmp_path: Path) -> None:
-    host = pod_view(tmp_path, "kubeadm", guide_mounts("kubeadm"), nodes.DELETED)
+@pytest.mark.parametrize("installer", sorted(LAYOUTS.keys() - {"OpenShift"}))
+def test_lost_reservation_fails_with_the_mounts_of_the_guide(
+    installer: str, tmp_path: Path
+) -> None:
+    host = pod_view(tmp_path, installer, guide_mounts(installer), nodes.DELETED)
 
     assert decision(host) == ("false", "reserved-memory-mismatch")
 

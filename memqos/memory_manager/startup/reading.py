@@ -132,7 +132,7 @@ def without_config_that_lacks_policy(inputs: ValidationInput) -> ValidationInput
 
 def without_config_that_lacks_reservation(inputs: ValidationInput) -> ValidationInput:
     """Likewise, if an unseen source may make the reservations add up to the checkpoint's."""
-    if inputs.config is None or not inputs.coverage.is_mounted:
+    if inputs.config is None or not inputs.coverage.is_partly_mounted:
         return inputs
     result = evaluate(inputs)
     if result.reason not in WRONG_TOTAL or result.other_failures:

@@ -8,6 +8,7 @@ checkpoint has a policy or a reservation that nothing in sight sets.
 
 from __future__ import annotations
 
+from memqos.base.distributions import UPSTREAM
 from memqos.base.quantity import format_bytes
 from memqos.base.wording import join_words
 from memqos.kubelet.config import same_settings
@@ -17,13 +18,19 @@ from memqos.memory_manager.policy.config import (
     recorded_reservations,
     recorded_total,
 )
+from memqos.memory_manager.policy.machine import SystemReserved
 from memqos.memory_manager.startup.inputs import ValidationInput
 from memqos.memory_manager.state import MEMORY
 from memqos.reporting.findings import Finding, Note
 from memqos.reporting.missing_inputs import MissingInput, SkippedCheck
 
 
-_RESERVATIONS = ("reservedMemory", "systemReserved", "kubeReserved")
+_RESERVATIONS = (
+    "reservedMemory",
+    "systemReserved.memory",
+    "kubeReserved.memory",
+    "evictionHard.memory.available",
+)
 
 
 def check_unseen_flags(inputs: ValidationInput) -> Note | SkippedCheck | None:
@@ -54,7 +61,9 @@ def confirm_swap_error(inputs: ValidationInput, error: Finding) -> Finding | Not
     return Note(
         "the node has swap, so kubelet will exit unless it has the flag --fail-swap-on=false, and "
         "memqos did not see all of its flags",
-        MissingInput.KUBELET_FLAGS,
+        MissingInput.KUBELET_MOUNTS
+        if inputs.coverage.is_partly_mounted
+        else MissingInput.KUBELET_FLAGS,
     )
 
 
@@ -84,21 +93,31 @@ def unseen_reservation(inputs: ValidationInput) -> Note | None:
     config, own_config = inputs.resolved.config, inputs.coverage.own_config
     if own_config is not None and not same_settings(config, own_config):
         return None  # The user has passed an edited file.
-    unset = [name for name in _RESERVATIONS if config.source.is_unset(name)]
-    if not unset or not _may_be_set_unseen(inputs, *unset):
+    if config.source.distribution != UPSTREAM:
+        return None  # A distribution keeps the reservations in the same place as the policy.
+    unset = [path for path in _RESERVATIONS if config.source.is_unset(path)]
+    if not unset or not _may_be_set_unseen(inputs, *(path.partition(".")[0] for path in unset)):
         return None
-    recorded = recorded_total(recorded_reservations(inputs.resolved.loaded))
-    listed = recorded_total(configured_reservations(config.reserved_memory))
-    reserved = node_reservation(config, inputs.machine).get(MEMORY)
+
     # What is in sight must agree with the checkpoint as far as it goes.
-    if listed not in (0, recorded) or (reserved and reserved.value > recorded):
+    recorded = recorded_reservations(inputs.resolved.loaded)
+    listed = configured_reservations(config.reserved_memory)
+    if listed and _without_zeros(listed) != _without_zeros(recorded):
+        return None
+    reserved = node_reservation(config, inputs.machine).get(MEMORY)
+    if reserved and reserved.value > recorded_total(recorded):
         return None
     return Note(
-        f"kubelet last started with {format_bytes(recorded)} of reserved memory, but the files "
-        f"that memqos can see lack {join_words(unset)}. Unless a flag or another file has the "
-        "rest, kubelet will not start again",
+        f"kubelet last started with {format_bytes(recorded_total(recorded))} of reserved memory, "
+        f"but the files that memqos can see lack {join_words(unset)}. Unless a flag or another "
+        "file has the rest, kubelet will not start again",
         MissingInput.KUBELET_MOUNTS,
     )
+
+
+def _without_zeros(reserved: SystemReserved) -> set[tuple[int, str, int]]:
+    items = ((node, *item) for node, amounts in reserved.items() for item in amounts.items())
+    return {(node, resource, size) for node, resource, size in items if size}
 
 
 def _may_be_set_unseen(inputs: ValidationInput, *settings: str) -> bool:

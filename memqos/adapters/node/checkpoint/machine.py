@@ -19,6 +19,7 @@ from memqos.adapters.node.cpus import read_online_cpus
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.adapters.node.kubelet.service.state import is_rebaselined, read_kubelet_state
 from memqos.adapters.node.kubelet.service.version import read_kubelet_version
+from memqos.adapters.node.kubelet.service.visibility import is_partly_mounted
 from memqos.adapters.node.memory import IOMEM, read_image, read_image_file, read_machine
 from memqos.adapters.node.swap import has_swap
 from memqos.base.versions import NEWEST_KUBELET
@@ -138,6 +139,7 @@ def with_node_state(
             validation,
             is_node=True,
             is_mounted=is_mounted,
+            is_partly_mounted=is_mounted and is_partly_mounted(host),
             is_pod_view=is_mounted and not host.exists("etc/systemd"),
             has_file_of_flags=kubelet.has_file_of_flags,
             own_config=own_config,

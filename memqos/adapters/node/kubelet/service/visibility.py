@@ -11,7 +11,6 @@ import posixpath
 from itertools import accumulate
 
 from memqos.adapters.fs.host import MAX_LINKS, Host, list_or_empty
-from memqos.adapters.node.memory import is_live_node
 from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR
 
 
@@ -71,7 +70,8 @@ def _sees_home_of(host: Host, path: str) -> bool:
 
 def is_partly_mounted(host: Host) -> bool:
     """Return whether the root has only those paths of a running node that a pod mounts."""
-    return is_live_node(host, DEFAULT_ROOT_DIR) and not _sees_whole_node(host)
+    is_running_node = host.exists(f"{DEFAULT_ROOT_DIR}/pods".lstrip("/"))
+    return is_running_node and not _sees_whole_node(host)
 
 
 def _sees_whole_node(host: Host) -> bool:
