@@ -26,17 +26,16 @@ from memqos.manifests.charts.references import (
     References,
     find_deciding_words,
     find_references,
+    without_comments,
 )
 from memqos.manifests.charts.schema import ValuesSchema
 from memqos.manifests.files.facts import Question
 
 
-# With ".Values" as a whole, a template can read a value without naming it.
-_ALL_VALUES = re.compile(r"\bValues\b(?!\.\w)")
-# It prints them, and not only their checksum: {{ toYaml .Values | nindent 2 }}
-_PRINTS_VALUES = re.compile(r"\bto\w+ \$?\.Values\b(?!\.| *\| *sha)")
+# With ".Values" as a whole, a template can read a value without naming it. A checksum reads none.
+_ALL_VALUES = re.compile(r"\bValues\b(?!\.\w|(?: *\| *to\w+)? *\| *sha)")
 _CALLS_TPL = re.compile(r"\btpl\b")
-_KIND_WITH_DATA = re.compile(r"\bkind: *[\"']?(?:ConfigMap|Secret)\b")
+_MAY_BE_SKIPPED = re.compile(r"\{\{-?\s*(?:if|with|range|define)\b")
 # A call of a helper, but not of a whole template: include (printf "lib.%s" .type) .
 _COMPUTED_CALL = re.compile(r"\b(?:include|template) +[($.](?![^)]*\.Template\.BasePath)")
 # Captures "files" in: .Files.Get "files/db.yaml", and "db.pod" in: include "db.pod" .
@@ -256,24 +255,12 @@ class ChartContents:
         return {_INSIDE_BLOCK.sub("", path.removeprefix(f"{ROOT}.")) for path in rooted}
 
     @cached_property
-    def relative_paths(self) -> set[str]:
-        """If those templates take all values, the paths that can start anywhere in them.
-
-        An example is ``resources``, for ``range $app := .Values`` and ``$app.resources``.
-        """
-        if not any(map(_ALL_VALUES.search, self._templates)):
-            return set()
-        return {_INSIDE_BLOCK.sub("", path) for path in self.references.used.paths}
-
-    @cached_property
-    def may_use_any_value(self) -> bool:
-        """Whether they print all values, or pass a file that may have a pod to ``tpl``."""
-        if any(map(_PRINTS_VALUES.search, self._templates)):
-            return True
-        return any(
-            ".Files" in text and _CALLS_TPL.search(text) and not _KIND_WITH_DATA.search(text)
-            for text in self._templates
-        )
+    def reads_only_named_paths(self) -> bool:
+        """Whether those templates can use no other value, apart from what any rendering shows."""
+        texts = list(map(without_comments, self._templates))
+        conditional = "\n".join(filter(_MAY_BE_SKIPPED.search, texts))
+        may_render_file = ".Files" in conditional and _CALLS_TPL.search(conditional)
+        return not (may_render_file or any(map(_ALL_VALUES.search, texts)))
 
     @cached_property
     def known_keys(self) -> set[str | int]:

@@ -5,7 +5,7 @@ A path starts at the outermost chart's values, so one for a subchart starts with
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from memqos.formats.helm_values import Path, value_at, walk
@@ -41,19 +41,13 @@ def _declares(chart: ChartContents, path: Path) -> bool:
 def never_reads(chart: ChartContents, path: Path) -> bool:
     """Return whether the templates are so plain that they prove a value to be unused."""
     for reader, rest in chart.readers_of(path):
-        if not rest or reader.may_use_any_value or _overlaps(rest, reader.named_paths):
+        if not (rest and reader.reads_only_named_paths):
             return False
-        if any(_overlaps(rest[start:], reader.relative_paths) for start in range(len(rest))):
+        dotted = f"{_dotted(rest)}."
+        named_paths = (f"{named}." for named in reader.named_paths)
+        if any(dotted.startswith(named) or named.startswith(dotted) for named in named_paths):
             return False
     return True
-
-
-def _overlaps(path: Path, others: Iterable[str]) -> bool:
-    """Return whether one of some dotted paths leads to a value, above it or into it."""
-    dotted = f"{_dotted(path)}."
-    return any(
-        dotted.startswith(f"{other}.") or f"{other}.".startswith(dotted) for other in others
-    )
 
 
 def has_section(chart: ChartContents, key: str | int) -> bool:

@@ -52,7 +52,7 @@ def find_references(templates: Iterable[str]) -> References:
     actions = {
         (match["code"].replace(").", "."), bool(match["unit"]))
         for text in templates
-        for match in _ACTION.finditer(_COMMENT.sub("", text))
+        for match in _ACTION.finditer(without_comments(text))
     }
     arguments = {name for code, _ in actions for name in _argument_names(code)}
 
@@ -64,6 +64,11 @@ def find_references(templates: Iterable[str]) -> References:
         if is_before_unit or _UNIT_FORMAT.search(code):
             with_unit |= chains
     return References(NamedPaths(sorted(used)), NamedPaths(sorted(with_unit)))
+
+
+def without_comments(template: str) -> str:
+    """Remove the comments of Helm and those of YAML."""
+    return _COMMENT.sub("", template)
 
 
 def _argument_names(code: str) -> list[str]:

@@ -112,16 +112,13 @@ TOO_SMALL = (1, [("limit-below-page", DEFAULTS)], 0)
 UNAPPLIED = (3, [("not-checked", PROD)], 512)
 OFF = {"old": {"enabled": False, "resources": {"limits": {"memory": "1Gi"}}}}
 EXTRA_OBJECTS = PLAIN + "{{ range .Values.extra }}\n---\n{{ tpl . $ }}{{ end }}"
-ALL_VALUES = PLAIN + "# {{ toYaml .Values | sha256sum }}"
-CONFIG_FILE = PLAIN + "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n"
-CONFIG_FILE += '# {{ tpl (.Files.Get "a.conf") . }}'
+ALL_VALUES = PLAIN + "{{ $checksum := toYaml .Values | sha256sum }}"
 MISPLACED = {"web": {}, "resources": BLOCK}
 # The template, the values.yaml, a values-prod.yaml that nothing lists, and the answer
 CASES = {
     "unread block": (PLAIN, MISPLACED, None, UNREAD),
     "unread block beside tpl": (EXTRA_OBJECTS, MISPLACED, None, UNREAD),
-    "unread block beside all values": (ALL_VALUES, MISPLACED, None, UNREAD),
-    "unread block beside a rendered file": (CONFIG_FILE, MISPLACED, None, UNREAD),
+    "unread block beside a checksum": (ALL_VALUES, MISPLACED, None, UNREAD),
     "read block": (PLAIN, web(BLOCK), None, OK),
     "anchor": (PLAIN, {"x-small": BLOCK, **web(BLOCK)}, None, OK),
     "block that is off": (PLAIN, web(BLOCK) | OFF, None, OK),
@@ -244,8 +241,10 @@ def test_default_is_read_if_a_template_in_the_values_of_a_release_names_it():
 @pytest.mark.parametrize(
     "code",
     [
-        "{{ $values := .Values }}# {{ toJson $values.job.resources }}",
-        "{{ range $section := .Values }}# {{ toJson $section.resources }}{{ end }}",
+        "{{ $values := .Values }}{{ toJson $values.job.resources }}",
+        "{{ range $section := .Values }}{{ toJson $section.resources }}{{ end }}",
+        "{{ .Values | toYaml }}",
+        "{{ index .Values .Values.size }}",
         '{{ tpl (.Files.Get "job.txt") . }}',
     ],
 )
@@ -254,6 +253,12 @@ def test_default_passes_if_a_branch_that_is_off_can_read_it(code):
     write_chart(Place("itself"), template, {"web": {}, "job": {"resources": BLOCK}})
 
     assert answer() == (0, [], None)
+
+
+def test_file_that_is_always_rendered_excuses_no_default():
+    write_chart(Place("itself"), PLAIN + '{{ tpl (.Files.Get "job.txt") . }}', MISPLACED)
+
+    assert answer() == UNREAD
 
 
 @pytest.mark.parametrize(("call", "code"), [('"base.name"', 3), ('(printf "base.%s" "name")', 0)])
