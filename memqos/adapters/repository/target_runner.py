@@ -144,7 +144,7 @@ def _build(
         return ToolOutput(output)
     own, edited = split_by_chart(output, len(charts))
     results = [
-        ToolOutput(part.replaced_by(objects), chart.files)
+        ToolOutput(part.replaced_by(objects), chart.files, before_patches=chart.text)
         if part and isinstance(chart, ToolOutput)
         else chart
         for chart, part, objects in zip(charts, parts, edited)

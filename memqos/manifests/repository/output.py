@@ -14,6 +14,7 @@ from attrs import evolve, frozen
 
 from memqos.errors import InputError, MemqosError, MissingDependencyError
 from memqos.formats.documents import Document
+from memqos.manifests.amounts import Sizes
 from memqos.manifests.charts.chart import Chart
 from memqos.manifests.charts.output import helm_documents
 from memqos.manifests.files.errors import Cause, RenderError
@@ -40,12 +41,14 @@ class ToolOutput(NamedTuple):
         files: The files in a chart that it may name as sources.
         charts: The result for each of the `Target.charts`.
         with_switches_off: What Helm prints if the placeholders that can be switches are false.
+        before_patches: What Helm has printed, if Kustomize has then made `text` from it.
     """
 
     text: bytes
     files: frozenset[str] = frozenset()
     charts: Sequence[ToolOutput | MemqosError | None] = ()
     with_switches_off: bytes | None = None
+    before_patches: bytes | None = None
 
 
 @frozen(eq=False)
@@ -61,6 +64,7 @@ class Outcome:
         leaves_bare: Whether it failed because of its deployer, so that the bare files still count.
         namespace_problem: Why it failed, if those files lack at most its namespace.
         sizes: The sizes in its output that variables have supplied.
+        replaced_sizes: The sizes in the output of its chart that patches have removed.
     """
 
     target: Target
@@ -71,6 +75,7 @@ class Outcome:
     leaves_bare: bool = False
     namespace_problem: Problem | None = None
     sizes: Sequence[SubstitutedSize] = ()
+    replaced_sizes: Sizes = frozenset()
 
     @property
     def deployed_paths(self) -> set[str]:
@@ -176,7 +181,22 @@ def _read_objects(target: Target, output: ToolOutput, inventory: Inventory) -> O
         tuple(declarations),
         frozenset(used_files),
         sizes=sizes,
+        replaced_sizes=_replaced_sizes(target, output, manifests, inventory),
     )
+
+
+def _replaced_sizes(
+    target: Target, output: ToolOutput, patched: ManifestSet, inventory: Inventory
+) -> Sizes:
+    if output.before_patches is None or not target.deployer_patches:
+        return frozenset()
+    documents = documents_of(target, output._replace(text=output.before_patches), inventory)
+    entries = (Entry(document, target.name, Role.DESIRED_STATE) for document in documents)
+    try:
+        before = read_manifests(entries, inventory.options.read, source_files=[target.file])
+    except MemqosError:  # The sizes in the values are then checked as they are written.
+        return frozenset()
+    return before.sizes - patched.sizes
 
 
 def _owner_of(file: str, target: Target, inventory: Inventory) -> Identity:

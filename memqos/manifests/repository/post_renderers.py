@@ -2,31 +2,49 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from attrs import evolve
 
+from memqos.formats.fields import list_at, text_at
 from memqos.manifests.amounts import Sizes
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.repository.problems import Identity
+from memqos.manifests.repository.state import Rendering
 from memqos.reporting.findings import Location
 
 
-def without_post_rendered_sizes(targets: Mapping[str, ManifestSet]) -> dict[str, ManifestSet]:
+def without_post_rendered_sizes(
+    targets: Mapping[str, ManifestSet], state: Rendering
+) -> dict[str, ManifestSet]:
     """Drop those sizes from the source files, and from the output of their kustomizations."""
-    replaced = _replaced_sizes(targets.values())
-    return {name: _without(item, replaced) if replaced else item for name, item in targets.items()}
+    if not any(outcome.replaced_sizes for outcome in state.outcomes):
+        return dict(targets)
+    replaced = _replaced_by_block(targets, state)
+    return {name: _without(target, replaced) for name, target in targets.items()}
 
 
-def _replaced_sizes(targets: Iterable[ManifestSet]) -> dict[Location, Sizes]:
+def _replaced_by_block(
+    targets: Mapping[str, ManifestSet], state: Rendering
+) -> dict[Location, Sizes]:
     """For each block of values, return the sizes that every release with that block replaces."""
+    subjects = filter(None, (problem.subject for problem in state.problems))
+    unrendered = (item for item in subjects if item.name not in targets)
+    shared = {name for item in unrendered for name in _values_from(item)}
     replaced: dict[Location, Sizes] = {}
-    for target in targets:
-        if release := target.release:
-            for block in release.blocks:
-                sizes = block.sizes - target.sizes if release.patches else frozenset()
-                place = Location(block.source, block.line)
-                replaced[place] = replaced.get(place, sizes) & sizes
+    for outcome in state.outcomes:
+        release = targets[outcome.target.name].release if outcome.manifests else None
+        is_shared = not shared.isdisjoint(_values_from(outcome.target.identity))
+        for block in release.blocks if release else ():
+            sizes = frozenset() if is_shared else block.sizes & outcome.replaced_sizes
+            place = Location(block.source, block.line)
+            replaced[place] = replaced.get(place, sizes) & sizes
     return {place: sizes for place, sizes in replaced.items() if sizes}
+
+
+def _values_from(subject: Identity) -> list[str]:
+    entries = list_at(subject.release.body, "spec", "valuesFrom") if subject.release else []
+    return [text_at(entry, "name") for entry in entries]
 
 
 def _without(target: ManifestSet, replaced: Mapping[Location, Sizes]) -> ManifestSet:

@@ -101,7 +101,7 @@ def review(state: Rendering, checks: Checks, facts: Facts) -> Scan:
     targets = as_read_by_charts({_PLAIN_TARGET: plain, **rendered}, state, facts)
     targets, unread_values = locate_values(checks.values, targets, plain.amounts, inventory, facts)
     targets[_PLAIN_TARGET] = without_policies_of_other_folders(targets[_PLAIN_TARGET], state)
-    targets = without_post_rendered_sizes(targets)
+    targets = without_post_rendered_sizes(targets, state)
     targets, distinct = _with_policies_by_cluster(targets, state)
     plain = targets[_PLAIN_TARGET]
     plain = evolve(plain, amounts=without_patched_amounts(plain.amounts, state))

@@ -680,6 +680,24 @@ def test_size_that_a_post_renderer_replaces_is_no_mistake(
     assert plan().code == code
 
 
+def test_post_renderer_does_not_excuse_a_size_that_never_reaches_a_pod():
+    values = {"agent": {"enabled": False, **limit("512m")["web"]}}
+    release = with_post_renderer("web", "limits/memory", values=values)
+    write_files({**chart_at("charts/shop"), "web.yaml": to_yaml(release)})
+
+    assert plan().code == 1
+
+
+def test_post_renderer_does_not_excuse_the_values_of_an_unrendered_release():
+    entries = [{"kind": "ConfigMap", "name": "a"}]
+    web = with_post_renderer("web", "limits/memory", valuesFrom=entries)
+    values = config_map("a", **{"values.yaml": to_yaml(limit("512m"))})
+    objects = to_yaml(web, helm_release("db", "elsewhere", valuesFrom=entries), values)
+    write_files({**chart_at("charts/shop"), "all.yaml": objects})
+
+    assert plan().code == 1
+
+
 def test_baseline_for_a_template_accepts_its_undefined_variable():
     entry = {"code": "not-rendered", "pod": "app/web.yaml", "file": "app/web.yaml"}
     write_files(
