@@ -17,9 +17,12 @@ from memqos.formats.fields import list_at, lookup, text_at
 from memqos.formats.helm_values import merge, parse_values
 from memqos.manifests.files.facts import RepositoryFiles
 from memqos.manifests.kustomizations.edits import Edits
-from memqos.manifests.releases.model import OWN_CLUSTER, Cluster, Folder
+from memqos.manifests.releases.model import Cluster, Folder
 from memqos.manifests.releases.placeholders import has_placeholder, without_parameters
 from memqos.manifests.releases.source_paths import components_of
+
+
+_OWN_SERVER = "https://kubernetes.default"  # It can go on with ".svc", a domain or a port.
 
 
 def override_files(directory: str, application: str, files: RepositoryFiles) -> tuple[str, ...]:
@@ -61,9 +64,10 @@ def kustomize_edits(source: object) -> Edits:
 
 
 def _cluster(destination: object) -> Cluster:
-    server, name = (_known(text_at(destination, key)).rstrip("/") for key in Cluster._fields)
-    is_own = server == OWN_CLUSTER.server or name == OWN_CLUSTER.name
-    return OWN_CLUSTER if is_own else Cluster(server, name)
+    server, name = (_known(text_at(destination, key)).rstrip("/") for key in ("server", "name"))
+    if server.startswith(_OWN_SERVER) or name == "in-cluster":  # That name can be changed.
+        return Cluster(_OWN_SERVER, name, is_own=True)
+    return Cluster(server, name)
 
 
 def _known(text: str) -> str:

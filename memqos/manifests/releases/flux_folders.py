@@ -14,7 +14,7 @@ from memqos.manifests.files.facts import RepositoryFiles
 from memqos.manifests.gitops import FLUX_KUSTOMIZATION
 from memqos.manifests.kustomizations.edits import Edits, inline_patches
 from memqos.manifests.releases.deployer import Deployer
-from memqos.manifests.releases.model import Declaration, Folder, OutOfScopeError
+from memqos.manifests.releases.model import Cluster, Declaration, Folder, OutOfScopeError
 from memqos.manifests.releases.references import References
 from memqos.manifests.releases.source_paths import components_of
 from memqos.manifests.releases.variables import Value, Variables
@@ -35,6 +35,7 @@ def _folders(item: Declaration, references: References, files: RepositoryFiles) 
         repository=text_at(spec, "sourceRef", "name"),
         url=text_at(source.body, "spec", "url") if source else "",
         edits=Edits.of("" if "${" in namespace else namespace, inline_patches(spec), components),
+        cluster=Cluster(is_own=not lookup(spec, "kubeConfig")),
         variables=_variables(item, references),
         is_in_artifact=is_in_artifact,
         is_certain=not (is_in_artifact and names_own_folder),

@@ -126,19 +126,20 @@ class Declaration(NamedTuple):
 
 
 class Cluster(NamedTuple):
-    """The destination of an Application. What it does not state is empty."""
+    """Where a deployer sends a folder. What is not known is empty.
+
+    Attributes:
+        server: The URL of the cluster in Argo CD.
+        name: Its name in Argo CD.
+        is_own: Whether it is the cluster that the deployer itself is in.
+    """
 
     server: str = ""
     name: str = ""
-
-    @property
-    def is_remote(self) -> bool:
-        """Whether it is known, and is not the cluster that the deployer itself is in."""
-        return any(self) and self != OWN_CLUSTER
+    is_own: bool = False
 
 
-OWN_CLUSTER = Cluster("https://kubernetes.default.svc", "in-cluster")
-_ANY_CLUSTER = Cluster()
+UNKNOWN_CLUSTER = Cluster()
 
 
 @frozen(kw_only=True)
@@ -165,7 +166,7 @@ class Folder:
     repository: str = ""
     url: str = ""
     edits: Edits = NO_EDITS
-    cluster: Cluster = _ANY_CLUSTER
+    cluster: Cluster = UNKNOWN_CLUSTER
     default_namespace: str = ""
     variables: Variables | None = None
     recurses: bool = True

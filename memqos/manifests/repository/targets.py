@@ -17,9 +17,11 @@ from memqos.formats.fields import lookup, text_at
 from memqos.manifests.charts.chart import Chart
 from memqos.manifests.charts.unread import ignored_size
 from memqos.manifests.files.facts import Facts, find_line
+from memqos.manifests.files.paths import is_inside, parents_of
 from memqos.manifests.kustomizations.edits import NO_EDITS, Edits, mentions_size
 from memqos.manifests.kustomizations.model import Kustomization
 from memqos.manifests.releases.model import Declaration, Folder, Provenance, Release, Route
+from memqos.manifests.releases.source_paths import matching_folders
 from memqos.manifests.releases.variables import SubstitutedSize
 from memqos.manifests.repository.inventory import Inventory
 from memqos.manifests.repository.problems import Identity, target_kind
@@ -35,6 +37,13 @@ class Deployment(NamedTuple):
     deployer: Declaration
     folder: Folder
     source: Kustomization | None = None
+
+    def possible_folders(self, folders: Collection[str], inventory: Inventory) -> list[str]:
+        """Return those of some real paths that it may deploy, if it has no `source`."""
+        parents = parents_of(inventory.paths.real(self.deployer.file))
+        starts = (start for start in parents if is_inside(start, self.deployer.provenance.root))
+        matches = (matching_folders(start, self.folder.path, folders) for start in starts)
+        return next(filter(None, matches), [])
 
     def was_searched(self, inventory: Inventory) -> bool:
         """Return whether the search has found each file that it deploys."""

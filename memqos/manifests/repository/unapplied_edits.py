@@ -20,7 +20,7 @@ from memqos.formats.fields import lookup
 from memqos.formats.helm_values import parse_values
 from memqos.manifests.definitions import without_distant_policies
 from memqos.manifests.files.facts import Facts, File, text_of
-from memqos.manifests.files.paths import Paths, is_inside, parents_of
+from memqos.manifests.files.paths import Paths, parents_of
 from memqos.manifests.gitops import DEPLOYER_NAMES, DeployerPatch, read_patch, unknown_patch
 from memqos.manifests.kustomizations.edits import Edits
 from memqos.manifests.manifest_set import ManifestSet
@@ -86,17 +86,13 @@ def _of_deployer(
     deployment: Deployment, folders: Collection[str], inventory: Inventory, facts: Facts
 ) -> UnappliedEdits:
     item, path = deployment.deployer, deployment.folder.path
-    parents = parents_of(inventory.paths.real(item.file))
-    starts = (start for start in parents if is_inside(start, item.provenance.root))
-    matches = next(filter(None, (matching_folders(start, path, folders) for start in starts)), [])
-    if deployment.folder.is_in_artifact:  # Its ./prod can be a copy of apps/prod.
-        matches = [folder for folder in folders if folder.endswith(f"/{path}")]
+    matches = deployment.possible_folders(folders, inventory)
     return UnappliedEdits(
         deployer=DEPLOYER_NAMES.get(item.qualified_kind, item.kind),
         subject=item._replace(provenance=item.provenance._replace(name=item.file)).subject,
         location=Location(item.file, item.line),
         path=path,
-        is_local=path != "." and bool(matches),
+        is_local=deployment.folder.is_in_artifact or (path != "." and bool(matches)),
         patches=list(_patches(deployment.folder.edits, matches, inventory, facts)),
     )
 

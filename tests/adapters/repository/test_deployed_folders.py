@@ -779,6 +779,44 @@ def test_limit_range_reaches_only_its_own_cluster(pod_clusters, sizes, is_reject
     assert plan().code == (rejected if is_rejected else 0)
 
 
+def sent_to(path, **destination):
+    item = application(path.strip("{}"), {"repoURL": URL, "path": path})
+    item["spec"]["destination"] |= destination
+    return item
+
+
+LOCAL = "https://kubernetes.default.svc"
+ONE_CLUSTER = {
+    "name of the own cluster": {
+        "all.yaml": [sent_to("policies", server=LOCAL), sent_to("apps", name="prod")]
+    },
+    "own server with a port": {
+        "all.yaml": [sent_to("policies", server=LOCAL), sent_to("apps", server=f"{LOCAL}:443")]
+    },
+    "child of a remote parent": {
+        "hub.yaml": [sent_to("policies", name="prod"), sent_to("spoke", name="prod")],
+        "spoke/all.yaml": [sent_to("apps", name="in-cluster")],
+    },
+    "path with a parameter": {
+        "all.yaml": [sent_to("policies", name="hub"), sent_to("apps", name="prod")],
+        "set.yaml": [application_set(sent_to("{{folder}}", name="{{name}}"))],
+    },
+    "kubeConfig": {
+        "hub/all.yaml": [flux_folder("policies", kubeConfig={"secretRef": {"name": "prod"}})],
+        "prod/all.yaml": [flux_folder("apps")],
+    },
+}
+
+
+@pytest.mark.parametrize("deployers", ONE_CLUSTER.values(), ids=ONE_CLUSTER)
+def test_limit_range_applies_if_both_destinations_can_be_one_cluster(deployers):
+    policy = in_shop(limit_range("1Gi")).replace("default:", "max:")
+    write_files({"apps/web.yaml": in_shop(deployment("4Gi")), "policies/all.yaml": policy})
+    write_files({file: to_yaml(*objects) for file, objects in deployers.items()})
+
+    assert plan().code == 1
+
+
 def test_copy_of_an_application_for_the_bootstrap_is_no_other_cluster():
     policy = in_shop(limit_range("1Gi")).replace("default:", "max:")
     write_files({"apps/web.yaml": in_shop(deployment("4Gi")), "policies/all.yaml": policy})
@@ -858,10 +896,13 @@ def test_path_in_an_artifact_is_not_taken_for_the_folder_of_its_deployer(path, c
     assert plan().code == code
 
 
-@pytest.mark.parametrize(("path", "code"), [("./web", 3), ("./db", 0)])
-def test_patch_for_an_artifact_is_open_if_its_path_can_be_a_copy_from_here(path, code):
+@pytest.mark.parametrize("path", ["./web", "./"])
+@pytest.mark.parametrize(
+    ("text", "code"), [(deployment("50Mi"), 3), ("- {op: add, path: /spec/replicas, value: 2}", 0)]
+)
+def test_patch_for_an_artifact_is_open_if_it_can_change_a_size(path, text, code):
     source = {"kind": "ExternalArtifact", "name": "apps"}
-    patch = {"target": {"kind": "Deployment"}, "patch": deployment("50Mi")}
+    patch = {"target": {"kind": "Deployment"}, "patch": text}
     deployer = flux_folder(path, sourceRef=source, patches=[patch])
     write_files({"clusters/prod/apps.yaml": to_yaml(deployer), "apps/web/web.yaml": deployment()})
 
