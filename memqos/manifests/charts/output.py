@@ -6,7 +6,6 @@ directory is. A template can forge such a name, so only one of the chart's own `
 
 from __future__ import annotations
 
-import posixpath
 import re
 from collections.abc import Container, Iterator
 
@@ -71,7 +70,7 @@ def helm_documents(
 def locate_error(error: RenderError, chart: Chart, files: Container[str]) -> None:
     """Set the error's `templates`, `location` and `field` from Helm's message."""
     for name, line in failed_lines(error.tool_message):
-        error.field = posixpath.basename(name)
+        error.field = name.partition("/")[2]
         if file := _find_template(name, chart, files):
             error.location = error.location or Location(file, line)
         elif subchart := _SUBCHART_TEMPLATE.fullmatch(name):  # packaged or renamed
