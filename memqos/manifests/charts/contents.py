@@ -33,7 +33,7 @@ from memqos.manifests.files.facts import Question
 
 
 # With ".Values" as a whole, a template can read a value without naming it. A checksum reads none.
-_ALL_VALUES = re.compile(r"\bValues\b(?!\.\w|(?: *\| *to\w+)? *\| *sha)")
+_ALL_VALUES = re.compile(r"\bValues\b(?!\.(?!AsMap)\w|(?: *\| *to\w+)? *\| *sha)")
 _CALLS_TPL = re.compile(r"\btpl\b")
 _MAY_BE_SKIPPED = re.compile(r"\{\{-?\s*(?:if|with|range|define)\b")
 # A call of a helper, but not of a whole template: include (printf "lib.%s" .type) .

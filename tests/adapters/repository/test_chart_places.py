@@ -244,6 +244,7 @@ def test_default_is_read_if_a_template_in_the_values_of_a_release_names_it():
         "{{ $values := .Values }}{{ toJson $values.job.resources }}",
         "{{ range $section := .Values }}{{ toJson $section.resources }}{{ end }}",
         "{{ .Values | toYaml }}",
+        '{{ dig "job" "resources" dict .Values.AsMap }}',
         "{{ index .Values .Values.size }}",
         '{{ tpl (.Files.Get "job.txt") . }}',
     ],
