@@ -72,9 +72,8 @@ class Destinations:
         for deployer, folder, source in filter(None, items):
             route = deployer.provenance.route
             is_sent_away = not self._sent_away.isdisjoint((route.origin, *route.folders))
-            if (folder.cluster.is_own and is_sent_away) or (
-                source and source.real in self._uncertain
-            ):
+            has_unknown_deployer = source is not None and source.real in self._uncertain
+            if has_unknown_deployer or (folder.cluster.is_own and is_sent_away):
                 return {_UNKNOWN}
             for origin in _origins(deployer, self._state):
                 destinations.add(_Destination(folder.cluster, origin))

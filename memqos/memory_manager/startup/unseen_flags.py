@@ -94,7 +94,7 @@ def unseen_reservation(inputs: ValidationInput) -> Note | None:
     if own_config is not None and not same_settings(config, own_config):
         return None  # The user has passed an edited file.
     if config.source.distribution != UPSTREAM:
-        return None  # A distribution keeps the reservations in the same place as the policy.
+        return None  # Talos and k3s have all of their settings in the files that a pod mounts.
     unset = [path for path in _RESERVATIONS if config.source.is_unset(path)]
     if not unset or not _may_be_set_unseen(inputs, *(path.partition(".")[0] for path in unset)):
         return None
@@ -105,12 +105,13 @@ def unseen_reservation(inputs: ValidationInput) -> Note | None:
     if listed and _without_zeros(listed) != _without_zeros(recorded):
         return None
     reserved = node_reservation(config, inputs.machine).get(MEMORY)
-    if reserved and reserved.value > recorded_total(recorded):
+    total = recorded_total(recorded)
+    if not total or (reserved and reserved.value > total):
         return None
     return Note(
-        f"kubelet last started with {format_bytes(recorded_total(recorded))} of reserved memory, "
-        f"but the files that memqos can see lack {join_words(unset)}. Unless a flag or another "
-        "file has the rest, kubelet will not start again",
+        f"kubelet last started with {format_bytes(total)} of reserved memory, but the files "
+        f"that memqos can see lack {join_words(unset)}. Unless a flag or another file has the "
+        "rest, kubelet will not start again",
         MissingInput.KUBELET_MOUNTS,
     )
 
