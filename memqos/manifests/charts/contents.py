@@ -36,8 +36,9 @@ from memqos.manifests.files.facts import Question
 _ALL_VALUES = re.compile(r"\bValues\b(?!\.(?!AsMap)\w|(?: *\| *to\w+)? *\| *sha)")
 _CALLS_TPL = re.compile(r"\btpl\b")
 _MAY_BE_SKIPPED = re.compile(r"\{\{-?\s*(?:if|with|range|define)\b")
-# A call of a helper, but not of a whole template: include (printf "lib.%s" .type) .
-_COMPUTED_CALL = re.compile(r"\b(?:include|template) +[($.](?![^)]*\.Template\.BasePath)")
+# A helper that cannot be found by its name, as in: include (printf "lib.%s" .type) .
+# A whole template is no helper: include (print $.Template.BasePath "/config.yaml") .
+_UNKNOWN_CALL = re.compile(r'\binclude\s+(?=[($.`"])(?!"[\w.-]+"|\([^)]*\.Template\.BasePath)')
 # Captures "files" in: .Files.Get "files/db.yaml", and "db.pod" in: include "db.pod" .
 _QUOTED_NAME = re.compile(r'"(\w[\w.-]*)[/"]', re.ASCII)
 # A helper and its name, up to the next helper: {{- define "db.pod" -}} ...
@@ -84,8 +85,9 @@ class ChartContents:
         if not self.subcharts:
             return self.defaults
         used, own = self.references.used, {}
+        applications = {key for key, item in self.subcharts.items() if not item.is_library}
         for key, value in self.defaults.items():
-            if key in self.subcharts and not self.subcharts[key].is_library:
+            if key in applications or (applications and key == "global"):
                 continue
             # A template can look up a section by its name, but "resources" is in almost all.
             if used.reaches(f"{ROOT}.{key}") or (key != "resources" and used.reaches(str(key))):
@@ -215,14 +217,12 @@ class ChartContents:
 
     @cached_property
     def _templates(self) -> list[str]:
-        """The text that runs with its values: its own, and what that can call."""
-        own = self._texts("templates/")
-        called = self._with_helpers(own)
-        if not any(map(_COMPUTED_CALL.search, called)):
-            return called
-        libraries = (item for item in self.entries.values() if item.is_library)
-        in_libraries = [text for item in libraries for text in item.template_texts()]
-        return self._with_helpers([*own, *in_libraries])
+        """The text that runs with its values: its own, its libraries', and what those call."""
+        texts = self._texts("templates/")
+        for subchart in self.entries.values():
+            if subchart.is_library:  # The name of its helper can be computed.
+                texts += subchart.template_texts()
+        return self._with_helpers(texts)
 
     def _with_helpers(self, callers: Sequence[str]) -> list[str]:
         texts = list(callers)
@@ -257,7 +257,10 @@ class ChartContents:
     @cached_property
     def reads_only_named_paths(self) -> bool:
         """Whether those templates can use no other value, apart from what any rendering shows."""
-        texts = list(map(without_comments, self._templates))
+        # A large library always has some helper that takes all values, but few charts call that.
+        called = self._with_helpers(self._texts("templates/"))
+        may_call_any = any(map(_UNKNOWN_CALL.search, called))
+        texts = list(map(without_comments, self._templates if may_call_any else called))
         conditional = "\n".join(filter(_MAY_BE_SKIPPED.search, texts))
         may_render_file = ".Files" in conditional and _CALLS_TPL.search(conditional)
         return not (may_render_file or any(map(_ALL_VALUES.search, texts)))

@@ -264,7 +264,8 @@ def test_file_that_is_always_rendered_excuses_no_default():
 
 @pytest.mark.parametrize(("call", "code"), [('"base.name"', 3), ('(printf "base.%s" "name")', 0)])
 def test_only_the_helpers_that_can_be_called_excuse_a_default(call, code):
-    write_chart(Place("unpacked", "library"), PLAIN, {"web": {"resources": BLOCK}})
+    takes_all = '{{ include "base.pod" .Values }}{{ .Values.web.image }}'
+    write_chart(Place("unpacked", "library"), takes_all, {"web": {"resources": BLOCK}})
     files = {
         "charts/base/templates/_name.tpl": '{{ define "base.name" }}web{{ end }}',
         "templates/all.yaml": deployment(None, f'"{{{{ include {call} . }}}}"'),
@@ -272,3 +273,19 @@ def test_only_the_helpers_that_can_be_called_excuse_a_default(call, code):
     write_files(chart_at("charts/shop", files))
 
     assert answer()[0] == code
+
+
+def test_file_turns_on_the_pod_of_a_helper_that_only_a_value_calls():
+    values = web({}) | {"extra": '{{ include "base.all" . }}'}
+    write_chart(Place("packaged", "library"), BROKEN_WORKER, values)
+    write_files({"charts/shop/templates/all.yaml": "{{ tpl .Values.extra . }}"})
+    write_files({PROD: to_yaml(SWITCH_ON)})
+
+    assert answer() == UNAPPLIED
+
+
+def test_global_block_of_a_wrapper_is_checked_although_its_templates_use_that_section():
+    write_chart(Place("packaged"), PLAIN, {"global": {"resources": BLOCK}})
+    write_files({"charts/shop/templates/all.yaml": "{{ if .Values.global }}{{ end }}"})
+
+    assert answer() == UNREAD
