@@ -31,6 +31,8 @@ def _replaced_by_block(
     subjects = filter(None, (problem.subject for problem in state.problems))
     unrendered = (item for item in subjects if item.name not in targets)
     shared = {name for item in unrendered for name in _values_from(item)}
+    without_chart = (item for item in state.requests.values() if item.chart is None)
+    shared_files = {file for item in without_chart for file in item.values_files}
     replaced: dict[Location, Sizes] = {}
     for outcome in state.outcomes:
         release = targets[outcome.target.name].release if outcome.manifests else None
@@ -39,7 +41,11 @@ def _replaced_by_block(
             sizes = frozenset() if is_shared else block.sizes & outcome.replaced_sizes
             place = Location(block.source, block.line)
             replaced[place] = replaced.get(place, sizes) & sizes
-    return {place: sizes for place, sizes in replaced.items() if sizes}
+    return {
+        place: sizes
+        for place, sizes in replaced.items()
+        if sizes and place.file not in shared_files
+    }
 
 
 def _values_from(subject: Identity) -> list[str]:

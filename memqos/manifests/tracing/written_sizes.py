@@ -81,8 +81,11 @@ def _likeness(block: ResourcesBlock, place: Whereabouts, text: str) -> tuple[int
     name = re.compile(rf"(?<![\w.-]){re.escape(place.name)}(?![\w.-])")
     mentions = [number for number, line in enumerate(lines) if place.name and name.search(line)]
     directories = [file.split("/")[:-1] for file in (block.source, place.files[0])]
+    owner = block.owner
+    is_in_other_object = owner and owner.kind != "ConfigMap" and owner.name != place.name
     return (
         block.source in place.files,
+        not is_in_other_object,
         bool(mentions),
         len(posixpath.commonprefix(directories)),
         -len(_keys(block.field)),  # "db.resources" also ends in "resources".

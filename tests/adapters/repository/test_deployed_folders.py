@@ -698,6 +698,27 @@ def test_post_renderer_does_not_excuse_the_values_of_an_unrendered_release():
     assert plan().code == 1
 
 
+def test_patch_of_a_kustomization_does_not_excuse_the_values_file_of_a_remote_chart():
+    patches = with_post_renderer("web", "limits/memory")["spec"]["postRenderers"][0]["kustomize"]
+    entry = {"name": "shop", "valuesFile": "values.yaml"}
+    write_files({**chart_at("charts/shop"), "values.yaml": to_yaml(limit("512m"))})
+
+    def code_with(*entries):
+        write_files({"kustomization.yaml": to_yaml({"helmCharts": list(entries), **patches})})
+        return plan().code
+
+    assert (code_with(entry), code_with(entry, entry | {"name": "db", "repo": URL})) == (0, 1)
+
+
+def test_post_renderer_does_not_excuse_an_equal_size_in_the_next_object():
+    release = with_post_renderer("web", "limits/memory", values=limit("512m"))
+    database = flux_source("Database", "db", **limit("512m"))
+    text = to_yaml(release, database)
+    write_files({**chart_at("charts/shop"), "all.yaml": text})
+
+    assert errors(plan()) == [("limit-below-page", "all.yaml", text.count("\n"))]
+
+
 def test_baseline_for_a_template_accepts_its_undefined_variable():
     entry = {"code": "not-rendered", "pod": "app/web.yaml", "file": "app/web.yaml"}
     write_files(
