@@ -67,7 +67,7 @@ def _cluster(destination: object) -> Cluster:
     server, name = (_known(text_at(destination, key)).rstrip("/") for key in ("server", "name"))
     if server.startswith(_OWN_SERVER) or name == "in-cluster":  # That name can be changed.
         return Cluster(_OWN_SERVER, name, is_own=True)
-    return Cluster(server, name)
+    return Cluster(server.removesuffix(":443"), name)
 
 
 def _known(text: str) -> str:

@@ -814,6 +814,9 @@ ONE_CLUSTER = {
     "own server with a port": {
         "all.yaml": [sent_to("policies", server=LOCAL), sent_to("apps", server=f"{LOCAL}:443")]
     },
+    "default port": {
+        "all.yaml": [sent_to("policies", server=URL), sent_to("apps", server=f"{URL}:443")]
+    },
     "child of a remote parent": {
         "hub.yaml": [sent_to("policies", name="prod"), sent_to("spoke", name="prod")],
         "spoke/all.yaml": [sent_to("apps", name="in-cluster")],
