@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
 from itertools import product
 from typing import NamedTuple
 
@@ -36,6 +37,7 @@ class Destinations:
     def __init__(self, state: Rendering, groups: Iterable[Sequence[Target]]) -> None:
         """The first target in each of the `groups` stands for all of them."""
         self._state = state
+        self._real_path = cache(state.inventory.paths.real)
         self._environments = _environments(state)
         self._sent_away = _paths_sent_away(state)
         self._uncertain = _folders_with_unknown_deployers(state)
@@ -65,7 +67,7 @@ class Destinations:
     def _of_source(self, source: str) -> set[_Destination]:
         if source in self._by_target:
             return self._by_target[source]
-        return self._by_file.get(self._state.inventory.paths.real(source), set())
+        return self._by_file.get(self._real_path(source), set())
 
     def _of_deployments(self, items: Iterable[Deployment | None]) -> set[_Destination]:
         destinations = set()
