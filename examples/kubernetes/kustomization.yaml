@@ -10,4 +10,4 @@ components:
 images:
   - name: memqos
     newName: registry.example.com/memqos
-    newTag: 0.22.0
+    newTag: 0.23.0
