@@ -44,13 +44,16 @@ from memqos.kubelet.sources.node.snapshot_records import (
     decode_overrides,
 )
 from memqos.kubelet.sources.settings.effective import effective_config
-from memqos.manifests.charts.contents import ChartContents
+from memqos.manifests.charts.chart import Chart
+from memqos.manifests.charts.cluster_needs import follows_lookup
+from memqos.manifests.charts.contents import ChartContents, Contents
 from memqos.manifests.charts.keys import deciding_values
 from memqos.manifests.charts.markers import unread_blocks, unread_defaults
 from memqos.manifests.clients import as_documents, as_node
 from memqos.manifests.downloads.addresses import require_public_name, server_of
 from memqos.manifests.downloads.index import ONLY_CHART, index_with, read_links
 from memqos.manifests.downloads.ranges import is_in_range
+from memqos.manifests.files.errors import classify_rejection
 from memqos.manifests.kustomizations.fields import is_leftover_patch, is_remote, references
 from memqos.manifests.node import parse_node
 from memqos.manifests.objects import iterate_containers
@@ -210,6 +213,15 @@ def chart_with(template: str) -> ChartContents:
     """Return a chart that has a template, and a subchart with the same one."""
     names = ("templates/a.yaml", "charts/db/templates/a.yaml")
     return ChartContents(dict.fromkeys(names, template.encode("utf-8", "replace")))
+
+
+def blame_lookup(source: str) -> None:
+    """Take the first line for Helm's error. Only a chart that calls lookup can fail after it."""
+    message, _, template = source.partition("\n")
+    chart = Chart("app", "app")
+    facts = {Contents(chart): chart_with(template)}
+    if follows_lookup(classify_rejection("helm", message), chart, facts):
+        assert "lookup" in template
 
 
 def check_chart_file(name: str, data: bytes) -> None:
@@ -618,6 +630,14 @@ TARGETS = (
         "chart-keys",
         text(lambda source: list(deciding_values(chart_with(source), {"a": True}))),
         words("{{ if .Values.a }}containers:{{ else with $b := .c }}memory: 1{{ end }}"),
+    ),
+    Target(
+        "chart-lookup",
+        text(blame_lookup),
+        words(
+            "execution error at (app/templates/a.yaml:1:3): no b\n"
+            '{{ define "a" }}{{ lookup "v1" }}{{ fail (printf "no %s\\n" .b) }}{{ end }}'
+        ),
     ),
     Target("releases", check_releases, files("tests/data/inputs/releases/*")),
     Target(

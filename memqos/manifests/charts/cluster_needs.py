@@ -7,12 +7,12 @@ Secret. None of these is a mistake in the repository.
 from __future__ import annotations
 
 import re
-from collections.abc import Generator, Iterable, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
 from memqos.manifests.charts.chart import Chart
-from memqos.manifests.charts.contents import Contents
+from memqos.manifests.charts.contents import ChartContents, Contents
 from memqos.manifests.charts.output import failed_lines
 from memqos.manifests.files.errors import MissingAPIError, RenderError
 from memqos.manifests.files.facts import Facts
@@ -24,6 +24,10 @@ _ASKS_FOR_API = re.compile(rf'APIVersions\.Has +"({API_VERSION})"', re.ASCII)
 # batch/v1beta1 or networking.k8s.io/v1, but not gateway.networking.k8s.io/v1
 _BUILT_IN_API = re.compile(r"(?:\w+|(?!autoscaling)(?:rbac\.)?\w+\.k8s\.io)(?:/|$)")
 _CALLS_LOOKUP = re.compile(r'\blookup +["$.(]')
+# The message in: fail "no controller", and in: required (printf "%s is not set" .name) .value
+_FAILURE_MESSAGE = re.compile(r'\b(?:fail|required) +(?:\(printf +)?"((?:[^"\\]|\\.)*)"')
+# What Helm does not print as it is written in such a message: %s or \n
+_VERB_OR_ESCAPE = re.compile(r"[%\\].")
 # Each API costs one more run of Helm.
 _MAX_APIS = 30
 # A template uses what it has looked up within about this many lines.
@@ -61,12 +65,28 @@ def _with_apis(chart: Chart, apis: Iterable[str]) -> Chart:
 
 
 def follows_lookup(error: RenderError, chart: Chart, facts: Facts) -> bool:
-    """Return whether Helm has failed at a call of ``lookup``, or just after one."""
+    """Return whether Helm has failed at a call of ``lookup``, or after one."""
+    contents = facts[Contents(chart)]
     for name, line in failed_lines(error.tool_message):
-        text = facts[Contents(chart)].text_of(name.partition("/")[2])
+        text = contents.text_of(name.partition("/")[2])
         if any(map(_CALLS_LOOKUP.search, text.split("\n")[:line][-_LOOKUP_LINES:])):
             return True
-    return False
+    # For "fail" or "required" in a helper, Helm names only the line of the outermost template.
+    return any(_quotes(error, message) for message in _messages_after_lookup(contents))
+
+
+def _messages_after_lookup(contents: ChartContents) -> Iterator[str]:
+    """Yield each message with which a helper can fail after it has called ``lookup``."""
+    for definitions in contents.helpers.values():
+        for text in definitions:
+            if lookup := _CALLS_LOOKUP.search(text):
+                yield from _FAILURE_MESSAGE.findall(text, lookup.end())
+
+
+def _quotes(error: RenderError, message: str) -> bool:
+    """Return whether Helm's error has all the fixed text of a message."""
+    parts = [" ".join(part.split()) for part in _VERB_OR_ESCAPE.split(message)]
+    return any(parts) and all(part in error.tool_message for part in parts)
 
 
 def may_need_secret(error: RenderError, chart: Chart) -> bool:

@@ -15,6 +15,12 @@ NEEDS_API = f"""
 """
 NEEDS_OBJECT = '{{ $s := lookup "v1" "Secret" "a" "b" }}\n# {{ $s.data.key }}'
 MISTAKE = '{{ fail "no" }}'
+HELPERS = """
+{{ define "account" }}{{ include "controller" . }}{{ end }}
+{{ define "controller" }}{{ $s := lookup "v1" "Secret" "a" "b" }}{{ FAILURE }}{{ end }}
+{{ define "check" }}{{ fail "Set a host." }}{{ lookup "v1" "Secret" "a" "b" }}{{ end }}
+"""
+CALLS_HELPER = '# {{ include "account" . }}'
 
 
 @pytest.fixture(params=[[], [helm_release()]], ids=["bare", "release"])
@@ -34,6 +40,30 @@ def write_template(request):
 )
 def test_reason_says_what_the_chart_lacks(template, reason, write_template):
     write_template(template)
+
+    result = plan()
+
+    assert (result.code, list(unrendered(result).values())) == (3, [reason])
+
+
+@pytest.mark.parametrize(
+    ("failure", "caller", "reason"),
+    [
+        ('fail "Found no controller."', CALLS_HELPER, "lookup"),
+        ('fail (printf "Secret \\"%s\\" is missing.\\n" "b")', CALLS_HELPER, "lookup"),
+        ('required "Set a login." $s.data', CALLS_HELPER, "lookup"),
+        ('fail "Found no controller."', '{{ include "check" . }}', "helm-error"),
+        (
+            'fail (printf "Secret %s is missing." "b")',
+            '{{ fail "Secret b is bad." }}',
+            "helm-error",
+        ),
+        ('fail (printf "%s" "b")', MISTAKE, "helm-error"),
+    ],
+)
+def test_failure_in_a_helper_is_blamed_on_its_own_lookup(failure, caller, reason, write_template):
+    write_files({"charts/shop/templates/_cluster.tpl": HELPERS.replace("FAILURE", failure)})
+    write_template(caller)
 
     result = plan()
 
