@@ -181,7 +181,7 @@ class ScanRecord:
                 count = counted(len(names), f"{adjective} {noun}")
                 if reason is SkipReason.EXCLUDED:  # A pattern can match far more than was meant.
                     noun = f"{adjective} {noun}"
-                message = f"skipped {count}: {format_names(names)}"
+                message = f"skipped {count}: {format_names(set(names))}"
                 yield Note(message, skipped=(len(names), noun), is_detail=reason in _ROUTINE)
         for reason, label in _NOT_BY_ITSELF.items():
             skipped = set(paths.get(reason, ()))

@@ -356,6 +356,21 @@ def test_unused_patch_without_containers_leaves_nothing_open():
     assert plan().code == 0
 
 
+def test_file_with_several_unused_patches_is_named_once():
+    patches = [
+        {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}}
+        for name in ("web", "db")
+    ]
+    write_files(
+        {"apps/kustomization.yaml": "resources: [web.yaml]", "apps/web.yaml": deployment()}
+    )
+    write_files({"apps/old.yaml": to_yaml(*patches)})
+
+    notes = [note["message"] for note in plan().json["notes"]]
+
+    assert [note.count("apps/old.yaml") for note in notes if "2 unused" in note] == [1]
+
+
 def write_helm_charts(**entry):
     content = {
         "namespace": "shop",
