@@ -21,6 +21,7 @@ from memqos.manifests.files.errors import Cause, RenderError
 from memqos.manifests.kustomizations.model import Kustomization
 from memqos.manifests.kustomizations.output import kustomize_documents
 from memqos.manifests.manifest_set import ManifestSet
+from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.reader import Entry, Role, read_manifests
 from memqos.manifests.releases.declarations import declarations_in
 from memqos.manifests.releases.model import Declaration, WrittenError, unbuilt_folder
@@ -172,8 +173,7 @@ def _read_objects(target: Target, output: ToolOutput, inventory: Inventory) -> O
         problems.append(render_problem(target.identity, error))
         return Outcome(target, None, tuple(problems), tuple(declarations))
     manifests = _without_excluded(manifests, target, inventory)
-    if target.chart:
-        manifests = _without_default_namespace(manifests)
+    manifests = _without_unknown_namespaces(manifests, target)
     return Outcome(
         target,
         evolve(manifests, description=target.description),
@@ -227,14 +227,21 @@ def _without_excluded(manifests: ManifestSet, target: Target, inventory: Invento
     return evolve(manifests, amounts=tuple(amounts), findings=tuple(findings))
 
 
-def _without_default_namespace(manifests: ManifestSet) -> ManifestSet:
-    """Take "default" for unknown, because Helm prints that for a release without a namespace."""
+def _without_unknown_namespaces(manifests: ManifestSet, target: Target) -> ManifestSet:
+    """Take a placeholder for no namespace, so that it equals none of another target."""
+
+    def is_known(namespace: str) -> bool:
+        if target.chart and namespace == "default":
+            return False  # Helm prints that for a release without a namespace.
+        return PLACEHOLDER not in namespace
+
     definitions = {
-        path: evolve(item, has_namespace=item.pod.namespace != "default")
+        path: item if is_known(item.pod.namespace) else evolve(item, has_namespace=False)
         for path, item in manifests.definitions.items()
     }
     policies = (
-        evolve(item, has_namespace=item.namespace != "default") for item in manifests.policies
+        item if is_known(item.namespace) else evolve(item, has_namespace=False)
+        for item in manifests.policies
     )
     return evolve(manifests, definitions=definitions, policies=tuple(policies))
 

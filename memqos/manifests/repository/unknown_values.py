@@ -34,6 +34,7 @@ from memqos.manifests.releases.placeholders import (
     has_unknown_memory,
     variables_in_blocks,
     variables_in_sizes,
+    with_distinct_namespace,
     without_unknown_sizes,
     without_variables,
 )
@@ -108,7 +109,8 @@ def _substituted_objects(
             yield DeployedObject(document, document, sizes=result.sizes)
             continue
         item = Declaration(document.data, document.template or target.file, target.provenance)
-        data = without_variables(document.data, keeps_defaults=True, size_fields=_OTHER_SIZES)
+        data = with_distinct_namespace(document.data)
+        data = without_variables(data, keeps_defaults=True, size_fields=_OTHER_SIZES)
         checked = as_installed(evolve(document, data=data), "")
         subject = Identity.of_object(item)._replace(replaces=item.file)
         problems = [

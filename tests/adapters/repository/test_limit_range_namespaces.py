@@ -4,12 +4,15 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.gitops import application, application_set, flux_folder, to_yaml
 from tests.support.program import CommandResult, memqos
 from tests.support.repositories import CHART, deployment, plan, write_files
 from tests.support.snippets import run_shell
 
 
 pytestmark = pytest.mark.usefixtures("work_tree")
+
+FROM_SECRET = {"substituteFrom": [{"kind": "Secret", "name": "settings"}]}
 
 
 def web(namespace: str = "") -> str:
@@ -126,3 +129,44 @@ def test_one_line_remains_until_the_last_step_of_the_hint() -> None:
     result = memqos("plan-cgroups", "-", "-o", "json", stdin=Path("../all"))
 
     assert (result.code, is_listed(result)) == (1, False)
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize("has_kustomization", [False, True])
+@pytest.mark.parametrize(
+    ("namespace", "expected"), [("${TEAM_A}", (1, False)), ("${TEAM_B}", (0, True))]
+)
+def test_unknown_namespaces_are_the_same_only_for_one_variable(
+    namespace, expected, has_kustomization
+):
+    write_files({"cluster.yaml": to_yaml(flux_folder("app", postBuild=FROM_SECRET))})
+    write_files({"app/web.yaml": web("${TEAM_A}"), "app/ceiling.yaml": ceiling(namespace)})
+    if has_kustomization:
+        write_files({"app/kustomization.yaml": "resources: [web.yaml, ceiling.yaml]"})
+
+    result = plan()
+
+    assert (result.code, is_listed(result)) == expected
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+@pytest.mark.parametrize(("chart", "expected"), [("web", (1, False)), ("other", (0, True))])
+def test_unknown_namespaces_are_the_same_only_in_one_release(chart, expected):
+    template = application("{{ .path.basename }}", {"path": "{{ .path.path }}"})
+    template["spec"]["destination"]["namespace"] = "{{ index .path.segments 1 }}"
+    generator = {"git": {"directories": [{"path": "teams/*"}]}}
+    write_files(
+        {
+            "set.yaml": to_yaml(application_set(template, generator, goTemplate=True)),
+            "teams/web/Chart.yaml": CHART,
+            "teams/web/templates/web.yaml": web(),
+            f"teams/{chart}/Chart.yaml": CHART,
+            f"teams/{chart}/templates/ceiling.yaml": ceiling(""),
+        }
+    )
+
+    result = plan()
+
+    assert (result.code, is_listed(result)) == expected
