@@ -19,7 +19,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple, Optional, TypeVar
 
 from memqos.base._util import parse_int
-from memqos.formats.fields import strings_in
+from memqos.formats.fields import lookup, strings_in
 from memqos.formats.helm_values import Path, merge, spell, value_at, walk, with_value
 from memqos.manifests.charts.contents import ChartContents
 from memqos.manifests.charts.expected_values import (
@@ -209,7 +209,15 @@ def _size_texts(values: Mapping[str, Any], block: Path) -> list[str]:
 
 
 def _declared_key(block: Path, values: Mapping[str, Any]) -> Path:
-    """Return ``db.resources`` for that block, but ``db.limits`` for the block ``db``."""
+    """Return ``db.resources`` for that block, but ``db.limits`` for the block ``db``.
+
+    For a block in a list of whole objects, such as ``extraObjects``, a chart declares only the
+    list. It can have its own way to turn off an item.
+    """
+    for end, key in enumerate(block):
+        item = value_at(values, block[: end + 1])
+        if isinstance(key, int) and lookup(item, "apiVersion") and lookup(item, "kind"):
+            return block[:end]
     if is_for_resources(block):
         return block
     size = next(_sizes(value_at(values, block)))

@@ -312,6 +312,23 @@ def test_equal_mistakes_in_one_file_are_reported_at_the_line_of_each_release():
     assert [item["location"]["line"] for item in plan().json["findings"]] == lines
 
 
+@pytest.mark.parametrize(
+    ("key", "header", "code"),
+    [
+        ("extraObjects", {"apiVersion": "v1", "kind": "Pod"}, 0),
+        ("extraManifests", {"apiVersion": "v1", "kind": "Pod"}, 3),
+        ("extraObjects", {"kind": "Pod"}, 3),
+    ],
+)
+def test_whole_object_in_a_list_that_the_chart_reads_can_be_turned_off(key, header, code):
+    template = "{{ range .Values.extraObjects }}{{ if .wanted }}{{ toYaml . }}{{ end }}{{ end }}"
+    item = {**header, "wanted": False, "spec": {"containers": [{"resources": BLOCK}]}}
+
+    result = check({key: [item]}, {"templates/extra.yaml": template})
+
+    assert (result.code, bool(unread(result))) == (code, bool(code))
+
+
 def test_baseline_accepts_one_block_but_not_the_next():
     check({"resources": BLOCK})
     plan("--write-baseline", "accepted.json")
