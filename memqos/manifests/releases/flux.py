@@ -33,6 +33,7 @@ from memqos.manifests.releases.model import (
     undefined_variable,
 )
 from memqos.manifests.releases.placeholders import (
+    namespace_without_variables,
     variables_in_sizes,
     without_variables,
     yaml_without_variables,
@@ -106,14 +107,14 @@ def _read_release(
         for path in (text_at(template, "valuesFile"), *list_at(template, "valuesFiles"))
         if path
     ]
-    target_namespace = without_variables(text_at(spec, "targetNamespace"))
+    target_namespace = text_at(spec, "targetNamespace")
     name = text_at(spec, "releaseName") or "-".join(filter(None, (target_namespace, item.name)))
     config_maps = [
         _config_map(entry, item, references, mistakes) for entry in list_at(spec, "valuesFrom")
     ]
     return Release(
         name=_shorten(without_variables(name)),
-        namespace=target_namespace or without_variables(item.namespace) or "default",
+        namespace=namespace_without_variables(target_namespace or item.namespace) or "default",
         chart=chart,
         layers=(*values_files, *_value_layers(item, config_maps)),
         replaces_defaults=bool(values_files),

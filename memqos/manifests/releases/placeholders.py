@@ -12,7 +12,7 @@ from itertools import product
 from typing import Any
 
 from memqos.formats.fields import lookup, map_strings, strings_in
-from memqos.formats.helm_values import typed, walk, with_value
+from memqos.formats.helm_values import typed, walk
 from memqos.manifests.kinds import POLICY_KINDS
 from memqos.manifests.names import PLACEHOLDER
 from memqos.manifests.objects import iterate_containers
@@ -100,22 +100,15 @@ def without_variables(
     return _VARIABLE.sub(PLACEHOLDER, value)
 
 
-def with_distinct_namespace(data: Any) -> Any:
-    """Replace each variable in an object's namespace that has no default with its own word.
+def namespace_without_variables(namespace: str) -> str:
+    """Replace each variable with its own word, so that different namespaces stay different.
 
-    With the same word for both, a LimitRange in ``${TEAM_A}`` would reject a pod in ``${TEAM_B}``.
+    >>> namespace_without_variables("${TEAM_A}-apps")
+    'variable-team-a-apps'
     """
-
-    def word_for(variable: re.Match[str]) -> str:
-        if variable["default"]:
-            return variable[0]
-        return f"{PLACEHOLDER}-{variable['name'].lower().replace('_', '-')}"
-
-    path = ("metadata", "namespace")
-    namespace = lookup(data, *path)
-    if not isinstance(namespace, str):
-        return data
-    return with_value(data, path, _VARIABLE.sub(word_for, namespace))
+    return _VARIABLE.sub(
+        lambda match: f"variable-{match['name'].lower().replace('_', '-')}", namespace
+    )
 
 
 def yaml_without_variables(text: str) -> str:

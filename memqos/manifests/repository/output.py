@@ -173,7 +173,8 @@ def _read_objects(target: Target, output: ToolOutput, inventory: Inventory) -> O
         problems.append(render_problem(target.identity, error))
         return Outcome(target, None, tuple(problems), tuple(declarations))
     manifests = _without_excluded(manifests, target, inventory)
-    manifests = _without_unknown_namespaces(manifests, target)
+    if target.chart:
+        manifests = _without_unknown_namespaces(manifests)
     return Outcome(
         target,
         evolve(manifests, description=target.description),
@@ -227,21 +228,18 @@ def _without_excluded(manifests: ManifestSet, target: Target, inventory: Invento
     return evolve(manifests, amounts=tuple(amounts), findings=tuple(findings))
 
 
-def _without_unknown_namespaces(manifests: ManifestSet, target: Target) -> ManifestSet:
-    """Take a placeholder for no namespace, so that it equals none of another target."""
+def _without_unknown_namespaces(manifests: ManifestSet) -> ManifestSet:
+    """Take "default", which Helm prints for no namespace, and a placeholder for unknown."""
 
     def is_known(namespace: str) -> bool:
-        if target.chart and namespace == "default":
-            return False  # Helm prints that for a release without a namespace.
-        return PLACEHOLDER not in namespace
+        return namespace != "default" and PLACEHOLDER not in namespace
 
     definitions = {
-        path: item if is_known(item.pod.namespace) else evolve(item, has_namespace=False)
+        path: evolve(item, has_namespace=is_known(item.pod.namespace))
         for path, item in manifests.definitions.items()
     }
     policies = (
-        item if is_known(item.namespace) else evolve(item, has_namespace=False)
-        for item in manifests.policies
+        evolve(item, has_namespace=is_known(item.namespace)) for item in manifests.policies
     )
     return evolve(manifests, definitions=definitions, policies=tuple(policies))
 

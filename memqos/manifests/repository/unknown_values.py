@@ -31,10 +31,11 @@ from memqos.manifests.objects import iterate_containers
 from memqos.manifests.releases.model import Declaration, undefined_variable
 from memqos.manifests.releases.output import as_installed
 from memqos.manifests.releases.placeholders import (
+    has_placeholder,
     has_unknown_memory,
+    namespace_without_variables,
     variables_in_blocks,
     variables_in_sizes,
-    with_distinct_namespace,
     without_unknown_sizes,
     without_variables,
 )
@@ -109,8 +110,10 @@ def _substituted_objects(
             yield DeployedObject(document, document, sizes=result.sizes)
             continue
         item = Declaration(document.data, document.template or target.file, target.provenance)
-        data = with_distinct_namespace(document.data)
-        data = without_variables(data, keeps_defaults=True, size_fields=_OTHER_SIZES)
+        data = without_variables(document.data, keeps_defaults=True, size_fields=_OTHER_SIZES)
+        if has_placeholder(lookup(data, "metadata", "namespace")):
+            namespace = namespace_without_variables(item.namespace)
+            data = with_value(data, ("metadata", "namespace"), namespace)
         checked = as_installed(evolve(document, data=data), "")
         subject = Identity.of_object(item)._replace(replaces=item.file)
         problems = [

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.gitops import application, application_set, flux_folder, to_yaml
+from tests.support.gitops import application, application_set, flux_folder, helm_release, to_yaml
 from tests.support.program import CommandResult, memqos
 from tests.support.repositories import CHART, deployment, plan, write_files
 from tests.support.snippets import run_shell
@@ -133,21 +133,33 @@ def test_one_line_remains_until_the_last_step_of_the_hint() -> None:
 
 @pytest.mark.tools
 @pytest.mark.usefixtures("renderers")
-@pytest.mark.parametrize("has_kustomization", [False, True])
+@pytest.mark.parametrize("is_same", [True, False])
+@pytest.mark.parametrize("pattern", ["${NAME}", "${NAME:=team}-apps"])
 @pytest.mark.parametrize(
-    ("namespace", "expected"), [("${TEAM_A}", (1, False)), ("${TEAM_B}", (0, True))]
+    ("route", "code_if_same"), [("folder", 1), ("kustomization", 1), ("two", 3), ("release", 3)]
 )
 def test_unknown_namespaces_are_the_same_only_for_one_variable(
-    namespace, expected, has_kustomization
+    route, code_if_same, pattern, is_same
 ):
-    write_files({"cluster.yaml": to_yaml(flux_folder("app", postBuild=FROM_SECRET))})
-    write_files({"app/web.yaml": web("${TEAM_A}"), "app/ceiling.yaml": ceiling(namespace)})
-    if has_kustomization:
-        write_files({"app/kustomization.yaml": "resources: [web.yaml, ceiling.yaml]"})
+    namespace = pattern.replace("NAME", "TEAM_A")
+    deployers = [flux_folder("app", postBuild=FROM_SECRET)]
+    files = {"app/ceiling.yaml": ceiling(namespace if is_same else pattern)}
+    if route == "release":
+        files["app/web.yaml"] = to_yaml(helm_release(targetNamespace=namespace))
+        files |= {"charts/shop/Chart.yaml": CHART, "charts/shop/templates/web.yaml": web()}
+    elif route == "two":
+        deployers.append(flux_folder("web", "web", postBuild=FROM_SECRET))
+        files |= {
+            "web/web.yaml": web(namespace),
+            "web/kustomization.yaml": "resources: [web.yaml]",
+        }
+    else:
+        files["app/web.yaml"] = web(namespace)
+    if route == "kustomization":
+        files["app/kustomization.yaml"] = "resources: [web.yaml, ceiling.yaml]"
+    write_files(files | {"cluster.yaml": to_yaml(*deployers)})
 
-    result = plan()
-
-    assert (result.code, is_listed(result)) == expected
+    assert plan().code == (code_if_same if is_same else 0)
 
 
 @pytest.mark.tools
