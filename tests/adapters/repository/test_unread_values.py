@@ -315,16 +315,18 @@ def test_equal_mistakes_in_one_file_are_reported_at_the_line_of_each_release():
 @pytest.mark.parametrize(
     ("key", "header", "code"),
     [
-        ("extraObjects", {"apiVersion": "v1", "kind": "Pod"}, 0),
-        ("extraManifests", {"apiVersion": "v1", "kind": "Pod"}, 3),
-        ("extraObjects", {"kind": "Pod"}, 3),
+        ("extraObjects", {"metadata": {"name": "a"}}, 0),
+        ("extraManifests", {"metadata": {"name": "a"}}, 3),
+        ("extraObjects", {"name": "a"}, 3),
     ],
 )
-def test_whole_object_in_a_list_that_the_chart_reads_can_be_turned_off(key, header, code):
+@pytest.mark.parametrize("is_list", [True, False])
+def test_whole_object_that_the_chart_reads_can_be_turned_off(is_list, key, header, code):
     template = "{{ range .Values.extraObjects }}{{ if .wanted }}{{ toYaml . }}{{ end }}{{ end }}"
-    item = {**header, "wanted": False, "spec": {"containers": [{"resources": BLOCK}]}}
+    item = {"apiVersion": "v1", "kind": "Pod", **header, "wanted": False}
+    item["spec"] = {"containers": [{"resources": BLOCK}]}
 
-    result = check({key: [item]}, {"templates/extra.yaml": template})
+    result = check({key: [item] if is_list else {"a": item}}, {"templates/extra.yaml": template})
 
     assert (result.code, bool(unread(result))) == (code, bool(code))
 
