@@ -636,6 +636,7 @@ TARGETS = (
         text(blame_lookup),
         words(
             "execution error at (app/templates/a.yaml:1:3): no b\n"
+            '{{ include "a" . }}\n'
             '{{ define "a" }}{{ lookup "v1" }}{{ fail (printf "no %s\\n" .b) }}{{ end }}'
         ),
     ),

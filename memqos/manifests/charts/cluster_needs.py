@@ -12,7 +12,7 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from attrs import evolve
 
 from memqos.manifests.charts.chart import Chart
-from memqos.manifests.charts.contents import ChartContents, Contents
+from memqos.manifests.charts.contents import Contents
 from memqos.manifests.charts.output import failed_lines
 from memqos.manifests.files.errors import MissingAPIError, RenderError
 from memqos.manifests.files.facts import Facts
@@ -68,22 +68,24 @@ def follows_lookup(error: RenderError, chart: Chart, facts: Facts) -> bool:
     """Return whether Helm has failed at a call of ``lookup``, or after one."""
     contents = facts[Contents(chart)]
     for name, line in failed_lines(error.tool_message):
-        text = contents.text_of(name.partition("/")[2])
-        if any(map(_CALLS_LOOKUP.search, text.split("\n")[:line][-_LOOKUP_LINES:])):
+        lines = contents.text_of(name.partition("/")[2]).split("\n")[:line]
+        if any(map(_CALLS_LOOKUP.search, lines[-_LOOKUP_LINES:])):
             return True
-    # For "fail" or "required" in a helper, Helm names only the line of the outermost template.
-    return any(_quotes(error, message) for message in _messages_after_lookup(contents))
+        # For "fail" or "required" in a helper, Helm names only the line of the outermost template.
+        messages = _messages_after_lookup(contents.with_helpers(lines[-1:]))
+        if any(_has_message(error, message) for message in messages):
+            return True
+    return False
 
 
-def _messages_after_lookup(contents: ChartContents) -> Iterator[str]:
+def _messages_after_lookup(helpers: Iterable[str]) -> Iterator[str]:
     """Yield each message with which a helper can fail after it has called ``lookup``."""
-    for definitions in contents.helpers.values():
-        for text in definitions:
-            if lookup := _CALLS_LOOKUP.search(text):
-                yield from _FAILURE_MESSAGE.findall(text, lookup.end())
+    for text in helpers:
+        if lookup := _CALLS_LOOKUP.search(text):
+            yield from _FAILURE_MESSAGE.findall(text, lookup.end())
 
 
-def _quotes(error: RenderError, message: str) -> bool:
+def _has_message(error: RenderError, message: str) -> bool:
     """Return whether Helm's error has all the fixed text of a message."""
     parts = [" ".join(part.split()) for part in _VERB_OR_ESCAPE.split(message)]
     return any(parts) and all(part in error.tool_message for part in parts)

@@ -222,9 +222,10 @@ class ChartContents:
         for subchart in self.entries.values():
             if subchart.is_library:  # The name of its helper can be computed.
                 texts += subchart.template_texts()
-        return self._with_helpers(texts)
+        return self.with_helpers(texts)
 
-    def _with_helpers(self, callers: Sequence[str]) -> list[str]:
+    def with_helpers(self, callers: Sequence[str]) -> list[str]:
+        """Return some template texts, and the helpers that they call directly or indirectly."""
         texts = list(callers)
         seen = {name for text in texts for _, name in _HELPER.findall(text)}
         pending = list(texts)
@@ -258,7 +259,7 @@ class ChartContents:
     def reads_only_named_paths(self) -> bool:
         """Whether those templates can use no other value, apart from what any rendering shows."""
         # A large library always has some helper that takes all values, but few charts call that.
-        called = self._with_helpers(self._texts("templates/"))
+        called = self.with_helpers(self._texts("templates/"))
         may_call_any = any(map(_UNKNOWN_CALL.search, called))
         texts = list(map(without_comments, self._templates if may_call_any else called))
         conditional = "\n".join(filter(_MAY_BE_SKIPPED.search, texts))

@@ -21,6 +21,7 @@ HELPERS = """
 {{ define "check" }}{{ fail "Set a host." }}{{ lookup "v1" "Secret" "a" "b" }}{{ end }}
 """
 CALLS_HELPER = '# {{ include "account" . }}'
+FAILS_FIRST = '{{ fail "Secret b is bad." }}' + CALLS_HELPER
 
 
 @pytest.fixture(params=[[], [helm_release()]], ids=["bare", "release"])
@@ -53,12 +54,9 @@ def test_reason_says_what_the_chart_lacks(template, reason, write_template):
         ('fail (printf "Secret \\"%s\\" is missing.\\n" "b")', CALLS_HELPER, "lookup"),
         ('required "Set a login." $s.data', CALLS_HELPER, "lookup"),
         ('fail "Found no controller."', '{{ include "check" . }}', "helm-error"),
-        (
-            'fail (printf "Secret %s is missing." "b")',
-            '{{ fail "Secret b is bad." }}',
-            "helm-error",
-        ),
-        ('fail (printf "%s" "b")', MISTAKE, "helm-error"),
+        ('fail (printf "%s is required" "b")', '{{ fail "tag is required" }}', "helm-error"),
+        ('fail (printf "%s" "b")', FAILS_FIRST, "helm-error"),
+        ('fail (printf "Secret %s is missing." "b")', FAILS_FIRST, "helm-error"),
     ],
 )
 def test_failure_in_a_helper_is_blamed_on_its_own_lookup(failure, caller, reason, write_template):
