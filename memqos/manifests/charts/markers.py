@@ -211,12 +211,13 @@ def _size_texts(values: Mapping[str, Any], block: Path) -> list[str]:
 def _declared_key(block: Path, values: Mapping[str, Any]) -> Path:
     """Return ``db.resources`` for that block, but ``db.limits`` for the block ``db``.
 
-    For a block in a whole object, a chart declares only the collection, such as ``extraObjects``.
-    It can have its own way to turn off an item.
+    For a block in a list of whole objects, such as ``extraObjects``, a chart declares only the
+    list. It can have its own way to turn off an item.
     """
-    for end in range(1, len(block)):
+    for end, step in enumerate(block):
         item = value_at(values, block[: end + 1])
-        if all(lookup(item, key) for key in ("apiVersion", "kind", "metadata")):
+        is_object = all(lookup(item, key) for key in ("apiVersion", "kind", "metadata"))
+        if isinstance(step, int) and is_object:
             return block[:end]
     if is_for_resources(block):
         return block

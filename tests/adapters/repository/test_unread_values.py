@@ -321,14 +321,14 @@ def test_equal_mistakes_in_one_file_are_reported_at_the_line_of_each_release():
     ],
 )
 @pytest.mark.parametrize("is_list", [True, False])
-def test_whole_object_that_the_chart_reads_can_be_turned_off(is_list, key, header, code):
+def test_whole_object_can_be_turned_off_only_in_a_list_that_is_read(is_list, key, header, code):
     template = "{{ range .Values.extraObjects }}{{ if .wanted }}{{ toYaml . }}{{ end }}{{ end }}"
     item = {"apiVersion": "v1", "kind": "Pod", **header, "wanted": False}
     item["spec"] = {"containers": [{"resources": BLOCK}]}
 
     result = check({key: [item] if is_list else {"a": item}}, {"templates/extra.yaml": template})
 
-    assert (result.code, bool(unread(result))) == (code, bool(code))
+    assert (result.code, bool(unread(result))) == ((code, bool(code)) if is_list else (3, True))
 
 
 def test_baseline_accepts_one_block_but_not_the_next():
