@@ -115,7 +115,6 @@ class RepositoryPlan:
     """
 
     plan: Plan
-    fail_on: Collection[str] = field(repr=False)
 
     @property
     def report(self) -> Report:
@@ -125,11 +124,11 @@ class RepositoryPlan:
     @property
     def status(self) -> Status:
         """The result of the command. It applies ``fail_on`` of both the options and settings."""
-        return self.report.status(self.fail_on)
+        return self.report.status()
 
     def to_dict(self) -> dict[str, Any]:
         """Return the data that ``memqos plan-cgroups -o json`` prints."""
-        return {**self.plan.to_dict(), "status": self.status.value}
+        return self.plan.to_dict()
 
 
 class PlanRun(NamedTuple):
@@ -185,7 +184,8 @@ def plan_repository(
     run = run_plan(
         [path_from(start, path) for path in _strings(paths)], _starting_at(start, given), settings
     )
-    return RepositoryPlan(run.plan, run.options.fail_on)
+    report = evolve(run.plan.report, fail_on=run.options.fail_on)
+    return RepositoryPlan(evolve(run.plan, report=report))
 
 
 def _starting_at(start: str, options: CommandOptions) -> CommandOptions:

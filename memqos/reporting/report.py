@@ -55,6 +55,7 @@ class Report:
         unchecked: What memqos was asked to check, but could not read, render or evaluate. A
             report with such an entry is never OK.
         suppressed: The findings that an ignore rule or a baseline accepted.
+        fail_on: What `failures` and `status` select if they get no argument.
     """
 
     findings: tuple[Finding, ...] = field(default=(), converter=merge_findings)
@@ -62,6 +63,7 @@ class Report:
     notes: tuple[Note, ...] = field(default=(), converter=_distinct_notes)
     unchecked: tuple[Note, ...] = field(default=(), converter=_distinct_notes)
     suppressed: tuple[Finding, ...] = ()
+    fail_on: tuple[str, ...] = field(default=(), repr=False)
 
     def __attrs_post_init__(self) -> None:
         # What is only a note for one check can leave another without a result. Say it once.
@@ -79,16 +81,19 @@ class Report:
         """Whether memqos checked everything that it was asked to check."""
         return not (self.unchecked or self.open_findings)
 
-    def failures(self, fail_on: Collection[str] = ()) -> tuple[Finding, ...]:
+    def failures(self, fail_on: Collection[str] | None = None) -> tuple[Finding, ...]:
         """Return all errors, and any other findings that `fail_on` selects.
 
         Args:
-            fail_on: Finding codes and minimum severities, such as ``["warning"]``.
+            fail_on: Finding codes and minimum severities, such as ``["warning"]``. The report of
+                `plan_repository` defaults to those of its options and settings. Others have none.
 
         Raises:
             InputError: A code or a severity is misspelled, as in ``warnings``.
             TypeError: `fail_on` is not a collection of strings.
         """
+        if fail_on is None:
+            fail_on = self.fail_on
         if isinstance(fail_on, str):
             raise TypeError(f"fail_on is of type str; expected a list such as ['{fail_on}']")
         for name in fail_on:
@@ -96,7 +101,7 @@ class Report:
         selectors = {Severity.ERROR, *fail_on}
         return tuple(finding for finding in self.findings if finding.matches(selectors))
 
-    def status(self, fail_on: Collection[str] = ()) -> Status:
+    def status(self, fail_on: Collection[str] | None = None) -> Status:
         """Return the overall result. See `failures` for `fail_on`."""
         if self.failures(fail_on):
             return Status.FAIL
@@ -119,7 +124,7 @@ class Report:
             suppressed=tuple(map(replace, self.suppressed)),
         )
 
-    def to_dict(self, fail_on: Collection[str] = ()) -> dict[str, Any]:
+    def to_dict(self, fail_on: Collection[str] | None = None) -> dict[str, Any]:
         """Convert the report to the JSON keys that all checking commands share.
 
         Each symptom gets its own entry in ``findings``, so that scripts can look it up by code.
@@ -147,6 +152,7 @@ class Report:
             notes=(*self.notes, *other.notes),
             unchecked=(*self.unchecked, *other.unchecked),
             suppressed=_union(self.suppressed, other.suppressed),
+            fail_on=(*self.fail_on, *other.fail_on),
         )
 
 

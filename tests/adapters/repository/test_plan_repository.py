@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos import NodeFacts, Status, plan_cgroups
+from memqos import NodeFacts, Report, Status, plan_cgroups
 from memqos.adapters import PlanOptions, plan_repository
 from memqos.errors import InputError
 from tests.support.examples import EXAMPLES
@@ -208,6 +208,25 @@ def test_bad_option_raises_in_the_call(settings, options, error):
 
     with pytest.raises(error):
         plan_repository("db.yaml", PlanOptions(**options))
+
+
+@pytest.mark.parametrize(
+    ("settings", "fail_on"),
+    [(TOO_SMALL, []), ("capacity: 3Gi\nfail-on: [warning]", []), ("capacity: 3Gi", ["warning"])],
+)
+def test_report_applies_fail_on_unless_it_gets_an_argument(settings, fail_on):
+    Path(".memqos.yaml").write_text(settings)
+
+    result = plan_repository("db.yaml", PlanOptions(fail_on=fail_on))
+
+    report = result.report
+    assert report.status() is result.plan.report.status() is result.status is Status.FAIL
+    assert (Report() + report).status() is (report + Report()).status() is Status.FAIL
+    assert [finding.code for finding in report.failures()] == ["request-above-allocatable"]
+    assert result.plan.to_dict()["status"] == result.to_dict()["status"] == "FAIL"
+    for explicit in ([], ["min-equals-max"]):
+        assert (report.status(explicit), report.failures(explicit)) == (Status.OK, ())
+        assert result.plan.to_dict(explicit)["status"] == "OK"
 
 
 def test_findings_and_skipped_checks_tell_what_the_command_does():
