@@ -17,7 +17,7 @@ from memqos.base.wording import sentence
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import Document
-from memqos.manifests.admission import QUOTA, parse_limit_range
+from memqos.manifests.admission import QUOTA, as_written, parse_limit_range
 from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import LimitRangeItem, Pod, qos_class
 from memqos.manifests.pod_spec import namespace_of
@@ -130,7 +130,7 @@ def _parse_quota(spec: Mapping[str, object], path: str) -> tuple[LimitRangeItem,
     for key, name in _QUOTA_KEYS.items():
         if hard.get(key) is not None:
             nanos = fields.quantity(hard[key], fields.member(f"{path}.hard", key)).nanos
-            maximum[name] = min(nanos, maximum.get(name, nanos))
+            maximum[name] = min(as_written(nanos, hard[key]), maximum.get(name, nanos))
     if not maximum:
         return ()
     item = LimitRangeItem(
