@@ -1,4 +1,4 @@
-# The default trigger of Talos 1.14, with twice the wait after a kill.
+# The default trigger of Talos 1.15, with twice the wait after a kill.
 apiVersion: v1alpha1
 kind: OOMConfig
 triggerExpression: |-

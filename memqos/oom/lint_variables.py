@@ -11,8 +11,8 @@ from memqos.reporting.findings import Finding
 from memqos.reporting.rules import oom as rules
 
 
-# Up to 1.14.0-rc.1, Talos does not store the previous sample of these.
-_ZERO_ON_TALOS = frozenset({"d_qos_memory_current", "d_qos_memory_peak", "d_qos_memory_max"})
+# Before 1.15, Talos does not store the previous sample of these sizes.
+_SIZE_RATES = frozenset({"d_qos_memory_current", "d_qos_memory_peak", "d_qos_memory_max"})
 # Every directory name in a Talos cgroup path, except for the pods' own.
 _DIRECTORY_NAMES = (
     "sys fs cgroup kubepods besteffort burstable podruntime kubelet etcd "
@@ -38,15 +38,14 @@ def lint_variables(config: OOMConfig) -> Iterator[Finding]:
     Yields:
         Warnings about derivatives that are always 0, and about pod names compared with ``path``.
     """
-    is_verified = config.talos.warning is None
-    for name in sorted(config.trigger.names & _ZERO_ON_TALOS) if is_verified else ():
-        yield Finding(
-            rule=rules.DERIVATIVE_ALWAYS_ZERO,
-            setting=TRIGGER_FIELD,
-            message=f"{name} is always 0 up to Talos 1.14.0-rc.1, the newest version that memqos "
-            "was verified against. memqos itself computes the documented rate of change, so its "
-            "results can differ from those of Talos.",
-        )
+    if not config.talos.has_size_rates:
+        for name in sorted(config.trigger.names & _SIZE_RATES):
+            yield Finding(
+                rule=rules.DERIVATIVE_ALWAYS_ZERO,
+                setting=TRIGGER_FIELD,
+                message=f"{name} is always 0 before Talos 1.15. A replay computes the real rate "
+                "of change, so its results can differ from those of this Talos version.",
+            )
     for literal in filter(_looks_like_name, config.ranking.path_literals):
         yield Finding(
             rule=rules.PATH_HAS_NO_NAMES,

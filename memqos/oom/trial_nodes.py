@@ -12,7 +12,6 @@ from itertools import product
 from typing import NamedTuple
 
 from memqos.base.quantity import MIB
-from memqos.base.versions import DEFAULT_TALOS, parse_talos_version
 from memqos.core.expression import OOMClass
 from memqos.oom.config import OOMConfig
 from memqos.oom.variables import Variables
@@ -111,8 +110,6 @@ def _stalling(config: OOMConfig, percent: int, size: int) -> _Cgroup:
 
 def _node(config: OOMConfig, root: _Cgroup, cgroups: Mapping[OOMClass, _Cgroup]) -> Variables:
     """Return the variables that the configured Talos release computes for a node."""
-    # Before 1.14, the rate of a size is certain to be 0; see the rule derivative-always-zero.
-    sees_growth = parse_talos_version(config.talos.version or DEFAULT_TALOS) >= (1, 14)
     members = tuple(
         (oom_class.label, oom_class)
         for oom_class in cgroups
@@ -122,7 +119,7 @@ def _node(config: OOMConfig, root: _Cgroup, cgroups: Mapping[OOMClass, _Cgroup])
     return Variables(
         tree={path: _files(path, cgroup) for path, cgroup in by_path.items()},
         previous={
-            path: _files(path, _previous_sample(cgroup, sees_growth=sees_growth))
+            path: _files(path, _previous_sample(cgroup, sees_growth=config.talos.has_size_rates))
             for path, cgroup in by_path.items()
         },
         members=members,

@@ -67,14 +67,16 @@ def test_patch_resets_the_expressions_it_omits(patches: list[str], reset: list[s
 @pytest.mark.parametrize("file", ["current", "peak", "max"])
 def test_usage_derivative_warns_in_check_and_replay(file: str) -> None:
     trigger = f"d_qos_memory_{file}[Besteffort] > 1.0"
-    assert "derivative-always-zero" in warnings(config(trigger))
-    replay = memqos("replay-oom", RECORDING, "--trigger", trigger, "-o", "json")
+    older = "--talos-version=1.14.9"
+    checked = check(config(trigger), older).json
+    assert "derivative-always-zero" in [finding["code"] for finding in checked["findings"]]
+    replay = memqos("replay-oom", RECORDING, "--trigger", trigger, older, "-o", "json")
     assert [finding["code"] for finding in replay.json["findings"]] == ["derivative-always-zero"]
     assert replay.json["steps"][1]["outcome"] == ("no-fire" if file == "max" else "fire")
 
 
-@pytest.mark.parametrize(("version", "warns"), [("1.14", True), ("1.15", False)])
-def test_usage_derivative_warns_only_for_verified_versions(version: str, warns: bool) -> None:
+@pytest.mark.parametrize(("version", "warns"), [("1.14", True), ("1.15", False), (None, False)])
+def test_usage_derivative_warns_only_before_1_15(version: str | None, warns: bool) -> None:
     text = config("d_qos_memory_current[Besteffort] > 1.0")
 
     codes = [finding.code for finding in check_config(text, talos=version).report.findings]
@@ -161,7 +163,7 @@ def test_single_expression_needs_the_patch_release(version: str, fixed: str) -> 
         (config(), ["--talos-version=1.12"], ["1.12.10"]),  # qos_* needs 1.12.2
         (config(), ["--talos-version=1.13"], []),
         (config(strictCgroupClassOrdering=True), ["--talos-version=1.13"], ["1.13.6"]),
-        (config("false", None), [], ["1.14"]),
+        (config("false", None), [], ["1.15"]),
     ],
 )
 def test_verdict_names_a_decisive_assumed_release(
