@@ -23,8 +23,8 @@ from memqos.base.versions import DEFAULT_KUBELET, NEWEST_KUBELET, VERIFIED_KUBEL
 HERE = Path(__file__).parent
 CACHE = HERE.parents[1] / ".cache" / "oracle"
 
-#: kubelet 1.38 needs Go 1.27. Go downloads the toolchain if it is not installed.
-_TOOLCHAIN = "go1.27.3"
+#: The Go release of every oracle and kubelet. Go downloads it if it is not installed.
+_GO_VERSION = "1.27.5"
 # Optimization and debug information only slow down the build.
 _BUILD = ("build", "-trimpath", "-gcflags=all=-N -l -dwarf=false")
 
@@ -156,7 +156,7 @@ def build_talos() -> Path:
         directory.mkdir(parents=True, exist_ok=True)
         module = "github.com/siderolabs/talos/pkg/machinery"
         (directory / "go.mod").write_text(
-            f"module oracle\n\ngo 1.25.0\n\nrequire {module} v{TALOS}\n"
+            f"module oracle\n\ngo {_GO_VERSION}\n\nrequire {module} v{TALOS}\n"
             f"require github.com/google/cel-go v{CEL_GO}\n",
             encoding="utf-8",
         )
@@ -202,6 +202,8 @@ def make_module(release: str, directory: Path) -> Path:
     text = (source / "go.mod").read_text(encoding="utf-8")
     text = re.sub(r"(?ms)^replace \(.*?^\)\n|^replace .*?$", "", text)
     text = re.sub(r"(?m)^module .*$", "module oracle", text)
+    # The `godebug` line stays, so that the program behaves as that release of kubelet does.
+    text = re.sub(r"(?m)^go .*$", f"go {_GO_VERSION}", text)
     names = re.findall(r"(?m)^\s*(k8s\.io/\S+) v0\.0\.0$", text)
     text = text.replace(" v0.0.0\n", f" {staged}\n")
     text += f"\nrequire k8s.io/kubernetes v{release}\n"
@@ -223,12 +225,13 @@ def _select_version_lines(text: str, minor: int) -> str:
 
 
 def _go(directory: Path, *arguments: str) -> str:
+    settings = {"GOFLAGS": "-mod=mod -buildvcs=false", "GOTOOLCHAIN": f"go{_GO_VERSION}"}
     try:
         result = subprocess.run(
             ["nice", "go", *arguments],
             check=False,
             cwd=directory,
-            env={**os.environ, "GOFLAGS": "-mod=mod -buildvcs=false", "GOTOOLCHAIN": _TOOLCHAIN},
+            env={**os.environ, **settings},
             stdout=subprocess.PIPE,
             text=True,
             timeout=2 * 3600,  # A build also downloads modules, and the first takes an hour.
