@@ -36,6 +36,8 @@ BUILT_KUBELETS = sorted({36, DEFAULT_KUBELET, NEWEST_KUBELET})
 TALOS = "1.13.0"
 #: The cel-go version in that Talos release. Its machinery module alone requires an older one.
 CEL_GO = "0.28.0"
+#: Release of Talos whose OOM victims are compared.
+TALOS_OOM = "1.15.0"
 
 #: The Kubernetes package that each file in `inside` is added to.
 _TARGET_PACKAGES = {
@@ -162,6 +164,31 @@ def build_talos() -> Path:
         )
         (directory / "main.go").write_text(text, encoding="utf-8")
         _go(directory, *_BUILD, "-o", str(program), ".")
+    return program
+
+
+def build_talos_oom() -> Path:
+    """Build the oracle for Talos' OOM victims if needed, and return its path.
+
+    Raises:
+        UnavailableError: Go or a required module is missing.
+    """
+    source = (HERE / "talos_oom" / "main.go").read_bytes()
+    directory = CACHE / f"talos-oom-{TALOS_OOM}"
+    program = directory / f"oracle-{hashlib.sha256(source).hexdigest()[:12]}"
+    if not program.exists():
+        talos = "github.com/siderolabs/talos"
+        with _locked(directory):
+            # Go lets a module import the internal oom package only if its path is beside it.
+            (directory / "go.mod").write_text(
+                f"module {talos}/internal/app/machined/pkg/controllers/runtime/oracle\n"
+                f"go {_GO_VERSION}\n"
+                f"require {talos} v{TALOS_OOM}\n"
+                f"require {talos}/pkg/machinery v{TALOS_OOM}\n",
+                encoding="utf-8",
+            )
+            (directory / "main.go").write_bytes(source)
+            _go(directory, *_BUILD, "-o", str(program), ".")
     return program
 
 
