@@ -73,6 +73,7 @@ class Distribution:
         offered_with: The fields that it offers only if kubelet has a feature; see `for_kubelet`.
         hints: Sentences for each field that the platform spells or treats differently.
         rollout: How a change in `place` reaches kubelet.
+        replacement_step: How to get new nodes, if the rollout needs them.
         rollout_caution: What such a change will cause, in sentences.
         reset_guide: How to get the steps that reset a checkpoint, as an imperative clause.
         deletes_checkpoints_at_boot: Whether a reboot, unlike a restart, resets the checkpoints.
@@ -97,6 +98,7 @@ class Distribution:
     offered_with: Mapping[str, Feature] = field(factory=dict, hash=False)
     hints: Mapping[str, str] = field(factory=dict, hash=False)
     rollout: Rollout = Rollout.MANUAL
+    replacement_step: str = "Replace the node through its node group or autoscaler."
     rollout_caution: str = ""
     reset_guide: str = "run 'memqos validate-checkpoint' on the node before you restart kubelet"
     deletes_checkpoints_at_boot: bool = False
@@ -266,6 +268,19 @@ K3S: Final = Distribution(
     name="k3s",
     place="kubelet-arg of /etc/rancher/k3s/config.yaml",
     flags_file="etc/rancher/k3s/config.yaml",
+)
+#: Only its cluster file shows kind, so this row is not among those that a node is compared with.
+KIND_CLUSTER: Final = Distribution(
+    key="kind",
+    name="kind",
+    place="the cluster file",
+    accepts_flags=True,
+    fields_key="a KubeletConfiguration patch",
+    flags_key="each kubeletExtraArgs (without the leading dashes)",
+    rollout=Rollout.NEW_NODES,
+    replacement_step="Delete the cluster, and create it again.",
+    rollout_caution="kind will apply this change only when it creates a cluster. Deleting the "
+    "old cluster will delete its data.",
 )
 
 #: The rows by key, in the order in which they are tried. ``collect.sh`` repeats their signs.

@@ -81,6 +81,13 @@ def sample_files(size: str) -> dict[str, str]:
         "kubeadm.yaml": f"{resource(kubeadm, 'InitConfiguration')}---\n{config}",
         "configmap.yaml": resource("v1", "ConfigMap", data={"kubelet": config}),
         "join.yaml": resource(kubeadm, "JoinConfiguration", nodeRegistration=registration),
+        "kind.yaml": resource(
+            "kind.x-k8s.io/v1alpha4",
+            "Cluster",
+            kubeadmConfigPatches=[
+                config_text({"evictionHard": {"memory.available": "100Mi"}, **fields})
+            ],
+        ),
         "k3s/config.yaml": rancher_config(size),
         "worker.yaml": yaml.safe_dump({"version": "v1alpha1", "machine": machine}),
         "patch.yaml": yaml.safe_dump({"machine": {"kubelet": {"extraConfig": change}}}),

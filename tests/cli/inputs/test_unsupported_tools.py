@@ -88,7 +88,6 @@ def test_file_of_an_unsupported_tool_is_refused(
 
 #: Documents whose last line has a place for a flag.
 FOREIGN = {
-    "kind": "apiVersion: kind.x-k8s.io/v1alpha4\nkind: Cluster\nkubeadmConfigPatches:\n- |\n  %s",
     "cluster-api": f"apiVersion: {BOOTSTRAP}\nkind: KubeadmConfig\nspec:\n  %s",
     "rke": "services:\n  kubelet:\n    extra_args:\n      %s",
     "microshift": "kubelet:\n  %s",

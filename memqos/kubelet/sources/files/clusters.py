@@ -18,6 +18,7 @@ from memqos.kubelet.sources.files.distribution_formats import (
     parse_rancher_arguments,
 )
 from memqos.kubelet.sources.files.document_fields import Field
+from memqos.kubelet.sources.files.kind_formats import node_versions
 from memqos.kubelet.sources.settings.fragment import ConfigFragment
 
 
@@ -65,8 +66,9 @@ _VERSION_FIELDS: Final = {
 
 def stated_version(objects: Sequence[Field]) -> int | None:
     """Return the kubelet minor version in a file's objects, or None unless they state just one."""
-    versions = set()
+    versions: set[int] = set()
     for item in objects:
+        versions |= node_versions(item)
         text = lookup(item.value, *_VERSION_FIELDS.get(str(item.value.get("kind")), ()))
         if isinstance(text, str):
             require_decrypted(text)

@@ -23,6 +23,8 @@ from memqos.kubelet.sources.settings.names import (
 )
 
 
+#: The reader of kind's cluster file searches it by itself, because kind ignores some patches.
+KIND_API_VERSION: Final = "kind.x-k8s.io/v1alpha4"
 #: A key, kind, name or path segment whose object is not about kubelet.
 _UNRELATED_NAME: Final = rf"""(?ix)
     # apiServer, kube-apiserver-arg, KubeProxyConfiguration, kube-apiserver.yaml
@@ -180,6 +182,8 @@ def _relevant_texts(value: object, keys: _Keys) -> Iterator[_Text]:
         for index, item in enumerate(value):
             yield from _relevant_texts(item, (*keys, index))
     elif isinstance(value, dict) and not _is_unrelated_object(value):
+        if not keys and value.get("apiVersion") == KIND_API_VERSION:
+            return
         if "name" in value and "value" in value:
             # {name: reserved-cpus, value: "0"} is an assignment, as in kubeadm's arguments.
             value = {**value, "name": f"{value['name']}="}

@@ -81,7 +81,7 @@ def test_unread_setting_in_a_mapping_is_refused() -> None:
         f"{OTHER}command: [kube-controller-manager, --{GATE}]",
         f"{CONFIG}---\nkind: KubeProxyConfiguration\nfeatureGates: {{MemoryQoS: true}}",
         f"{CONFIG}---\nkind: KubeAPIServerConfig\nextraArgs: {{feature-gates: MemoryQoS=true}}",
-        f"{CONFIG}---\n{KIND}  kind: ClusterConfiguration\n  scheduler:\n    extraArgs: [{GATE}]",
+        f"{KIND}  kind: ClusterConfiguration\n  scheduler:\n    extraArgs: [{GATE}]",
         f"kubelet-arg: [max-pods=9]\nkube-apiserver-arg: [{GATE}]",
         "cluster-init: true\nkube-apiserver-arg: [kubelet-certificate-authority=/ca.crt]",
         f"{K3S} --kube-apiserver-arg={GATE} --kube-scheduler-arg '{GATE}'",
