@@ -50,6 +50,25 @@ tests:
           - labels: '{instance="unseen", severity="warning"}'
             value: 1
 
+  - name: a mounted file that the node has replaced warns once after 10 minutes
+    interval: 1m
+    input_series:
+      - series: memqos_checkpoint_decision{instance="edited", drift_tolerance="configured", reason="mounted-file-replaced"}
+        values: 1x20
+      - series: memqos_checkpoint_decision{instance="edited", drift_tolerance="auto", reason="mounted-file-replaced"}
+        values: 1x20
+      - series: memqos_checkpoint_decision{instance="fine", drift_tolerance="configured", reason="equal"}
+        values: 1x20
+    promql_expr_test:
+      - expr: count by (instance, severity) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (alertname, instance, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{alertname="MemqosMountedFileReplaced", instance="edited", severity="warning"}'
+            value: 1
+
   # With a 44Mi image, the tolerance is 108Mi (113246208 bytes), and 80% is 90596966.4.
   - name: drift of a boot is remembered for a day after the checkpoint was re-baselined
     interval: 1m

@@ -41,6 +41,20 @@ groups:
             validate-checkpoint on the node. If that passes, mount kubelet's settings as the
             memqos guide docs/deployment.md describes.
 
+      - alert: MemqosMountedFileReplaced
+        expr: >-
+          memqos_checkpoint_decision{drift_tolerance="configured", reason="mounted-file-replaced"}
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            memqos no longer sees the settings of kubelet on {{ $labels.instance }}.
+          description: >-
+            The node has replaced a file that the memqos pod mounts, so memqos cannot tell whether
+            kubelet will start again. Restart the pod with
+            'kubectl rollout restart -n memqos daemonset/memqos'.
+
       # Drift is visible only until the checkpoint is updated, so look back over a day.
       - alert: MemqosDriftNearTolerance
         expr: >-

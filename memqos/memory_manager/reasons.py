@@ -93,6 +93,7 @@ class UnknownReason(StrEnum):
     KUBELET_VERSION = "kubelet-version-unknown"
     DROP_INS = "drop-ins-not-found"
     POLICY = "policy-not-visible"
+    REPLACED_MOUNT = "mounted-file-replaced"
     CONFIG = "configuration-not-understood"
     EDITED_FLAGS = "edited-flags-not-checked"
 

@@ -26,6 +26,7 @@ class MissingInput(StrEnum):
     CPUSETS = "cpusets"
     COMPLETE_KUBELET_CONFIG = "complete-kubelet-config"
     CONTAINER_USAGE = "container-usage"
+    CURRENT_MOUNTS = "current-mounts"
     CURRENT_PODS = "current-pods"
     DAEMON_CGROUPS = "daemon-cgroups"
     DROP_INS = "drop-ins"

@@ -65,10 +65,10 @@ class AuditInput:
     def with_config_gap(self, reason: Note, *, is_given: bool) -> AuditInput:
         """Record why kubelet's configuration was not used.
 
-        That is inconclusive if the user gave the configuration, or if drop-ins were not seen.
-        Otherwise, the audit runs as if the node had no configuration.
+        That is inconclusive if the user gave the configuration, or if some of its current files
+        were not seen. Otherwise, the audit runs as if the node had no configuration.
         """
-        if is_given or reason.needs is MissingInput.DROP_INS:
+        if is_given or reason.needs in (MissingInput.DROP_INS, MissingInput.CURRENT_MOUNTS):
             return evolve(self, unchecked=(*self.unchecked, reason))
         return evolve(self, notes=(*self.notes, reason))
 

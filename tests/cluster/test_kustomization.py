@@ -42,11 +42,12 @@ def test_api_server_accepts_the_built_in_kinds_without_warnings(
     assert result.stderr == ""
 
 
-def test_documented_patch_mounts_the_checkpoint_of_a_custom_root_directory(
+def test_documented_patches_mount_a_custom_root_directory_and_a_unit_together(
     control_plane: ControlPlane, tmp_path: Path
 ) -> None:
     directory = shutil.copytree(KUBERNETES, tmp_path / "memqos")
     with (directory / "kustomization.yaml").open("a") as file:
+        file.write(snippet("docs/deployment.md", "name: unit"))
         file.write(snippet("docs/deployment.md", "name: root-dir"))
 
     control_plane.kubectl("apply", "-k", directory)
@@ -60,6 +61,7 @@ def test_documented_patch_mounts_the_checkpoint_of_a_custom_root_directory(
     root_dir = Path(container["args"][-1]).parent
     assert mounts[root_dir]["hostPath"]["path"] == "/data/kubelet"
     assert all("emptyDir" in mounts[root_dir / name] for name in ("pods", "plugins", "pki"))
+    assert Path("/host/etc/kubernetes/kubelet.env") in mounts
 
 
 def test_pod_monitor_selects_both_daemonsets(objects: list[Any]) -> None:

@@ -20,6 +20,7 @@ from tests.support.snippets import snippet
 
 DEFAULT_MOUNTS = ("/proc/meminfo", "/proc/sys/kernel/osrelease", "/sys", "/var/lib/kubelet")
 MICROK8S_ROOT = "var/snap/microk8s/common/var/lib/kubelet"
+UNIT_DROP_INS = "/etc/systemd/system/kubelet.service.d"
 K3S_DROP_INS = "var/lib/rancher/k3s/agent/etc/kubelet.conf.d"
 WITHOUT_POLICY = nodes.Edit("lost policy", False, [nodes.SYSTEM, nodes.NUMA])
 
@@ -91,6 +92,8 @@ def pod_view(
     for mount in (*DEFAULT_MOUNTS, *mounts):
         source, target = node / mount[1:], directory / "host" / mount[1:]
         target.parent.mkdir(parents=True, exist_ok=True)
+        if mount == UNIT_DROP_INS:  # The volume's type is DirectoryOrCreate.
+            source.mkdir(parents=True, exist_ok=True)
         (shutil.copytree if source.is_dir() else shutil.copy)(source, target)
     return directory / "host"
 
@@ -122,6 +125,20 @@ def test_lost_policy_fails_with_the_mounts_of_the_guide(installer: str, tmp_path
     assert decision(host) == ("false", "policy-mismatch")
 
 
+@pytest.mark.parametrize("installer", ["kubeadm", "Kubespray", "EKS", "OpenShift"])
+def test_drop_in_of_the_unit_is_seen_with_the_mounts_of_the_guide(
+    installer: str, tmp_path: Path
+) -> None:
+    command = nodes.service(
+        "ExecStart=", "ExecStart=/usr/bin/kubelet --memory-manager-policy=None"
+    )
+    write_files(tmp_path / "node", {f"{UNIT_DROP_INS[1:]}/90-own.conf": command})
+
+    host = pod_view(tmp_path, installer, guide_mounts(installer))
+
+    assert decision(host) == ("false", "policy-mismatch")
+
+
 @pytest.mark.parametrize("installer", ["kubeadm", "Kubespray", "EKS", "OpenShift", "k3s"])
 def test_policy_outside_the_default_mounts_is_unknown(installer: str, tmp_path: Path) -> None:
     assert decision(pod_view(tmp_path, installer)) == ("unknown", "policy-not-visible")
@@ -144,12 +161,12 @@ def test_unit_without_the_files_that_it_names_still_warns(tmp_path: Path) -> Non
 
 
 def test_unit_without_its_optional_file_of_flags_still_warns(tmp_path: Path) -> None:
-    host = pod_view(tmp_path, "kubeadm", guide_mounts("kubeadm")[:2])
+    host = pod_view(tmp_path, "kubeadm", guide_mounts("kubeadm")[:3])
 
     assert decision(host) == ("unknown", "policy-not-visible")
 
 
-@pytest.mark.parametrize("mounts", [0, 2])
+@pytest.mark.parametrize("mounts", [0, 3])
 @pytest.mark.parametrize(
     ("absent", "changes", "starts"),
     [
@@ -229,7 +246,7 @@ def test_static_cpu_policy_is_unknown_unless_something_in_sight_decides(
 
 
 def test_patch_of_the_guide_mounts_the_paths_of_kubespray_read_only() -> None:
-    (patch,) = yaml.safe_load(snippet("docs/deployment.md", "name: unit"))["patches"]
+    (patch,) = yaml.safe_load(snippet("docs/deployment.md", "name: unit"))
     pod = yaml.safe_load(patch["patch"])["spec"]["template"]["spec"]
     paths = {volume["name"]: volume["hostPath"]["path"] for volume in pod["volumes"]}
 

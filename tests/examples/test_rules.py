@@ -24,7 +24,7 @@ def test_prometheus_accepts_the_rules() -> None:
     names = ("prometheus-rules.yaml", "prometheus-fleet-rules.yaml", NAME)
     process = run_tool("promtool", "check", "rules", *names, cwd=str(KUBERNETES))
 
-    assert re.findall(r"(\d+) rules found", process.stdout) == ["7", "9", "5"]
+    assert re.findall(r"(\d+) rules found", process.stdout) == ["8", "9", "5"]
     assert (process.returncode, process.stderr) == (0, "")
 
 
@@ -48,6 +48,7 @@ CHANGES = {
         ("for: 10m", "for: 9m"),
         ('drift_tolerance="configured", ', ""),
         (', reason="policy-not-visible"', ""),
+        (', reason="mounted-file-replaced"', ""),
         ("0.8 *", "0.7 *"),
         ("64 * 1024", "63 * 1024"),
         ("abs(memqos_numa_node_memory_drift_bytes)", "memqos_numa_node_memory_drift_bytes"),

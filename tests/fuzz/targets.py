@@ -31,6 +31,7 @@ from memqos.formats.cpu_list import parse_cpu_list
 from memqos.formats.journal import indent_binary_fields
 from memqos.formats.json_stream import JSONStream
 from memqos.formats.k0s_logs import unwrap_k0s
+from memqos.formats.mountinfo import replaced_mounts
 from memqos.kubelet.sources.files import loader as kubelet
 from memqos.kubelet.sources.files.node_file import parse_node_file
 from memqos.kubelet.sources.flags import conversion as kubelet_flags
@@ -435,6 +436,11 @@ TARGETS = (
         "volumes",
         plain(lambda data: list(small_volumes(data, "$"))),
         words("- {name: shm, emptyDir: {medium: Memory, sizeLimit: 512m}}"),
+    ),
+    Target(
+        "mountinfo",
+        text(lambda table: replaced_mounts(table, "/host", is_whole_node=False)),
+        words("4 3 8:1 /etc/a\\040b//deleted /host/etc/a\\040b ro - ext4 /dev/sda1 rw\n"),
     ),
     Target("iomem", text(parse_iomem), files(f"{NODES}proc/iomem")),
     Target("meminfo", text(parse_mem_total), files(f"{NODES}proc/meminfo")),

@@ -22,6 +22,7 @@ from memqos.reporting.missing_inputs import MissingInput
 
 
 _REASONS: Mapping[MissingInput | None, UnknownReason] = {
+    MissingInput.CURRENT_MOUNTS: UnknownReason.REPLACED_MOUNT,
     MissingInput.DROP_INS: UnknownReason.DROP_INS,
     MissingInput.KUBELET_MOUNTS: UnknownReason.POLICY,
     MissingInput.KUBELET_VERSION: UnknownReason.KUBELET_VERSION,

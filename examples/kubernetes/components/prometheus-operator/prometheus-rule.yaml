@@ -168,6 +168,17 @@ spec:
           fail when it restarts. Run memqos validate-checkpoint on the node. If that
           passes, mount kubelet's settings as the memqos guide docs/deployment.md
           describes.
+    - alert: MemqosMountedFileReplaced
+      expr: memqos_checkpoint_decision{drift_tolerance="configured", reason="mounted-file-replaced"}
+      for: 10m
+      labels:
+        severity: warning
+      annotations:
+        summary: memqos no longer sees the settings of kubelet on {{ $labels.instance
+          }}.
+        description: The node has replaced a file that the memqos pod mounts, so memqos
+          cannot tell whether kubelet will start again. Restart the pod with 'kubectl
+          rollout restart -n memqos daemonset/memqos'.
     - alert: MemqosDriftNearTolerance
       expr: max_over_time(memqos:memory_drift_bytes[1d]) > ignoring (numa_node) group_left
         () 0.8 * max_over_time(memqos:memory_drift_bound_bytes[1d])

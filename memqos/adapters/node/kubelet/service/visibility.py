@@ -7,10 +7,12 @@ as *missing* only if systemd will not find it either. Paths are relative to the 
 
 from __future__ import annotations
 
+import os
 import posixpath
 from itertools import accumulate
 
 from memqos.adapters.fs.host import MAX_LINKS, Host, list_or_empty
+from memqos.formats.mountinfo import replaced_mounts
 from memqos.kubelet.sources.flags.conversion import DEFAULT_ROOT_DIR
 
 
@@ -72,6 +74,15 @@ def is_partly_mounted(host: Host) -> bool:
     """Return whether the root has only those paths of a running node that a pod mounts."""
     is_running_node = host.exists(f"{DEFAULT_ROOT_DIR}/pods".lstrip("/"))
     return is_running_node and not _sees_whole_node(host)
+
+
+def find_replaced_mounts(host: Host) -> list[str]:
+    """Return the mounted files and directories that the node has since replaced or deleted."""
+    if host.is_local or host.is_snapshot():
+        return []
+    table = Host().find_text("proc/self/mountinfo")  # memqos' own mounts, and not the node's
+    root = os.path.realpath(host.root)
+    return replaced_mounts(table, root, is_whole_node=_sees_whole_node(host))
 
 
 def _sees_whole_node(host: Host) -> bool:

@@ -1,0 +1,45 @@
+"""Find the bind mounts that no longer show their node's file, in /proc/self/mountinfo.
+
+A bind mount holds on to a file, and not to its name. ``sed -i``, Ansible and package managers
+write a new file and rename it over the old one, so a pod that has mounted the old file goes on
+reading that. The kernel's table of mounts shows what became of it:
+
+    412 398 8:1 /etc/default/kubelet//deleted /host/etc/default/kubelet ro - ext4 /dev/sda1 rw
+
+Source: proc_pid_mountinfo(5).
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import PurePosixPath
+from typing import Final
+
+
+#: A file without links, or one that was renamed to a backup, as "sed -i.bak" does.
+_REPLACED_SOURCE: Final = r"(?://deleted|~|\.(?:bak|backup|old|orig|dpkg-old|rpmsave))$"
+#: A character that the kernel escapes, such as \040 for a space.
+_ESCAPE: Final = r"\\([0-7]{3})"
+
+
+def replaced_mounts(table: str, root: str, *, is_whole_node: bool) -> list[str]:
+    """Return the mounts below the directory `root` whose source was replaced, relative to it.
+
+    A mount inside a mounted directory is left out. It is the node's own, such as the ``subPath``
+    of another pod, so the node sees the same file. If `is_whole_node`, that includes `root`.
+    """
+    sources: dict[PurePosixPath, str] = {}
+    for line in table.split("\n"):
+        columns = line.split(" ")
+        if len(columns) < 5:
+            continue
+        path = PurePosixPath(re.sub(_ESCAPE, lambda code: chr(int(code[1], 8)), columns[4]))
+        if path.is_relative_to(root):
+            sources[path] = columns[3]  # A later mount covers an earlier one.
+    if not is_whole_node:
+        sources.pop(PurePosixPath(root), None)
+    return [
+        str(path.relative_to(root))
+        for path, source in sources.items()
+        if re.search(_REPLACED_SOURCE, source) and sources.keys().isdisjoint(path.parents)
+    ]
