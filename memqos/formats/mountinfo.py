@@ -12,7 +12,6 @@ Source: proc_pid_mountinfo(5).
 from __future__ import annotations
 
 import re
-from pathlib import PurePosixPath
 from typing import Final
 
 
@@ -28,18 +27,20 @@ def replaced_mounts(table: str, root: str, *, is_whole_node: bool) -> list[str]:
     A mount inside a mounted directory is left out. It is the node's own, such as the ``subPath``
     of another pod, so the node sees the same file. If `is_whole_node`, that includes `root`.
     """
-    sources: dict[PurePosixPath, str] = {}
+    top = root.rstrip("/") + "/"
+    sources: dict[str, str] = {}  # by mount point, with a trailing slash
     for line in table.split("\n"):
         columns = line.split(" ")
         if len(columns) < 5:
             continue
-        path = PurePosixPath(re.sub(_ESCAPE, lambda code: chr(int(code[1], 8)), columns[4]))
-        if path.is_relative_to(root):
+        path = re.sub(_ESCAPE, lambda code: chr(int(code[1], 8)), columns[4]).rstrip("/") + "/"
+        if path.startswith(top) and (is_whole_node or path != top):
             sources[path] = columns[3]  # A later mount covers an earlier one.
-    if not is_whole_node:
-        sources.pop(PurePosixPath(root), None)
-    return [
-        str(path.relative_to(root))
-        for path, source in sources.items()
-        if re.search(_REPLACED_SOURCE, source) and sources.keys().isdisjoint(path.parents)
-    ]
+    replaced = []
+    for path, source in sources.items():
+        if not re.search(_REPLACED_SOURCE, source):
+            continue
+        is_nested = any(path.startswith(other) for other in sources if other != path)
+        if not is_nested:
+            replaced.append(path.removeprefix(top).rstrip("/"))
+    return replaced

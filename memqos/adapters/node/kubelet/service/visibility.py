@@ -78,7 +78,7 @@ def is_partly_mounted(host: Host) -> bool:
 
 def find_replaced_mounts(host: Host) -> list[str]:
     """Return the mounted files and directories that the node has since replaced or deleted."""
-    if host.is_local or host.is_snapshot():
+    if host.is_local or host.is_archive:
         return []
     table = Host().find_text("proc/self/mountinfo")  # memqos' own mounts, and not the node's
     root = os.path.realpath(host.root)
