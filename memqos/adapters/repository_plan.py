@@ -23,23 +23,21 @@ from memqos.adapters.repository.settings import (
     read_settings_file,
     require_in_repository,
 )
-from memqos.adapters.suppressions import (
-    entries_of_other_folders,
-    read_suppressions,
-    with_stored_names,
-)
+from memqos.adapters.suppressions import read_suppressions, with_stored_names
 from memqos.base.arguments import plain_scalar, require_booleans, require_type
 from memqos.cgroup.drivers import Driver
 from memqos.errors import HostIOError, InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.manifests.node import NodeChoice, NodeFacts, merge_node_facts
 from memqos.manifests.reader import ReadOptions
+from memqos.manifests.repository.checked_part import CheckedPart
 from memqos.manifests.repository.inventory import ScanOptions
 from memqos.manifests.repository.review import Scan
 from memqos.manifests.stated_facts import check_kernel, parse_capacity, parse_page_size
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.plan.what_if import WhatIf
+from memqos.reporting.baseline import Baseline, entries_in
 from memqos.reporting.report import Report, Status
 from memqos.reporting.suppressions import Suppressions
 
@@ -97,6 +95,7 @@ class CommandOptions(PlanOptions):
     driver: Driver | None = None
     colocated: bool = False
     hidden_pods: Collection[str] | None = None
+    has_files: bool = True  # False if the inputs are temporary files
     source_dir: str | None = None
     strict: bool = False
     validate: FieldValidation = FieldValidation.WARN
@@ -138,11 +137,16 @@ class PlanRun(NamedTuple):
     scan: Scan
     inputs: PlanInput
     options: CommandOptions  # with the settings applied
+    settings: Settings
     suppressions: Suppressions
 
     def plan_with(self, suppressions: Suppressions) -> Plan:
         """Plan the same inputs again, with another baseline or other ignore rules."""
         return _plan(self.scan, self.inputs, self.options, suppressions)
+
+    def checked_part(self, baseline: Baseline) -> CheckedPart:
+        """Describe what the run has checked, to compare that with the entries of a baseline."""
+        return _checked_part(self.scan, self.options, baseline)
 
 
 def plan_repository(
@@ -230,7 +234,7 @@ def run_plan(paths: Sequence[str], options: CommandOptions, settings: Settings) 
 
     suppressions = read_suppressions(settings, baseline, use_ignores=options.use_ignores)
     plan = _plan(scan, inputs, options, suppressions)
-    return PlanRun(plan, scan, inputs, options, suppressions)
+    return PlanRun(plan, scan, inputs, options, settings, suppressions)
 
 
 def _with_settings(options: CommandOptions, settings: Settings) -> CommandOptions:
@@ -293,12 +297,32 @@ def _scan_options(options: CommandOptions, settings: Settings, baseline: str) ->
     )
 
 
+def _checked_part(scan: Scan, options: CommandOptions, baseline: Baseline) -> CheckedPart:
+    named, root = scan.inventory.named, scan.inventory.options.settings_directory
+    pipes = [name for name in named if _is_pipe(name)] if options.has_files else named
+    files = {entry.file for entry in entries_in(baseline)}
+    return CheckedPart(
+        scan=scan,
+        pipes=set(pipes),
+        missing_files={file for file in files if not os.path.lexists(os.path.join(root, file))},
+    )
+
+
+def _is_pipe(name: str) -> bool:
+    return name == "-" or not (os.path.isfile(name) or os.path.isdir(name))
+
+
 def _plan(
     scan: Scan, inputs: PlanInput, options: CommandOptions, suppressions: Suppressions
 ) -> Plan:
     source_dir = options.source_dir or options.start
     directory = scan.inventory.options.settings_directory
-    unchecked = entries_of_other_folders(suppressions.baseline, directory, scan)
+    part = _checked_part(scan, options, suppressions.baseline)
+    unchecked = {
+        entry
+        for entry in entries_in(suppressions.baseline)
+        if not part.covers(entry) or part.may_come_from_elsewhere(entry)
+    }
     plan = inputs.plan(
         scan,
         kubelet_version=known_minor_version(options.kubelet_version),

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import os
-from typing import TYPE_CHECKING
-
 from attrs import evolve
 
 from memqos.adapters.fs.inputs import read_input
@@ -12,15 +9,11 @@ from memqos.adapters.fs.spelling import respell, respell_subject, subject_from
 from memqos.adapters.repository.settings import Settings
 from memqos.errors import InputError
 from memqos.formats.documents import parse_documents
-from memqos.reporting.baseline import Baseline, BaselineEntry, baseline_of, parse_baseline
+from memqos.reporting.baseline import Baseline, baseline_of, entries_in, parse_baseline
 from memqos.reporting.findings import expand_findings
 from memqos.reporting.report import Report
 from memqos.reporting.rules.memory_qos import CODES
 from memqos.reporting.suppressions import Suppressions, parse_ignore_rules
-
-
-if TYPE_CHECKING:
-    from memqos.manifests.repository.review import Scan
 
 
 def read_suppressions(
@@ -32,7 +25,7 @@ def read_suppressions(
         HostIOError: The file cannot be read.
         InputError: The baseline or an ignore rule is invalid.
     """
-    keys = _read_baseline(baseline, settings.directory) if baseline else {}
+    keys = read_baseline(baseline, settings.directory) if baseline else {}
     if not use_ignores:
         return Suppressions(baseline=keys, reads_annotations=False)
     rules = tuple(
@@ -42,7 +35,13 @@ def read_suppressions(
     return Suppressions(rules=rules, baseline=keys)
 
 
-def _read_baseline(path: str, directory: str) -> Baseline:
+def read_baseline(path: str, directory: str) -> Baseline:
+    """Read a baseline, and let its paths start at a directory.
+
+    Raises:
+        HostIOError: The file cannot be read.
+        InputError: The file is not a baseline.
+    """
     documents = parse_documents(read_input(path), path)
     try:
         baseline = parse_baseline(document.data for document in documents)
@@ -57,35 +56,8 @@ def _read_baseline(path: str, directory: str) -> Baseline:
         entry._replace(
             pod=as_stored(respell_subject(entry.pod)), file=as_stored(respell(entry.file))
         )
-        for entries in baseline.values()
-        for entry in entries
+        for entry in entries_in(baseline)
     )
-
-
-def entries_of_other_folders(
-    baseline: Baseline, directory: str, scan: Scan | None
-) -> set[BaselineEntry]:
-    """Return the entries that a run in a subfolder cannot tell to be fixed.
-
-    Args:
-        baseline: The accepted findings.
-        directory: Where their paths start.
-        scan: The manifests that the run has checked. None for an audit, which checks none.
-    """
-    root = os.path.realpath(directory)
-    if not baseline or root == os.path.realpath(scan.inventory.options.start if scan else "."):
-        return set()
-    entries = {entry for entries in baseline.values() for entry in entries}
-    if scan is None:
-        return entries
-    from memqos.manifests.repository.checked_part import CheckedPart  # noqa: PLC0415  # slow to import
-
-    paths = (*scan.inventory.named, *scan.inventory.options.config_files)
-    missing = {item.file for item in entries if not os.path.lexists(os.path.join(root, item.file))}
-    checked = CheckedPart.from_scan(scan, root, set(map(os.path.realpath, paths)), missing)
-    if checked.has_path("."):
-        return set()
-    return {entry for entry in entries if not checked.covers(entry)}
 
 
 def with_stored_names(report: Report, directory: str) -> Report:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
 
@@ -56,27 +56,44 @@ def baseline_document(
     report: Report,
     fail_on: Collection[str],
     *,
-    has_files: bool,
-    kept: Iterable[BaselineEntry] = (),
+    is_piped: Callable[[Finding], bool],
+    earlier: Baseline,
+    unchecked: Iterable[BaselineEntry],
 ) -> dict[str, Any]:
     """Return the JSON document that accepts the warnings and the failures of a report.
 
     Args:
         report: The report. Its suppressed findings are not listed.
         fail_on: See `Report.failures`.
-        has_files: False if the inputs were temporary files, whose names differ in each run.
-        kept: More entries, for what the report does not cover.
+        is_piped: Whether the subject of a finding came from a pipe or a temporary file. Its entry
+            then names no file, so that a check of the files does not take it for its own.
+        earlier: The baseline that the document replaces.
+        unchecked: Its entries for what the report does not cover.
     """
     selectors = {Severity.WARNING, *fail_on}
-    findings = expand_findings(report.findings)
-    entries = {_entry_for(finding) for finding in findings if finding.matches(selectors)}
-    if not has_files:
-        entries = {entry._replace(file="") for entry in entries}
-    entries.update(kept)
+    entries = set(unchecked)
+    kept, listed = baseline_of(entries), entries_in(earlier)
+    for finding in expand_findings(report.findings):
+        if not finding.matches(selectors):  # A run with another `fail_on` can need its entry.
+            entries.update(matching_entries(finding, earlier))
+        elif is_piped(finding):
+            entries.add(entry_for(finding)._replace(file=""))
+        elif entry_for(finding) in listed or not _is_listed_with_file(finding, kept):
+            entries.add(entry_for(finding))
     items = [
         {name: value for name, value in zip(_NAMES, entry) if value} for entry in sorted(entries)
     ]
     return document(_KIND, {"findings": items})
+
+
+def _is_listed_with_file(finding: Finding, baseline: Baseline) -> bool:
+    """Return whether a finding has an entry, such as one with the longer name of its object.
+
+    An object lacks the suffix for its definition in a run that does not see its namesakes.
+    """
+    file = entry_for(finding).file
+    in_file = (entry for entry in matching_entries(finding, baseline) if entry.file == file)
+    return is_accepted(finding, baseline_of(in_file))
 
 
 def parse_baseline(documents: Iterable[object]) -> Baseline:
@@ -103,13 +120,25 @@ def baseline_of(entries: Iterable[BaselineEntry]) -> Baseline:
     return baseline
 
 
+def entries_in(baseline: Baseline) -> set[BaselineEntry]:
+    """Return all entries of a baseline."""
+    return {entry for entries in baseline.values() for entry in entries}
+
+
+def entries_in_use(baseline: Baseline, report: Report) -> set[BaselineEntry]:
+    """Return the entries for the findings of a report, including those that have a new name."""
+    findings = [*expand_findings(report.findings), *report.suppressed]
+    renamed = entries_in(baseline) - entries_in(with_current_names(baseline, findings))
+    return renamed.union(*(matching_entries(finding, baseline) for finding in findings))
+
+
 def with_current_names(baseline: Baseline, findings: Collection[Finding]) -> Baseline:
     """Give the entries the names under which memqos now reports the same mistakes.
 
     An entry for ``Deployment/default/release-name-db`` is also for ``Deployment/shop/cache-db``,
     if all else is equal, and if no finding still has the old name.
     """
-    entries = {entry for entries in baseline.values() for entry in entries}
+    entries = entries_in(baseline)
     unused = set(entries)
     unaccepted = []
     by_mistake = {}
@@ -126,7 +155,7 @@ def with_current_names(baseline: Baseline, findings: Collection[Finding]) -> Bas
         for place in {entry.file, entry.pod} - {""}:
             candidates.setdefault((entry.code, place), []).append(entry)
     for finding in unaccepted:
-        current, former = _entry_for(finding), finding.stored_name(finding.former_subject)
+        current, former = entry_for(finding), finding.stored_name(finding.former_subject)
         for place in filter(None, (current.file, former)):
             for entry in candidates.get((current.code, place), ()):
                 if (former and entry.pod == former) or _stands_for(entry, current):
@@ -150,7 +179,7 @@ def _symptoms_in_pods(
     """
     in_deployers = (item for item in findings if item.cause and item.about.has_api_group)
     causes = {item.cause for item in in_deployers if is_accepted(item, baseline)}
-    return (_entry_for(item) for item in findings if item.cause in causes)
+    return (entry_for(item) for item in findings if item.cause in causes)
 
 
 def _mistake(finding: Finding) -> tuple[object, ...] | None:
@@ -196,7 +225,7 @@ def is_accepted(finding: Finding, baseline: Baseline) -> bool:
 
 def matching_entries(finding: Finding, baseline: Baseline) -> Iterator[BaselineEntry]:
     """Yield the entries for a finding, of any severity."""
-    current = _entry_for(finding)
+    current = entry_for(finding)
     for entry in baseline.get(_key(current), ()):
         has_same_details = finding.may_hide_reason or _has_same_details(entry, current)
         if has_same_details and _is_same_definition(entry, current):
@@ -247,7 +276,8 @@ def _parse_entry(item: object, path: str) -> BaselineEntry:
     return _without_unstable_parts(BaselineEntry(*parts))
 
 
-def _entry_for(finding: Finding) -> BaselineEntry:
+def entry_for(finding: Finding) -> BaselineEntry:
+    """Return the entry that accepts a finding."""
     entry = BaselineEntry(
         code=finding.code,
         pod=finding.stored_name(finding.pod),

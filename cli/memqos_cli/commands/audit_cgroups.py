@@ -12,6 +12,7 @@ from memqos.adapters.fs.metrics_file import MetricsFile
 from memqos.adapters.node.audit import prepare_audit
 from memqos.adapters.node.kubelet.config import KubeletReader
 from memqos.formats.api_fields import FieldValidation
+from memqos.memory_qos.audit.checked_entries import entries_outside_audit
 from memqos.reporting.rules.kubelet import REJECTED
 from memqos.reporting.rules.memory_qos import AUDIT, PLAN
 from memqos_cli.options.cgroup import SelectorOptions, recursiveprot_option, selector_options
@@ -27,7 +28,11 @@ from memqos_cli.options.file_checks import require_one_stdin
 from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.options.report import ReportCommand, report_options
 from memqos_cli.options.source import Source
-from memqos_cli.options.suppressions import SuppressionOptions, suppression_options
+from memqos_cli.options.suppressions import (
+    SuppressionOptions,
+    load_suppressions,
+    suppression_options,
+)
 from memqos_cli.output.memory_qos.audit import audit_screen
 from memqos_cli.output.memory_qos.metrics import audit_metrics
 from memqos_cli.output.model import Output
@@ -126,7 +131,15 @@ def command(
         hidden_pods=source.hidden_uids,
         shows_protection=output.format == "tree",
     )
-    audit, new_baseline = suppression.run(lambda it: check(suppressions=it), output.fail_on)
+    suppressions = load_suppressions(suppression.baseline, no_ignores=suppression.no_ignores)
+    audit = check(suppressions=suppressions)
+    audit, new_baseline = suppression.accept(
+        audit,
+        suppressions,
+        lambda accepted: check(suppressions=accepted),
+        output.fail_on,
+        find_unchecked=partial(entries_outside_audit, audit),
+    )
     if textfile is not None:
         metrics = audit_metrics(audit, tree) if audit.protected or audit.report.findings else ""
         output = output.after_saving(partial(textfile.write, metrics))

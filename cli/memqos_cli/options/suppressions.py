@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 import click
 from attrs import evolve, frozen
@@ -14,10 +14,10 @@ from memqos.adapters.fs.files import MAX_INPUT_BYTES, read_file
 from memqos.adapters.fs.inputs import decode_input
 from memqos.adapters.fs.own_files import write_atomically
 from memqos.adapters.repository.settings import Settings, beside_baseline
-from memqos.adapters.suppressions import entries_of_other_folders, read_suppressions
+from memqos.adapters.suppressions import read_baseline, read_suppressions
 from memqos.base.wording import counted
 from memqos.errors import InputError
-from memqos.reporting.baseline import BaselineEntry, baseline_document, parse_baseline
+from memqos.reporting.baseline import Baseline, BaselineEntry, baseline_document, parse_baseline
 from memqos.reporting.report import Report, Result, Status
 from memqos.reporting.serialize import API_VERSION
 from memqos.reporting.suppressions import Suppressions
@@ -30,9 +30,6 @@ from memqos_cli.output.document import render
 from memqos_cli.output.model import Output
 from memqos_cli.output.terminal import note
 
-
-if TYPE_CHECKING:
-    from memqos.manifests.repository.review import Scan
 
 _R = TypeVar("_R", bound=Result)
 
@@ -50,30 +47,39 @@ class SuppressionOptions:
         if self.write_baseline is not None:
             _require_replaceable(self.write_baseline)
 
-    def run(
-        self, check: Callable[[Suppressions], _R], fail_on: Collection[str]
-    ) -> tuple[_R, dict[str, Any] | None]:
-        """Run a check, and return its result and the new baseline to `save`, if there is one.
-
-        With --write-baseline, the check runs again to verify that it passes with that baseline.
-        """
-        suppressions = load_suppressions(self.baseline, no_ignores=self.no_ignores)
-        return self.accept(check(suppressions), suppressions, check, fail_on)
-
     def accept(
         self,
         result: _R,
         suppressions: Suppressions,
         check: Callable[[Suppressions], _R],
         fail_on: Collection[str],
-        scan: Scan | None = None,
+        *,
+        find_unchecked: Callable[[Baseline], Iterable[BaselineEntry]],
+        piped_subjects: Collection[str] = (),
     ) -> tuple[_R, dict[str, Any] | None]:
-        """Finish `run` for a check that has already given `result` with `suppressions`."""
+        """Return the result to print, and the new baseline to `save`, if there is one.
+
+        With --write-baseline, the check runs again to verify that it passes with that baseline.
+
+        Args:
+            result: What `check` has given with `suppressions`.
+            suppressions: The ignore rules.
+            check: Runs the check.
+            fail_on: See `Report.failures`.
+            find_unchecked: Selects the entries of the earlier baseline that must stay.
+            piped_subjects: The subjects that did not come from a file.
+        """
         if not self.write_baseline:
             return result, None
         has_files = find_source(click.get_current_context()).has_files
-        kept = _entries_to_keep(self.write_baseline, scan)
-        document = baseline_document(result.report, fail_on, has_files=has_files, kept=kept)
+        earlier = _read_earlier_baseline(self.write_baseline)
+        document = baseline_document(
+            result.report,
+            fail_on,
+            is_piped=lambda finding: not has_files or finding.pod in piped_subjects,
+            earlier=earlier,
+            unchecked=find_unchecked(earlier),
+        )
         accepted = check(evolve(suppressions, baseline=parse_baseline([document])))
         if accepted.report.status(fail_on) is Status.OK:
             return accepted, document
@@ -94,7 +100,7 @@ class SuppressionOptions:
         return Invocation(words if can_repeat else None, self.baseline, settings_file)
 
     def save(self, document: dict[str, Any] | None, output: Output) -> None:
-        """Write the new baseline from `run`, unless another requested file was not written."""
+        """Write the new baseline from `accept`, unless another requested file was not written."""
         if not (path := self.write_baseline) or document is None:
             return
         if not output.added.is_conclusive:
@@ -151,16 +157,15 @@ suppression_options = option_group(
 )
 
 
-def _entries_to_keep(file: str, scan: Scan | None) -> set[BaselineEntry]:
-    """Return what a run in a subfolder must keep of the repository's baseline."""
-    directory = beside_baseline(read_settings(), file).directory
-    # At the root, the file is not read, so that a damaged one can be replaced.
-    if os.path.relpath(directory) == "." or not (
-        Path(file).is_file() and Path(file).stat().st_size
-    ):
-        return set()
-    baseline = read_suppressions(Settings(), file, use_ignores=False).baseline or {}
-    return entries_of_other_folders(baseline, directory, scan)
+def _read_earlier_baseline(file: str) -> Baseline:
+    """Return the entries of the file that is to be replaced, if it has any that can be read."""
+    if not (Path(file).is_file() and Path(file).stat().st_size):
+        return {}
+    try:
+        return read_baseline(file, beside_baseline(read_settings(), file).directory)
+    except InputError:
+        note(f"{file} is damaged, so none of its entries can be kept", always=True)
+        return {}
 
 
 def load_suppressions(baseline: str | None, *, no_ignores: bool) -> Suppressions:

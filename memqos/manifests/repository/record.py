@@ -44,7 +44,7 @@ _NOT_BY_ITSELF = {
 }
 # These hide no workload. An unused component is also listed as unplanned.
 _ROUTINE = (SkipReason.LIBRARY_CHART, SkipReason.UNUSED_COMPONENT)
-_ASSUMPTIONS = (Cause.ASSUMED_LOCAL, Cause.VALUES_IN_CLUSTER, Cause.UNKNOWN_POLICY)
+ASSUMPTIONS = (Cause.ASSUMED_LOCAL, Cause.VALUES_IN_CLUSTER, Cause.UNKNOWN_POLICY)
 
 
 @frozen(kw_only=True)
@@ -154,7 +154,7 @@ class ScanRecord:
     @property
     def unrendered_releases(self) -> list[Declaration]:
         """The releases whose pods are missing from the scan."""
-        problems = (item for item in self.problems if item.cause not in _ASSUMPTIONS)
+        problems = (item for item in self.problems if item.cause not in ASSUMPTIONS)
         return list({item.subject: item for item in _releases(problems)}.values())
 
     def _case(self, problem: Problem, subject: Identity) -> Case:

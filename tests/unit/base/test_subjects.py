@@ -66,7 +66,9 @@ def test_reports_baselines_and_ignore_rules_keep_the_text_of_any_subject() -> No
     for text in random_texts(500):
         finding = Finding(rule=INVALID_WORKLOAD, message="It is invalid.", pod=text)
         report = Report(findings=[finding, other])
-        document = baseline_document(Report(findings=[finding]), (), has_files=True)
+        document = baseline_document(
+            Report(findings=[finding]), (), is_piped=lambda _: False, earlier={}, unchecked=()
+        )
         baseline = parse_baseline([document])
 
         assert report.to_dict()["findings"][0]["pod"] == document["findings"][0]["pod"] == text
